@@ -6,6 +6,8 @@ import { deadline } from "./palaver-deadline.js";
 const IDLE_MS = 2500;
 /** Minimum timeout for the reply to a heartbeat, in ms. On a slow network the timeout is four times the last round-trip time. */
 const TIMEOUT_MS = 1500;
+/** Maximum timeout for the reply to a heartbeat, in ms. The last round trip may have included a stall of the node. */
+const TIMEOUT_LIMIT_MS = 6000;
 /** Heartbeat timeout after a network change, in ms. The socket is probably dead, and a needless resume costs little. */
 export const NETWORK_CHANGED_MS = 500;
 /** Heartbeat timeout after incoming RTP has stopped, in ms. Longer than `NETWORK_CHANGED_MS`, because the server may only have stalled. */
@@ -19,8 +21,8 @@ export class Heartbeat {
   #receivedAt = 0;
   #cancelTimeout: (() => void) | null = null;
 
-  /** Call `send` every `intervalMs`, and earlier on a quiet socket. Call `onTimeout` if no message follows a heartbeat in time. */
-  start(intervalMs: number, send: () => void, onTimeout: () => void, rttMs: () => number): void {
+  /** Call `send` every `intervalMs`, and earlier on a quiet socket. Call `onTimeout` whenever no message follows a heartbeat in time. */
+  start(intervalMs: number, send: () => void, onTimeout: (timeoutMs: number) => void, rttMs: () => number): void {
     this.stop();
     let sentAt = Date.now();
     this.#probe = (timeoutMs = TIMEOUT_MS) => {
@@ -28,7 +30,12 @@ export class Heartbeat {
       send();
       if (timeoutMs < TIMEOUT_MS) this.#cancelTimeout?.();
       else if (this.#cancelTimeout) return;
-      this.#cancelTimeout = deadline(Math.max(timeoutMs, 4 * rttMs()), () => (this.#cancelTimeout = deadline(GRACE_MS, onTimeout)));
+      const expire = () => {
+        this.#cancelTimeout = null;
+        onTimeout(timeoutMs);
+      };
+      const waitMs = Math.min(Math.max(timeoutMs, 4 * rttMs()), TIMEOUT_LIMIT_MS);
+      this.#cancelTimeout = deadline(waitMs, () => (this.#cancelTimeout = deadline(GRACE_MS, expire)));
     };
     const leftMs = () => Math.min(Math.max(this.#receivedAt, sentAt) + Math.min(IDLE_MS, intervalMs), sentAt + intervalMs) - Date.now();
     const schedule = () => {

@@ -1,7 +1,7 @@
 /** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
 
 import { ConnectionLost, RequestRefused } from "./palaver-errors.js";
-import { openFirst, type OpenSocket, type SocketClass } from "./palaver-happy-eyeballs.js";
+import { openFirst, RECONNECT_MS, type OpenSocket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import type { Route } from "./palaver-route.js";
 
 /** Maximum random delay of the first attempt, in ms. Many clients may have lost the same node. */
@@ -9,6 +9,8 @@ const INITIAL_JITTER_MS = 100;
 /** Initial backoff after all nodes were tried, in ms; doubles up to `BACKOFF_LIMIT_MS`. Full jitter spreads the reconnecting clients. */
 const BACKOFF_MS = 500;
 const BACKOFF_LIMIT_MS = 10_000;
+/** Delay before the addresses that have failed are tried again while attempts at others are still open, in ms. */
+const REDIAL_MS = 2000;
 /** Interval at which a guest asks to be admitted to a locked room, in ms. */
 const KNOCK_MS = 900;
 /** Base delay before a join is repeated after a transient error, in ms. The node may ask for more, up to `RETRY_LIMIT_MS`. */
@@ -47,13 +49,24 @@ export interface ReconnectAttempt {
  * all nodes, not per node.
  */
 export class Reconnector {
-  /** End the current backoff delay early, as after a network change. */
+  /** End the current pause early, as after a network change. */
   wake = (): void => {};
   #attempt = 0;
   #round = 0;
 
-  constructor(loss: ConnectionLost, private readonly route: Route, private readonly onAttempt: (attempt: ReconnectAttempt) => void) {
-    route.lost(loss);
+  /** With `isSilent`, the current node has stopped answering, so other nodes come first. */
+  constructor(
+    loss: ConnectionLost, private readonly route: Route, private readonly onAttempt: (attempt: ReconnectAttempt) => void, isSilent = false,
+  ) {
+    route.lost(loss, isSilent);
+  }
+
+  /** Wait for `ms`, by default for the next backoff, or until `wake` is called. */
+  pause(ms = this.#nextBackoffMs()): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, ms);
+      this.wake = () => (clearTimeout(timer), resolve());
+    });
   }
 
   /**
@@ -64,14 +77,10 @@ export class Reconnector {
     const isNewRound = !this.route.untried.length;
     const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
     const url = this.#next(cause, waitMs);
-    if (isNewRound) {
-      const afterMs = cause instanceof RequestRefused ? cause.data.afterMs ?? 0 : 0;
-      await new Promise<void>((resolve) => {
-        const timer = setTimeout(resolve, waitMs + afterMs);
-        this.wake = () => (clearTimeout(timer), resolve());
-      });
-    }
-    return openFirst(this.#urls(url, cause), race, Socket, room);
+    const afterMs = cause instanceof RequestRefused && cause.retry !== "same" ? cause.data.afterMs ?? 0 : 0;
+    if (isNewRound && !race.signal.aborted) await this.pause(waitMs + afterMs);
+    const pending = new Set<string>();
+    return openFirst(this.#steps(url, cause, pending), race, Socket, room, RECONNECT_MS, pending);
   }
 
   #nextBackoffMs(): number {
@@ -86,8 +95,13 @@ export class Reconnector {
     return url;
   }
 
-  *#urls(first: string, cause: Error): Generator<string, void> {
+  /** Yield the addresses of this round. While attempts are `pending`, yield further rounds of the other addresses, each after a pause. */
+  *#steps(first: string, cause: Error, pending: Set<string>): Generator<string | number, void> {
     yield first;
-    while (this.route.untried.length) yield this.#next(cause, 0);
+    do {
+      while (this.route.untried.length) yield this.#next(cause, 0);
+      if (pending.size) yield REDIAL_MS;
+      if (pending.size) this.route.beginRound(pending);
+    } while (pending.size);
   }
 }

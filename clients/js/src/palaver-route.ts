@@ -4,6 +4,8 @@ import { toWellFormed } from "./palaver-text.js";
 
 /** Maximum length of a room's name. A longer name must fail in the join, with a clear error, not in the URL. */
 const MAX_ROOM_LENGTH = 128;
+/** Number of other nodes that are tried before a silent one. That node may be the only one that the client can reach. */
+const NODES_BEFORE_SILENT = 3;
 
 /** WebSocket close code and close reason of a lost connection. */
 interface CloseCause {
@@ -36,8 +38,9 @@ export function withRoomHint(url: string, room: unknown): string {
  * then `next` before each attempt.
  *
  * A node that shuts down names other nodes: the client tries the named nodes first, then the configured address `home`, then the node that
- * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last. When
- * all addresses have been tried, the next round begins.
+ * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last, in
+ * the order in which the node has shuffled them for this client. A silent node comes after some others. When all addresses have been tried,
+ * the next round begins.
  */
 export class Route {
   readonly home: string;
@@ -59,10 +62,11 @@ export class Route {
     this.#cluster = [this.current, ...allowedUrls(nodes, this.home)];
   }
 
-  lost({ code, message }: CloseCause): void {
+  lost({ code, message }: CloseCause, isSilent = false): void {
     const suggested = code === 4001 ? alternatives(message, this.home) : [];
     const order = suggested.length ? [...suggested, this.home, this.current] : [this.current, this.home];
     this.#candidates = [...new Set([...order, ...this.#cluster])];
+    if (isSilent) this.#candidates.splice(NODES_BEFORE_SILENT, 0, ...this.#candidates.splice(0, 1));
     this.untried = [];
   }
 
@@ -73,8 +77,13 @@ export class Route {
     return true;
   }
 
+  /** Begin a round of all addresses except those in `pending`. */
+  beginRound(pending?: ReadonlySet<string>): void {
+    this.untried = this.#candidates.filter((url) => !pending?.has(url));
+  }
+
   next(): string {
-    if (!this.untried.length) this.untried = [...this.#candidates];
+    if (!this.untried.length) this.beginRound();
     this.current = this.untried.shift() ?? this.home;
     return this.current;
   }

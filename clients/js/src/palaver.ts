@@ -14,9 +14,10 @@
  */
 
 import { Credentials, type Token } from "./palaver-credentials.js";
+import { deadline } from "./palaver-deadline.js";
 import { Emitter, type KeyOrString } from "./palaver-emitter.js";
 import { diagnoseHandshake, ConnectionLost, PalaverError, PeerRefused, RequestRefused } from "./palaver-errors.js";
-import { openFirst, type OpenSocket, type Socket, type SocketClass } from "./palaver-happy-eyeballs.js";
+import { openFirst, RECONNECT_MS, type OpenSocket, type Socket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import { NETWORK_CHANGED_MS, Heartbeat, MEDIA_STOPPED_MS } from "./palaver-heartbeat.js";
 import { PeerRequests, type Answering } from "./palaver-peer-requests.js";
 import { joinRetryMs, Reconnector, type ReconnectAttempt } from "./palaver-reconnector.js";
@@ -77,6 +78,17 @@ const UNAUTHENTICATED = [4501, 4505];
 const MAX_REDIRECTS = 4;
 /** Time for which repeated joins reuse a token before the application's token function is called again, in ms. */
 const WAITING_TOKEN_MS = 20_000;
+/** Time that a silent socket gets to recover before the application is told of it, and before a refusal elsewhere ends the client, in ms. */
+const SILENCE_MS = 5000;
+
+/** Socket of the session after its node has missed a heartbeat. The client keeps using the socket until another one has the session. */
+interface SilentSocket extends OpenSocket {
+  /** Whether a message has arrived since the last missed heartbeat. */
+  hasAnswered: boolean;
+  /** Latest attempt at another socket, which the application is not told of at first. */
+  attempt?: ReconnectAttempt;
+  cancelAnnouncement: () => void;
+}
 
 /** Signaling client for one participant in one room. The session lasts until `leave`, or until the node closes it permanently. */
 export class Palaver extends Emitter<ClientEvents> {
@@ -88,7 +100,14 @@ export class Palaver extends Emitter<ClientEvents> {
   limits: Partial<Limits> = {};
 
   #WebSocket: SocketClass | undefined;
+  /** Socket that has the session, or on which the client joins or resumes. */
   #socket: Socket | null = null;
+  #silent: SilentSocket | null = null;
+  /** Whether a resume was sent beside a silent socket. The node then closes that socket with 4504, even if its reply gets lost. */
+  #mayReplaceItself = false;
+  /** Such a close with 4504, which ends the client only if the session turns out to be gone. */
+  #replacement: ConnectionLost | null = null;
+  #reconnector: Reconnector | null = null;
   #requests = new PendingRequests();
   #room = new Room();
   #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
@@ -104,10 +123,9 @@ export class Palaver extends Emitter<ClientEvents> {
   #heartbeat = new Heartbeat();
   /** Controller that aborts the connection attempts in progress. */
   #opening: AbortController | null = null;
-  #wake = () => {};
   /** Probe the socket after a change of network or page visibility, because the socket may be dead without a close event. */
   readonly #onNetworkChange = ({ type }: Event) => {
-    this.#wake();
+    this.#reconnector?.wake();
     this.#heartbeat.probe(type === "online" || type === "offline" ? NETWORK_CHANGED_MS : undefined);
   };
   /** Leave the room when the page closes. A page in the back/forward cache keeps its session, because the user may return. */
@@ -200,7 +218,8 @@ export class Palaver extends Emitter<ClientEvents> {
         throw new PalaverError(`${method}: ${cause}`, "wrong_state");
       }
       try {
-        return await this.#call(method, params, expiresAt - Date.now(), ["joined", "open"].includes(this.state), (result) => {
+        const maySend = ["joined", "open"].includes(this.state) || this.#silent !== null;
+        return await this.#call(method, params, expiresAt - Date.now(), maySend, (result) => {
           this.#room.applyReply(method, params, result);
           if (method === "refreshToken") this.#credentials.storeRenewed(result.token ?? params.token);
           if (result.iceServers) this.iceServers = result.iceServers;
@@ -233,7 +252,7 @@ export class Palaver extends Emitter<ClientEvents> {
     if (this.#hasDataChannels) this.#unreliableChannel.open(pc);
   }
 
-  /** Send a heartbeat with a short timeout, and reconnect if the node does not reply. Used by calls when incoming RTP stops. */
+  /** Send a heartbeat with a short timeout, and look for another node if there is no reply. Used by calls when incoming RTP stops. */
   checkSocket(): void {
     this.#heartbeat.probe(MEDIA_STOPPED_MS);
   }
@@ -277,8 +296,10 @@ export class Palaver extends Emitter<ClientEvents> {
     return reply;
   }
 
-  #send(message: EncodedRequest): void {
-    if (this.#socket?.readyState === OPEN) this.#socket.send(message.text);
+  /** Send a request on the socket that has the session, a `join` on the new one, and `leave` on both. */
+  #send({ method, text }: EncodedRequest): void {
+    const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
+    for (const socket of sockets) if (socket?.readyState === OPEN) socket.send(text);
   }
 
   /** Wait for `ms`. Rejects at once when the client closes. */
@@ -345,25 +366,34 @@ export class Palaver extends Emitter<ClientEvents> {
   /** Open the first socket, unless one is open already. */
   async #connect(room = this.#joinParams?.room ?? this.#credentials.room): Promise<void> {
     if (this.#socket) return;
-    await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, room)).catch(async (lost: ConnectionLost) => {
+    const timeoutMs = this.state === "waiting" ? RECONNECT_MS : undefined;
+    await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, room, timeoutMs)).catch(async (lost: ConnectionLost) => {
       // After a slow handshake, the diagnosis would only be further work for a busy node.
       throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await diagnoseHandshake(lost, this.url) : lost;
     });
   }
 
   async #joinOrResume(): Promise<void> {
-    const ticket = this.#ticket;
+    const [socket, ticket] = [this.#socket, this.#ticket];
     const call = this.room?.call; // a room that has to be created again keeps its kind of call
     const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
     const params = { ...this.#joinParams, ...(call && { call }), token };
-    const join = (params: object): Promise<void> =>
-      this.#socket ? this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this)) : Promise.reject(new ConnectionLost(1006));
+    const join = async (params: object): Promise<void> => {
+      if (!socket || socket !== this.#socket) throw new ConnectionLost(1006);
+      const reply = this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this));
+      if (this.#silent) {
+        this.#mayReplaceItself = true;
+        this.#announceSilence();
+      }
+      return reply;
+    };
     if (ticket) {
       const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
       try {
         return await join({ ...params, resume, producers: undefined, offer: undefined }); // a resumed session keeps its media
       } catch (error) {
-        if (!(error instanceof RequestRefused) || error.retry !== "never") throw error;
+        if (!(error instanceof RequestRefused) || error.retry !== "never" || this.#silent?.hasAnswered) throw error;
+        if (this.#replacement) throw this.#replacement;
         // Another node may not know the ticket, which does not make it invalid at the node that issued it.
         if (this.url === this.#ticketIssuer && error.reason === "not_found") this.#ticket = null; // already used, or expired
       }
@@ -381,39 +411,97 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#route.current = url;
     this.#socket = socket;
     socket.onmessage = ({ data }) => this.#onMessage(socket, data);
-    socket.onclose = ({ code, reason }) => socket === this.#socket && this.#dropSocket(code, reason);
+    socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket);
   }
 
-  /** Close the current socket, if any, because it is lost or unusable. Then reconnect, or close the client if the loss is final. */
-  #dropSocket(code: number, text = ""): void {
-    const socket = this.#socket;
+  #isInUse(socket: Socket): boolean {
+    return socket === this.#socket || socket === this.#silent?.socket;
+  }
+
+  /** Close a socket, by default the current one, because it is lost or unusable. Then reconnect, or close the client if the loss is final. */
+  #dropSocket(code: number, text = "", socket = this.#socket): void {
     if (!socket) return;
-    this.#socket = null;
-    this.#heartbeat.stop();
+    const silent = socket === this.#silent?.socket ? this.#silent : null;
+    const hadSession = silent !== null || (this.state === "joined" && !this.#silent);
+    if (silent) this.#takeSilent();
+    else this.#socket = null;
+    if (hadSession) this.#heartbeat.stop();
     socket.close(code >= 4000 ? code : 1000);
     const error = new ConnectionLost(code, text);
-    if (UNAUTHENTICATED.includes(code) && this.state !== "joined") Object.assign(error, { reason: "timeout", final: false });
-    this.#requests.fail(error, (method) => ["auth", "join", "heartbeat"].includes(method)); // a resume sends the others again
-    if (this.state === "open" || (this.state === "joined" && error.final)) this.#end(error);
-    else if (this.state === "joined") void this.#reconnect(error); // in any other state, the pending join handles the error
+    if (!hadSession && UNAUTHENTICATED.includes(code)) Object.assign(error, { reason: "timeout", final: false });
+    if (hadSession && code === 4504 && this.#mayReplaceItself) this.#replacement = error;
+    const isLost = (method: string) => (method === "heartbeat" ? hadSession : !silent && ["auth", "join"].includes(method));
+    this.#requests.fail(error, isLost); // a resume sends the others again
+    if (this.state === "open" || (hadSession && error.final && error !== this.#replacement)) this.#end(error);
+    else if (silent) this.#announceSilence(silent);
+    else if (hadSession) void this.#reconnect(error);
+    else if (error.reason !== "timeout") this.#reconnector?.wake(); // a pending join handles the error; a pause is for this node only
   }
 
-  async #reconnect(loss: ConnectionLost): Promise<void> {
+  /** Look for another socket after a missed heartbeat, and keep the current one. After a change of network, the node is not to blame. */
+  #onSilence(hasNetworkChanged: boolean): void {
+    if (this.#silent) this.#silent.hasAnswered = false;
+    if (this.#silent || !this.#socket) return;
+    const cancelAnnouncement = deadline(SILENCE_MS, () => this.#announceSilence());
+    [this.#silent, this.#socket] = [{ socket: this.#socket, url: this.url, hasAnswered: false, cancelAnnouncement }, null];
+    void this.#reconnect(new ConnectionLost(4003, "the server is silent"), !hasNetworkChanged);
+  }
+
+  /** Enter the state `reconnecting`, once the silence is more than a short stall of the node. */
+  #announceSilence(silent = this.#silent): void {
+    if (silent && this.state === "joined") this.#setState("reconnecting", silent.attempt);
+  }
+
+  /** Stop treating a socket as silent, and return that socket. */
+  #takeSilent(): Socket | undefined {
+    const silent = this.#silent;
+    this.#silent = null;
+    silent?.cancelAnnouncement();
+    return silent?.socket;
+  }
+
+  /** Give up the search for another socket, if there is one, and continue on the socket that was silent. */
+  #returnToSilent(): void {
+    if (!this.#silent) return;
+    this.#stopReconnecting();
+    this.#dropSocket(1000);
+    this.#route.current = this.#silent.url;
+    this.#socket = this.#takeSilent() ?? null;
+    if (this.state === "reconnecting") this.#setState("joined", { resumed: true });
+  }
+
+  #stopReconnecting(): void {
+    this.#reconnector?.wake();
+    this.#reconnector = null;
+    this.#opening?.abort();
+  }
+
+  async #reconnect(loss: ConnectionLost, isSilent = false): Promise<void> {
     let cause: Error = loss;
-    const reconnector = new Reconnector(loss, this.#route, (next) => this.#setState("reconnecting", next));
-    this.#wake = () => reconnector.wake();
-    for (;;) {
+    const onAttempt = (attempt: ReconnectAttempt) => {
+      if (this.#silent && this.state === "joined") this.#silent.attempt = attempt;
+      else this.#setState("reconnecting", attempt);
+    };
+    const reconnector = (this.#reconnector = new Reconnector(loss, this.#route, onAttempt, isSilent));
+    const isStopped = () => this.#reconnector !== reconnector;
+    while (!isStopped()) {
       try {
-        await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
+        if (!this.#socket) await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
         await this.#joinOrResume();
         return;
       } catch (error: any) {
+        if (isStopped()) return;
+        if (this.#silent?.hasAnswered) return this.#returnToSilent();
         cause = error;
         this.#route.sent(error);
-        if ((this.state as State) === "closed") return;
+        this.#announceSilence();
         const isFull = error.reason === "limit"; // another node may have space, or this one later
-        if (error.final || (error.retry === "never" && !isFull && !this.#route.refused())) return this.#end(error);
-        this.#dropSocket(1000);
+        const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
+        if (isStopped()) return; // a listener has left the room
+        if (error.retry === "same") await reconnector.pause(error.waitMs ?? undefined);
+        else this.#dropSocket(1000);
+        if (isFinal && this.#silent) await reconnector.pause(SILENCE_MS);
+        if (isFinal && !isStopped()) this.#end(error);
       }
     }
   }
@@ -424,8 +512,8 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#watchPage("removeEventListener");
     this.#setState("closed", { error });
     this.#rejectEnded(error);
-    this.#wake();
-    this.#opening?.abort();
+    this.#stopReconnecting();
+    this.#takeSilent()?.close(1000);
     this.#heartbeat.stop();
     const socket = this.#socket;
     this.#socket = null;
@@ -450,25 +538,29 @@ export class Palaver extends Emitter<ClientEvents> {
   // ---- messages
 
   #onMessage(socket: Socket, data: string): void {
-    if (socket !== this.#socket) return;
-    this.#heartbeat.onMessage();
+    if (!this.#isInUse(socket)) return;
+    if (socket === this.#silent?.socket) {
+      this.#silent.hasAnswered = true;
+      if (!this.#requests.messages.some(({ method }) => method === "join")) this.#returnToSilent();
+    }
+    if (socket !== this.#socket || !this.#silent) this.#heartbeat.onMessage();
     try {
       const parsed = JSON.parse(data);
       for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
-        if (socket !== this.#socket) return; // the previous message has closed the socket
+        if (!this.#isInUse(socket)) return; // the previous message has closed the socket
         if (message.method !== undefined) this.#onEvent(message.method, message.params ?? {});
         else this.#requests.settle(message);
       }
     } catch (error) {
       console.error("not a message of this protocol", error);
-      if (socket === this.#socket) this.#dropSocket(1002, "not a message of this protocol");
+      if (this.#isInUse(socket)) this.#dropSocket(1002, "not a message of this protocol", socket);
     }
   }
 
   #onEvent(type: string, params: any, replayed = false): void {
     if (params.seq !== undefined) {
       const hasGap = !replayed && (params.prev !== this.#seq || params.epoch !== this.room?.epoch);
-      if (hasGap) return this.#dropSocket(4010, "an event is missing");
+      if (hasGap) return this.#dropSocket(4010, "an event is missing", this.#silent?.socket);
       this.#seq = params.seq;
     }
     if (type === "peerLeft")
@@ -487,6 +579,7 @@ export class Palaver extends Emitter<ClientEvents> {
     const { name, attributes } = this.you ?? {};
     this.#joinParams = { ...this.#joinParams, room, ...(name && { name }), ...(attributes && { attributes }) };
     this.#ticket = null;
+    this.#returnToSilent();
     if (token) this.#credentials.storeForNewRoom(token);
     if (this.#socket?.readyState === OPEN) this.#socket.send(JSON.stringify({ jsonrpc: "2.0", method: "leave", params: {} }));
     this.#dropSocket(4010, "moved to another room");
@@ -494,6 +587,9 @@ export class Palaver extends Emitter<ClientEvents> {
 
   #onJoined(reply: JoinResult): void {
     [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
+    [this.#mayReplaceItself, this.#replacement] = [false, null];
+    this.#takeSilent()?.close(4003);
+    this.#requests.fail(new ConnectionLost(4003), (method) => method === "heartbeat");
     this.#route.setClusterUrls(reply.nodes ?? []);
     this.iceServers = (reply.iceServers ?? []) as RTCIceServer[];
     this.#hasDataChannels = reply.dataChannels ?? false;
@@ -509,7 +605,8 @@ export class Palaver extends Emitter<ClientEvents> {
     this.state = "joined"; // set before the events, because their listeners may send requests
     if (resumed && Array.isArray(reply.missed)) {
       this.#room.details = reply.room;
-      for (const { method, params } of reply.missed as { method: string; params: any }[]) this.#onEvent(method, params, true);
+      for (const { method, params } of reply.missed as { method: string; params: any }[])
+        if (!(params.seq <= this.#seq)) this.#onEvent(method, params, true); // the previous socket may have delivered some meanwhile
     } else {
       const changes = this.#room.replace(reply, !resumed);
       this.emit("snapshot", { fresh: !resumed });
@@ -519,7 +616,7 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#seq = reply.seq;
     for (const message of pending) this.#send(message);
     if (this.#credentials.isUnsent) void this.#credentials.renew(this); // `setToken` was called while the join was in flight
-    const onTimeout = () => this.#dropSocket(4003, "the server is silent");
+    const onTimeout = (timeoutMs: number) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
     this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
     this.emit("state", { state: "joined", resumed: Boolean(resumed) });
   }

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from urllib.parse import quote
 
 from palaver.client.errors import ConnectionLost
@@ -13,6 +13,8 @@ MAX_URLS = 8
 """Maximum number of node URLs accepted from one redirect or announcement."""
 MAX_ROOM_LENGTH = 128
 """Maximum length of a room's name, in characters. A longer name must fail in the join, with a clear error, not in the URL."""
+NODES_BEFORE_SILENT = 3
+"""Number of other nodes that are tried before a silent one. That node may be the only one that the client can reach."""
 
 
 def redirect_urls(reason: str, home: str) -> list[str]:
@@ -42,8 +44,9 @@ class NodeSelector:
     """Order of URLs for reconnecting. `home` is the URL given to `connect`. Call `lost`, then `next` before each attempt.
 
     If a node shuts down and names others, these come first, then home, then the node itself. After any other loss, the
-    node with the session comes first, then home. Other known nodes of the cluster come last. A round ends when `untried` is
-    empty; then the next one begins.
+    node with the session comes first, then home. Other known nodes of the cluster come last, in the order in which the node has
+    shuffled them for this client. A silent node comes after some others. A round ends when `untried` is empty; then the next one
+    begins.
     """
 
     def __init__(self, home: str) -> None:
@@ -60,11 +63,13 @@ class NodeSelector:
         """Store the URLs of nodes that could continue the session, announced by the current node."""
         self._cluster = [self.current, *_allowed_urls(nodes, self.home)]
 
-    def lost(self, error: ConnectionLost) -> None:
+    def lost(self, error: ConnectionLost, *, is_silent: bool = False) -> None:
         """Order the node URLs for reconnecting after a lost connection. Nodes that `error` names in a redirect come first."""
         redirects = redirect_urls(error.reason, self.home) if error.code == CloseCode.SHUTDOWN else []
         order = [*redirects, self.home, self.current] if redirects else [self.current, self.home]
         self._candidates = list(dict.fromkeys([*order, *self._cluster]))
+        if is_silent:
+            self._candidates.insert(NODES_BEFORE_SILENT, self._candidates.pop(0))
         self.untried = []
 
     def sent(self, error: ConnectionLost) -> bool:
@@ -74,9 +79,14 @@ class NodeSelector:
         self.lost(error)
         return True
 
+    def begin_round(self, pending: Collection[str] = ()) -> None:
+        """Begin a round of all URLs except those in `pending`."""
+        self.untried = [url for url in self._candidates if url not in pending]
+
     def next(self) -> str:
         """Select the URL for the next attempt and return it."""
-        self.untried = self.untried or list(self._candidates)
+        if not self.untried:
+            self.begin_round()
         self.current = self.untried.pop(0)
         return self.current
 

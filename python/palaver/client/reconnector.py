@@ -23,6 +23,8 @@ backoff (full jitter), which spreads the clients of a restarted node.
 """
 STAGGER_SECONDS = 0.3
 """Delay before the next node is tried in parallel, in seconds. A healthy node has usually answered by then."""
+REDIAL_SECONDS = 2.0
+"""Delay before the URLs that have failed are tried again while attempts at others are still open, in seconds."""
 KNOCK_SECONDS = 0.9
 """Interval at which a guest asks to be admitted to a locked room, in seconds."""
 RETRY_SECONDS = 3.0
@@ -41,15 +43,17 @@ reply."""
 T = TypeVar("T")
 
 
+def _requested_seconds(error: ClientError) -> float:
+    return float(error.data.get("afterMs") or 0) / 1000 if isinstance(error, RequestRefused) else 0.0
+
+
 def join_retry_seconds(error: ClientError, rng: random.Random) -> float | None:
     """Return the delay before a client with `wait=True` repeats a failed join, in seconds, or None if the error is permanent."""
-    requested = 0.0
     if isinstance(error, RequestRefused):
         if error.reason == "room_locked":
             return KNOCK_SECONDS if error.data.get("mode") == "knock" else None
         if error.retry == "never" or error.reason in REPORTED_AT_ONCE:
             return None
-        requested = float(error.data.get("afterMs") or 0) / 1000
     elif isinstance(error, ConnectionLost):
         is_refused = error.status is not None and error.status < 500 and error.status not in TRANSIENT_STATUSES
         if is_refused or not (error.reconnect or error.code in UNAUTHENTICATED):
@@ -58,7 +62,7 @@ def join_retry_seconds(error: ClientError, rng: random.Random) -> float | None:
             return min(error.retry_after, RETRY_AFTER_LIMIT_SECONDS) + rng.uniform(0, RETRY_SECONDS / 2)
     elif not isinstance(error, RequestTimeout):
         return None
-    return min(max(requested, rng.uniform(RETRY_SECONDS / 2, RETRY_SECONDS)), RETRY_LIMIT_SECONDS)
+    return min(max(_requested_seconds(error), rng.uniform(RETRY_SECONDS / 2, RETRY_SECONDS)), RETRY_LIMIT_SECONDS)
 
 
 @dataclass
@@ -81,16 +85,34 @@ class Reconnector:
         """Return a socket to the first node that answers. `cause` is the previous error. Raise ConnectionLost."""
         wait = 0.0
         if not self.nodes.untried:
-            wait = self._backoff(cause)
-            self.rounds += 1
+            is_delayed = isinstance(cause, RequestRefused) and cause.retry != "same"
+            wait = self.next_backoff() + (_requested_seconds(cause) if is_delayed else 0.0)
         url = self._next_url(cause, wait)
         await asyncio.sleep(wait)
         return await first_success(self._connection_attempts(url, cause), lambda late: late.socket.close())
 
-    def _connection_attempts(self, url: str, cause: ClientError) -> Iterator[Coroutine[Any, Any, SessionSocket]]:
-        yield self.connect(url)
-        while self.nodes.untried:
-            yield self.connect(self._next_url(cause, 0.0))
+    def _connection_attempts(
+        self, url: str, cause: ClientError
+    ) -> Iterator[Coroutine[Any, Any, SessionSocket] | float]:
+        """Yield the attempts of this round. While some are open, yield further rounds of the other URLs, each after a pause."""
+        pending: set[str] = set()
+
+        async def attempt(url: str) -> SessionSocket:
+            pending.add(url)
+            try:
+                return await self.connect(url)
+            finally:
+                pending.remove(url)
+
+        yield attempt(url)
+        while True:
+            while self.nodes.untried:
+                yield attempt(self._next_url(cause, 0.0))
+            if pending:
+                yield REDIAL_SECONDS
+            if not pending:
+                return
+            self.nodes.begin_round(pending)
 
     def _next_url(self, cause: ClientError, wait: float) -> str:
         url = self.nodes.next()
@@ -99,33 +121,46 @@ class Reconnector:
         self.on_attempt(Event("reconnecting", params))
         return url
 
-    def _backoff(self, cause: ClientError) -> float:
-        """Return the delay before the next round over all nodes, in seconds: random backoff plus any `afterMs` of `cause`."""
+    def next_backoff(self) -> float:
+        """Count a round, and return the random delay before it, in seconds."""
         max_jitter = FIRST_ATTEMPT_JITTER_SECONDS
         if self.rounds:
             doublings = min(self.rounds - 1, 32)  # a float overflows after 1,024 doublings
             max_jitter = min(BACKOFF_LIMIT_SECONDS, BACKOFF_SECONDS * 2**doublings)
-        requested_delay = float(cause.data.get("afterMs") or 0) / 1000 if isinstance(cause, RequestRefused) else 0.0
-        return requested_delay + self.rng.uniform(0, max_jitter)
+        self.rounds += 1
+        return self.rng.uniform(0, max_jitter)
 
 
-async def first_success(attempts: Iterator[Coroutine[Any, Any, T]], discard: Callable[[T], None]) -> T:
+def _stagger_seconds(count: int) -> float:
+    """Return the delay before a further attempt while `count` are open. Three silent nodes are more often busy than dead."""
+    return STAGGER_SECONDS * (1 if count < 3 else 5 * (count - 2))
+
+
+async def first_success(attempts: Iterator[Coroutine[Any, Any, T] | float], discard: Callable[[T], None]) -> T:
     """Race connection attempts as in Happy Eyeballs: start the next when one fails or is slow. Return the first result.
 
     The other attempts are cancelled, and results that they still produce are passed to `discard`. If all fail, raise the last
-    exception. `attempts` must not be empty.
+    exception. `attempts` must not be empty. A number among them is a pause in seconds, which ends when no attempt is running.
     """
+    now = asyncio.get_running_loop().time
     running: set[asyncio.Task[T]] = set()
     failure: Exception | None = None
+    paused_until = 0.0
     try:
         while True:
-            attempt = next(attempts, None)
-            if attempt is not None:
-                running.add(asyncio.create_task(attempt))
+            seconds: float | None = None
+            if running and (rest := paused_until - now()) > 0:
+                seconds = rest
+            elif isinstance(step := next(attempts, None), Coroutine):
+                running.add(asyncio.create_task(step))
+                seconds, paused_until = _stagger_seconds(len(running)), 0.0
+            elif step is not None:
+                paused_until = now() + step
+                continue
             elif not running:
                 assert failure is not None, "at least one attempt has run"
                 raise failure
-            for task in await _wait_for_first(running, None if attempt is None else STAGGER_SECONDS):
+            for task in await _wait_for_first(running, seconds):
                 running.remove(task)
                 error = task.exception()
                 if error is None:

@@ -13,6 +13,7 @@ import ssl
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -49,8 +50,17 @@ still acknowledges packets.
 """
 MIN_HEARTBEAT_TIMEOUT_SECONDS = 1.5
 """Minimum timeout of a heartbeat, in seconds. The timeout is four round-trip times if that is longer."""
+MAX_HEARTBEAT_TIMEOUT_SECONDS = 6.0
+"""Maximum timeout of a heartbeat, in seconds. The last round trip may have included a stall of the node."""
+SILENCE_SECONDS = 5.0
+"""Time that a silent socket gets to recover before the application is told of it, and before a refusal elsewhere ends the client,
+in seconds."""
+CONNECT_SECONDS = 10.0
+RECONNECT_TIMEOUT_FACTOR = 2
+"""Factor for the timeout of repeated connection attempts. A new attempt would start at the end of a busy node's queue."""
 READ_AFTER_STALL_SECONDS = 0.1
 """Time to read messages that arrived during a stall of the event loop, in seconds, before the node is considered silent."""
+SILENT_REASON = "the node does not respond"
 LOSSY_LABEL = "lossy"
 MAX_LOSSY_MESSAGE_BYTES = 16 * 1024
 """Maximum size of a message on the data channel, in bytes. Larger ones use the WebSocket, where errors get a reply."""
@@ -58,6 +68,18 @@ MAX_LOSSY_BUFFERED_BYTES = 64 * 1024
 """Size of the data channel's send buffer above which new messages are dropped, in bytes."""
 
 _log = logging.getLogger(__name__)
+
+
+@dataclass
+class SilentSocket:
+    """Socket of the session after its node has missed a heartbeat. The client uses it until another one has the session."""
+
+    connection: SessionSocket
+    announcement: asyncio.TimerHandle
+    has_answered: bool = False
+    """Whether a message has arrived since the last missed heartbeat."""
+    attempt: Event | None = None
+    """Latest attempt at another socket, which the application is not told of at first."""
 
 
 class Session:
@@ -93,6 +115,12 @@ class Session:
         self._headers = headers
         self._rng = chance
         self._socket: SessionSocket | None = None
+        """Socket that has the session, or on which the client joins or resumes."""
+        self._silent: SilentSocket | None = None
+        self._may_replace_itself = False
+        """Whether a resume was sent beside a silent socket. The node closes that socket with 4504, even if its reply is lost."""
+        self._replacement: ConnectionLost | None = None
+        """Such a close with 4504, which ends the client only if the session turns out to be gone."""
         self._sockets: set[SessionSocket] = set()
         self._requests = PendingRequests(traceparent, self._codec)
         self.peer_requests = PeerRequests(self.call)
@@ -135,7 +163,8 @@ class Session:
     async def _open_socket(self, url: str, tls: ssl.SSLContext | None) -> SessionSocket:
         connection = SessionSocket(url, self._on_message, self._on_socket_closed)
         room = self.join_params.get("room") or self._credentials.room
-        await connection.open(min(10.0, self._timeout), tls, self._headers, room)
+        factor = RECONNECT_TIMEOUT_FACTOR if self.is_waiting or self.room is not None else 1
+        await connection.open(factor * min(CONNECT_SECONDS, self._timeout), tls, self._headers, room)
         self._sockets.add(connection)
         return connection
 
@@ -191,13 +220,23 @@ class Session:
         if self._ticket is not None and self.room is not None:
             resume = {"ticket": self._ticket, "lastSeq": self.last_seq, "epoch": self.room.epoch}
             try:
-                await self.call_now("join", params | {"resume": resume}, self._on_joined)
+                await self._join(params | {"resume": resume})
                 return
             except RequestRefused as error:
-                if error.retry != "never":
+                if error.retry != "never" or (self._silent is not None and self._silent.has_answered):
                     raise
+                if self._replacement is not None:
+                    raise self._replacement from None
                 if self.url == self._ticket_url and error.reason == "not_found":  # another node may not know the ticket
                     self._ticket = None  # the ticket was used already, or has expired
+        await self._join(params)
+
+    async def _join(self, params: dict[str, Any]) -> None:
+        if self._socket is None:
+            raise ConnectionLost(1006)
+        if self._silent is not None:
+            self._may_replace_itself = True
+            self._announce_silence(self._silent)
         await self.call_now("join", params, self._on_joined)
 
     async def token(self) -> str:
@@ -220,7 +259,7 @@ class Session:
                 raise ConnectionLost(code, f"{method}: {cause}")
             request = self._requests.new(method, params)
             request.on_result = partial(self._apply_result, request)
-            if self.state != "reconnecting":
+            if self.state != "reconnecting" or self._silent is not None:
                 self._send(request)
             try:
                 return await self._requests.wait(request, deadline - now())
@@ -250,7 +289,7 @@ class Session:
 
         `on_result` gets the result before any later event is handled. `seconds` is the timeout.
         """
-        if self._socket is None:
+        if self._socket is None and self._silent is None:
             raise ConnectionLost(1006)
         request = self._requests.new(method, params)
         if on_result is not None:
@@ -267,8 +306,9 @@ class Session:
         for task in self._tasks.values():
             if task is not asyncio.current_task():
                 task.cancel()
-        if self._socket is not None:
-            self._socket.socket.close()
+        self._take_silent()
+        for connection in self._sockets:
+            connection.socket.close()
         cause = error or ConnectionLost(CloseCode.NORMAL, "you left")
         self._requests.fail(cause)
         self.peer_requests.close(cause)
@@ -290,6 +330,10 @@ class Session:
 
     def _on_joined(self, reply: dict[str, Any]) -> None:
         self._ticket, self._ticket_url = reply["session"]["ticket"], self.url
+        self._may_replace_itself, self._replacement = False, None
+        if (previous := self._take_silent()) is not None:
+            previous.socket.close(CloseCode.NO_PONG, SILENT_REASON)
+            self._requests.fail(ConnectionLost(CloseCode.NO_PONG), only=frozenset({"heartbeat"}))
         self._nodes.set_cluster_urls(reply.get("nodes") or ())
         missed = reply.get("missed")
         is_rejoin = self.room is not None
@@ -301,6 +345,8 @@ class Session:
         elif resumed and isinstance(missed, list):
             self.room.resumed(reply)
             changes = [Event.from_wire(wire["method"], wire.get("params", {})) for wire in missed]
+            # The previous socket may have delivered some of the events meanwhile.
+            changes = [event for event in changes if event.seq is None or event.seq > self.last_seq]
         else:
             if not resumed:
                 self._requests.fail(SessionLost("the session was lost, and the client joined the room again"))
@@ -329,7 +375,7 @@ class Session:
     async def _send_heartbeats(self, interval: float) -> None:
         """Send regular heartbeats, and an additional one when the node has been silent for a while.
 
-        Close the socket if no answer comes.
+        Look for another socket if no answer comes.
         """
         now = time.monotonic
         sent_at = now()
@@ -339,13 +385,15 @@ class Session:
                 await asyncio.sleep(due - now())
                 continue
             sent_at = now()
+            seconds = max(
+                MIN_HEARTBEAT_TIMEOUT_SECONDS, min(4 * (self.rtt_seconds or 0.0), MAX_HEARTBEAT_TIMEOUT_SECONDS)
+            )
             try:
-                await self._heartbeat(max(MIN_HEARTBEAT_TIMEOUT_SECONDS, 4 * (self.rtt_seconds or 0.0)))
+                await self._heartbeat(seconds)
             except RequestTimeout:
                 await asyncio.sleep(READ_AFTER_STALL_SECONDS)
                 if self._last_message_at < sent_at:
-                    self._abandon_socket(CloseCode.NO_PONG, "the node does not respond")
-                    return
+                    self._on_silence()
             except ClientError as error:
                 _log.debug("a heartbeat failed: %s", error)
 
@@ -368,14 +416,26 @@ class Session:
     # --- messages ---
 
     def _send(self, request: PendingRequest) -> None:
-        if self._socket is not None:
+        """Send a request on the socket that has the session, a `join` on the new one, and `leave` on both."""
+        if self._silent is not None and request.method != "join":
+            self._silent.connection.socket.send(request.message, self._codec.binary)
+        if self._socket is not None and (self._silent is None or request.method in ("join", "leave")):
             self._socket.socket.send(request.message, self._codec.binary)
 
+    @property
+    def _session_socket(self) -> SessionSocket | None:
+        return self._socket if self._silent is None else self._silent.connection
+
     def _on_message(self, connection: SessionSocket, data: bytes) -> None:
-        self._last_message_at = time.monotonic()
+        if connection is self._session_socket:
+            self._last_message_at = time.monotonic()
+            if self._silent is not None:
+                self._silent.has_answered = True
+                if all(request.method != "join" for request in self._requests):
+                    self._return_to_silent()
         try:
             for message in self._codec.decode(data):
-                if connection is not self._socket:
+                if connection not in (self._socket, self._session_socket):
                     return
                 self._handle_message(message)
         except (ValueError, KeyError, TypeError, AttributeError) as error:
@@ -423,6 +483,7 @@ class Session:
         you = self.room.you
         self.join_params |= {"room": event["room"], "name": you.name or None, "attributes": you.attributes}
         self._ticket = None
+        self._return_to_silent()
         if token := event.get("token"):
             self._credentials = Credentials(token)  # a token function would return tokens for the previous room
         if self._socket is not None:
@@ -432,59 +493,139 @@ class Session:
     # --- reconnecting ---
 
     def _abandon_socket(self, code: int, reason: str, *, is_move: bool = False) -> None:
-        """Close the current socket and handle the loss at once, without waiting for the close handshake."""
-        connection, self._socket = self._socket, None
-        if connection is not None:
+        """Close the socket of the session and handle the loss at once, without waiting for the close handshake."""
+        if (connection := self._session_socket) is not None:
             connection.socket.close(code, reason)
-            self._on_connection_lost(ConnectionLost(code, reason), is_move=is_move)
+            self._on_connection_lost(connection, ConnectionLost(code, reason), is_move=is_move)
 
     def _on_socket_closed(self, connection: SessionSocket, error: ConnectionLost) -> None:
         self._sockets.discard(connection)
+        if connection in (self._socket, self._session_socket):
+            self._on_connection_lost(connection, error)
+
+    def _on_connection_lost(self, connection: SessionSocket, error: ConnectionLost, *, is_move: bool = False) -> None:
+        silent = self._silent
         if connection is self._socket:
             self._socket = None
-            self._on_connection_lost(error)
-
-    def _on_connection_lost(self, error: ConnectionLost, *, is_move: bool = False) -> None:
+            if self.state == "open":
+                self.state = "new"
+                self._requests.fail(error)
+                return
+            if self.state != "joined" or silent is not None:  # the current attempt handles the error
+                self._requests.fail(error, only=SOCKET_BOUND_METHODS if silent is None else frozenset({"join"}))
+                return
+        self._take_silent()
         self._stop_task("heartbeats")
-        if self.state == "open":
-            self.state = "new"
-            self._requests.fail(error)
-        elif self.state == "joined" and (is_move or (error.reconnect and self._may_reconnect)):
+        if error.code == CloseCode.REPLACED and self._may_replace_itself:
+            self._replacement = error
+        if not (is_move or error is self._replacement or (error.reconnect and self._may_reconnect)):
+            self.end(error)
+        elif silent is None:
             self.state = "reconnecting"
             self._requests.fail(error, only=SOCKET_BOUND_METHODS)
             self._start_task("reconnecting", self._reconnect(error))
-        elif self.state == "joined":
-            self.end(error)
-        else:  # the current attempt handles the error
-            self._requests.fail(error, only=SOCKET_BOUND_METHODS)
+        else:
+            self._requests.fail(error, only=SOCKET_BOUND_METHODS - {"join"})
+            self._announce_silence(silent)
 
-    async def _reconnect(self, loss: ConnectionLost) -> None:
+    def _on_silence(self) -> None:
+        """Look for another socket after a missed heartbeat, and keep the current one."""
+        if self._silent is not None:
+            self._silent.has_answered = False
+        elif not self._may_reconnect:
+            self._abandon_socket(CloseCode.NO_PONG, SILENT_REASON)
+        elif self._socket is not None:
+            timer = asyncio.get_running_loop().call_later(SILENCE_SECONDS, lambda: self._announce_silence(self._silent))
+            self._silent, self._socket = SilentSocket(self._socket, timer), None
+            loss = ConnectionLost(CloseCode.NO_PONG, SILENT_REASON)
+            self._start_task("reconnecting", self._reconnect(loss, is_silent=True))
+
+    def _announce_silence(self, silent: SilentSocket | None) -> None:
+        """Enter the state `reconnecting`, once the silence is more than a short stall of the node."""
+        if silent is not None and self.state == "joined":
+            self.state = "reconnecting"
+            if silent.attempt is not None:
+                self._emit(silent.attempt)
+
+    def _take_silent(self) -> SessionSocket | None:
+        """Stop treating a socket as silent, and return that socket."""
+        silent, self._silent = self._silent, None
+        if silent is None:
+            return None
+        silent.announcement.cancel()
+        return silent.connection
+
+    def _return_to_silent(self) -> None:
+        """Give up the search for another socket, if there is one, and continue on the socket that was silent."""
+        if (kept := self._take_silent()) is None:
+            return
+        self._tasks["reconnecting"].cancel()
+        for connection in self._sockets - {kept}:
+            connection.socket.close()
+        self._socket, self._nodes.current = kept, kept.url
+        if self.state == "reconnecting":
+            self.state = "joined"
+            self._emit(Event("resumed", {}))
+
+    def _on_attempt(self, attempt: Event) -> None:
+        if self._silent is not None and self.state == "joined":
+            self._silent.attempt = attempt
+        else:
+            self._emit(attempt)
+
+    async def _reconnect(self, loss: ConnectionLost, *, is_silent: bool = False) -> None:
         cause: ClientError = loss
-        self._nodes.lost(loss)
-        reconnector = Reconnector(self._nodes, self._connect, self._emit, self._rng)
+        self._nodes.lost(loss, is_silent=is_silent)
+        reconnector = Reconnector(self._nodes, self._connect, self._on_attempt, self._rng)
         while True:
             try:
-                self._use_socket(await reconnector.open(cause))
+                if self._socket is None:
+                    self._use_socket(await reconnector.open(cause))
                 await self.attempt()
                 return
-            except ConnectionLost as error:
-                cause, is_final = error, not error.reconnect and error.code not in UNAUTHENTICATED
-                self._nodes.sent(error)
-            except RequestRefused as error:
-                is_full = error.reason == "limit"  # another node may have space, or this one later
-                cause, is_final = error, error.retry == "never" and not is_full and not self._nodes.refused()
-            except RequestTimeout as error:
-                cause, is_final = error, False
+            except ClientError as error:
+                cause = error
             except Exception as error:  # The caller's token function may raise anything.
-                cause, is_final = ClientError(f"no attempt to reconnect: {error!r}"), False
+                cause = ClientError(f"no attempt to reconnect: {error!r}")
             if self.state == "closed":
                 return
-            if is_final:
-                self.end(cause)
+            if self._silent is not None and self._silent.has_answered:
+                self._return_to_silent()
                 return
+            self._announce_silence(self._silent)
+            if isinstance(cause, RequestRefused) and cause.retry == "same":
+                await self._wait_on_socket(reconnector.next_backoff() if cause.wait is None else cause.wait)
+                continue
             connection, self._socket = self._socket, None
             if connection is not None:
                 connection.socket.close()
+            if self._record_failure(cause):
+                if self._silent is not None:
+                    await asyncio.sleep(SILENCE_SECONDS)
+                self.end(cause)
+                return
+
+    def _record_failure(self, error: ClientError) -> bool:
+        """Update the order of nodes after a failed attempt, and return whether the failure is final."""
+        if isinstance(error, ConnectionLost):
+            self._nodes.sent(error)
+            return not error.reconnect and error.code not in UNAUTHENTICATED
+        if (
+            not isinstance(error, RequestRefused) or error.reason == "limit"
+        ):  # another node may have space, or this one later
+            return False
+        return error.retry == "never" and not self._nodes.refused()
+
+    async def _wait_on_socket(self, seconds: float) -> None:
+        """Wait before a refused join is repeated. Stop early if the node goes away, because the delay is for that node only."""
+        connection = self._socket
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                if connection is not None:
+                    await connection.closed.wait()
+                    if connection.close_error is not None and connection.close_error.code not in UNAUTHENTICATED:
+                        return
+                await self._ended.wait()
 
 
 def _quick_retry_seconds(error: ClientError, *, was_refused: bool) -> float | None:

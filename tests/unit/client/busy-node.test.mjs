@@ -120,3 +120,115 @@ test("an offer outlasts two timeouts of the media node", async (t) => {
   const [answer] = await Promise.all([client.call("sdpOffer", {}), pass(33_000)]);
   assert.deepEqual(answer, { sdp: "answer" });
 });
+
+const event = (method, seq, more) => ({ method, params: { epoch: 1, seq, prev: seq - 1, ...more } });
+const CAROL = event("peerJoined", 11, { peer: "carol", identity: "c" });
+
+/** A client whose node A has fallen silent, at the moment when it dials the first other address. */
+async function searching(t, nodes = [B], prepare = () => {}) {
+  const world = setUp(t, nodes);
+  await world.join();
+  prepare(world);
+  world.sockets[0].isFrozen = true;
+  await world.pass(5000, () => world.sockets.length > 1);
+  world.states.length = 0;
+  return world;
+}
+
+/** A client that has sent its resume to node B, which has not answered yet. */
+async function resuming(t) {
+  const world = await searching(t, [B], ({ answers }) => (answers.join = () => null));
+  await world.pass(100);
+  const [old, next] = world.sockets;
+  old.isFrozen = false;
+  return { ...world, old, next, answer: (reply) => next.receive({ id: next.requests[0].id, ...reply }) };
+}
+
+for (const [nodes, url] of [[[A, B], B], [[], A]])
+  test(`a client leaves a frozen socket for ${url} within 4.3 s, and repeats its request there`, async (t) => {
+    const { client, sockets, states, pass } = await searching(t, nodes);
+    const reply = client.call("echo");
+    await pass(1000, () => states.includes("joined"));
+    assert.ok(Date.now() <= 4300, `${Date.now()} ms`);
+    assert.deepEqual([await reply, client.url, states], [{}, url, ["reconnecting", "joined"]]);
+    assert.deepEqual(sockets.map(({ readyState }) => readyState), [3, 1]);
+  });
+
+test("a message before the resume cancels the search unnoticed, and the next silence starts another", async (t) => {
+  const { client, sockets, states, pass } = await searching(t, [B], ({ handshakeMs }) => (handshakeMs[A] = handshakeMs[B] = 5000));
+  await pass(3000);
+  sockets[0].receive(CAROL);
+  await pass(100);
+  assert.deepEqual([states, client.url, client.peers.size], [[], A, 1]);
+  assert.deepEqual(sockets.map(({ readyState }) => readyState), [1, 3, 3]);
+  await pass(10_000);
+  assert.deepEqual([states, client.url], [["reconnecting", "joined"], B]);
+});
+
+test("a resume survives the old socket's replacement, and repeats no event", async (t) => {
+  const { client, old, states, answer, joined, pass } = await resuming(t);
+  const seen = [];
+  for (const name of ["peerJoined", "peerLeft"]) client.on(name, () => seen.push(name));
+  const left = event("peerLeft", 12, { peer: "carol" });
+  old.receive([CAROL, left]);
+  old.close(4504);
+  await pass(50);
+  answer(joined({ resume: {} }, { seq: 13, missed: [CAROL, left, event("peerJoined", 13, { peer: "dan" })] }));
+  assert.deepEqual([seen, states, client.url], [["peerJoined", "peerLeft", "peerJoined"], ["reconnecting", "joined"], B]);
+});
+
+for (const reply of [refusal("not_found", "never"), refusal("unavailable", "same", { afterMs: 1 }), null])
+  test(`the old socket continues after ${reply?.error.message ?? "the loss of the new one"}`, async (t) => {
+    const { client, old, next, states, answer, pass } = await resuming(t);
+    old.receive(CAROL);
+    if (reply) answer(reply);
+    else next.close(1006);
+    await pass(100);
+    assert.deepEqual([states, client.url, next.methods, next.readyState], [["reconnecting", "joined"], A, ["join"], 3]);
+    assert.deepEqual(await client.call("echo"), {});
+  });
+
+test("a client that another one has replaced during its resume does not join again", async (t) => {
+  const { client, old, next, answer, pass } = await resuming(t);
+  old.close(4504);
+  await pass(50);
+  answer(refusal("not_found", "never"));
+  await pass(50);
+  assert.deepEqual([client.state, next.methods], ["closed", ["join"]]);
+});
+
+test("a final refusal ends the client only if its node stays silent", async (t) => {
+  const { client, pass } = await searching(t, [B], ({ answers }) => (answers.join = () => refusal("banned", "never")));
+  await pass(4000);
+  assert.equal(client.state, "reconnecting");
+  await pass(2000);
+  assert.equal(client.state, "closed");
+});
+
+/** Kill node A under a joined client. Return the times at which the client dials each address, in ms after the loss. */
+async function dialTimes(t, nodes, handshakes) {
+  const { client, sockets, handshakeMs, pass, join } = setUp(t, nodes);
+  await join();
+  Object.assign(handshakeMs, { [A]: -1 }, handshakes);
+  sockets[0].close(1006);
+  await pass(50);
+  await pass(30_000, () => client.state === "joined");
+  assert.equal(client.state, "joined");
+  return (url) => sockets.slice(1).filter((socket) => socket.url === url).map(({ dialedAt }) => dialedAt - sockets[1].dialedAt);
+}
+
+test("two dead addresses delay a client by 0.6 s", async (t) => {
+  const times = await dialTimes(t, [B, C, D], { [B]: Infinity, [C]: Infinity });
+  assert.deepEqual([B, C, D].map(times), [[0], [300], [600]]);
+});
+
+test("a client dials few of eight busy nodes, and none twice", async (t) => {
+  const nodes = [..."stuvwxyz"].map((name) => `ws://${name}/v1`);
+  const times = await dialTimes(t, nodes, Object.fromEntries(nodes.map((url) => [url, 2000])));
+  assert.deepEqual(nodes.flatMap(times), [0, 300, 600]);
+});
+
+test("an attempt stays in a busy node's queue while the lost node is tried again", async (t) => {
+  const times = await dialTimes(t, [B], { [B]: 15_000 });
+  assert.deepEqual([times(B), times(A).slice(0, 3)], [[0], [0, 2300, 4300]]);
+});

@@ -62,10 +62,13 @@ class Socket(WSListener):
         library = msgspec.msgpack if self.binary else msgspec.json
         request = library.decode(frame.get_payload_as_bytes())
         self.seen.append((request["method"], request["params"]))
-        result = self.node.answers[request["method"]](request["params"])
-        if result is not None:
+        self.last_id = request.get("id")
+        self.reply(self.last_id, self.node.answers[request["method"]](request["params"]))
+
+    def reply(self, id: int | None, result: Answer) -> None:
+        if result is not None and id is not None:
             answer = {"error": result.error} if isinstance(result, Refusal) else {"result": result}
-            self.send({"jsonrpc": "2.0", "id": request["id"], **answer})
+            self.send({"jsonrpc": "2.0", "id": id, **answer})
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:
         self.disconnected.set()

@@ -225,11 +225,11 @@ test("the client reconnects within five seconds when its node stops answering", 
   made[0].send = () => {}; // its machine takes what is sent, and nobody reads it
   const left = [];
   client.on("state", ({ state }) => left.push(state));
-  for (let ms = 0; ms < 5000 && made.length === 1; ms += 100) {
+  for (let ms = 0; ms < 5000 && left.length < 2; ms += 100) {
     t.mock.timers.tick(100);
     await turn();
   }
-  assert.deepEqual([made.length, left], [2, ["reconnecting"]]);
+  assert.deepEqual([made.length, left], [2, ["reconnecting", "joined"]]);
   t.mock.timers.reset();
   await client.leave();
 });

@@ -89,7 +89,7 @@ async def test_client_reconnects_without_backoff_after_a_close_without_a_redirec
 
 async def test_client_reconnect_backoff_starts_and_grows_after_all_nodes_were_tried(node: ScriptedNode) -> None:
     others = [refusing_address(), refusing_address()]
-    unavailable = Refusal("unavailable", "same")
+    unavailable = Refusal("unavailable", "elsewhere")
     node.answers["join"] = lambda _: unavailable if len(node.sockets) in (2, 3) else node.join(nodes=others)
     pauses, attempts = NoWait(), list[Event]()
     async with node.client(chance=pauses) as client:
@@ -196,3 +196,32 @@ async def test_offer_is_repeated_after_a_timeout_of_the_media_node(
     async with node.client() as client:
         await client.join("r")
         assert await client.call("sdpOffer") == {"sdp": "answer"}
+
+
+async def test_delay_between_connection_attempts_grows_once_three_are_open(monkeypatch: pytest.MonkeyPatch) -> None:
+    delays = []
+
+    async def wait_for_first(running, seconds):
+        delays.append(seconds)
+        return (await asyncio.wait(running, timeout=0.001))[0]
+
+    monkeypatch.setattr("palaver.client.reconnector._wait_for_first", wait_for_first)
+    assert await first_success(iter([hang(), hang(), hang(), hang(), succeed("e")]), lambda late: None) == "e"
+    assert delays[:4] == pytest.approx([0.3, 0.3, 1.5, 3])
+
+
+async def test_failed_address_is_dialed_again_while_a_slow_attempt_stays_open(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(race, "STAGGER_SECONDS", 0.001)
+    monkeypatch.setattr(race, "REDIAL_SECONDS", 0.001)
+    nodes, dialed = NodeSelector("ws://slow"), []
+    nodes.set_cluster_urls(["ws://restarting"])
+    nodes.lost(ConnectionLost(1006))
+
+    async def connect(url: str) -> str:
+        dialed.append(url)
+        return await (hang() if url == "ws://slow" else fail(url) if len(dialed) < 4 else succeed(url))
+
+    assert (
+        await Reconnector(nodes, connect, lambda event: None, NoWait()).open(ConnectionLost(1006)) == "ws://restarting"
+    )
+    assert dialed == ["ws://slow", *3 * ["ws://restarting"]]

@@ -1,12 +1,15 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
+exports.RECONNECT_MS = void 0;
 exports.openFirst = openFirst;
 const palaver_deadline_js_1 = require("./palaver-deadline.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_route_js_1 = require("./palaver-route.js");
 const SUBPROTOCOL = "palaver.v1";
 const CONNECT_MS = 10_000;
+exports.RECONNECT_MS = 20_000;
 const STAGGER_MS = 300;
+const staggerMs = (count) => STAGGER_MS * (count < 3 ? 1 : 5 * (count - 2));
 function createSocket(url, Socket, room) {
     try {
         return new Socket((0, palaver_route_js_1.withRoomHint)(url, room), [SUBPROTOCOL]);
@@ -15,7 +18,7 @@ function createSocket(url, Socket, room) {
         throw new palaver_errors_js_1.PalaverError(`${url} cannot be opened: ${error.message}`, "invalid_params");
     }
 }
-function open(url, signal, Socket, room) {
+function open(url, signal, Socket, timeoutMs, room) {
     return new Promise((resolve, reject) => {
         const socket = createSocket(url, Socket, room);
         const settle = () => {
@@ -30,34 +33,38 @@ function open(url, signal, Socket, room) {
             reject(Object.assign(new palaver_errors_js_1.ConnectionLost(code, text), detail));
         };
         const abort = () => fail(1006, "given up");
-        const cancelTimeout = (0, palaver_deadline_js_1.deadline)(CONNECT_MS, () => fail(1006, `nobody answers at ${url} in time`, { isSlow: true }));
+        const cancelTimeout = (0, palaver_deadline_js_1.deadline)(timeoutMs, () => fail(1006, `nobody answers at ${url} in time`, { isSlow: true }));
         signal.addEventListener("abort", abort);
         socket.onerror = () => fail(1006, "");
         socket.onopen = () => (settle(), resolve({ url, socket }));
         socket.onclose = ({ code, reason }) => fail(code, reason);
     });
 }
-function openFirst(urls, race, Socket = WebSocket, room) {
+function openFirst(steps, race, Socket = WebSocket, room, timeoutMs = CONNECT_MS, pending = new Set()) {
     return new Promise((resolve, reject) => {
-        let running = 0;
         let timer;
+        let isPaused = false;
         const next = (failure) => {
             clearTimeout(timer);
-            const step = race.signal.aborted ? null : urls.next();
+            const step = race.signal.aborted ? null : steps.next();
             if (!step || step.done) {
-                if (!running)
+                if (!pending.size)
                     reject(failure);
                 return;
             }
-            running++;
-            timer = setTimeout(next, STAGGER_MS, failure);
-            open(step.value, race.signal, Socket, room).then((first) => {
+            const { value } = step;
+            isPaused = typeof value === "number";
+            if (typeof value === "number")
+                return void (timer = setTimeout(next, value, failure));
+            timer = setTimeout(next, staggerMs(pending.add(value).size), failure);
+            open(value, race.signal, Socket, timeoutMs, room).then((first) => {
                 clearTimeout(timer);
                 resolve(first);
                 race.abort();
             }, (error) => {
-                running--;
-                next(error);
+                pending.delete(value);
+                if (!isPaused || !pending.size)
+                    next(error);
             });
         };
         next(new palaver_errors_js_1.ConnectionLost(1006, "given up"));

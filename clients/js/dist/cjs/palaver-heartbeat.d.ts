@@ -5,8 +5,8 @@ export declare const NETWORK_CHANGED_MS = 500;
 export declare const MEDIA_STOPPED_MS = 700;
 export declare class Heartbeat {
     #private;
-    /** Call `send` every `intervalMs`, and earlier on a quiet socket. Call `onTimeout` if no message follows a heartbeat in time. */
-    start(intervalMs: number, send: () => void, onTimeout: () => void, rttMs: () => number): void;
+    /** Call `send` every `intervalMs`, and earlier on a quiet socket. Call `onTimeout` whenever no message follows a heartbeat in time. */
+    start(intervalMs: number, send: () => void, onTimeout: (timeoutMs: number) => void, rttMs: () => number): void;
     onMessage(): void;
     /** Send a heartbeat now, as after a network change, and wait `timeoutMs` for any message from the node. */
     probe(timeoutMs?: number): void;

@@ -4,6 +4,7 @@ exports.Heartbeat = exports.MEDIA_STOPPED_MS = exports.NETWORK_CHANGED_MS = void
 const palaver_deadline_js_1 = require("./palaver-deadline.js");
 const IDLE_MS = 2500;
 const TIMEOUT_MS = 1500;
+const TIMEOUT_LIMIT_MS = 6000;
 exports.NETWORK_CHANGED_MS = 500;
 exports.MEDIA_STOPPED_MS = 700;
 const GRACE_MS = 100;
@@ -22,7 +23,12 @@ class Heartbeat {
                 this.#cancelTimeout?.();
             else if (this.#cancelTimeout)
                 return;
-            this.#cancelTimeout = (0, palaver_deadline_js_1.deadline)(Math.max(timeoutMs, 4 * rttMs()), () => (this.#cancelTimeout = (0, palaver_deadline_js_1.deadline)(GRACE_MS, onTimeout)));
+            const expire = () => {
+                this.#cancelTimeout = null;
+                onTimeout(timeoutMs);
+            };
+            const waitMs = Math.min(Math.max(timeoutMs, 4 * rttMs()), TIMEOUT_LIMIT_MS);
+            this.#cancelTimeout = (0, palaver_deadline_js_1.deadline)(waitMs, () => (this.#cancelTimeout = (0, palaver_deadline_js_1.deadline)(GRACE_MS, expire)));
         };
         const leftMs = () => Math.min(Math.max(this.#receivedAt, sentAt) + Math.min(IDLE_MS, intervalMs), sentAt + intervalMs) - Date.now();
         const schedule = () => {

@@ -19,9 +19,12 @@ export declare class Reconnector {
     #private;
     private readonly route;
     private readonly onAttempt;
-    /** End the current backoff delay early, as after a network change. */
+    /** End the current pause early, as after a network change. */
     wake: () => void;
-    constructor(loss: ConnectionLost, route: Route, onAttempt: (attempt: ReconnectAttempt) => void);
+    /** With `isSilent`, the current node has stopped answering, so other nodes come first. */
+    constructor(loss: ConnectionLost, route: Route, onAttempt: (attempt: ReconnectAttempt) => void, isSilent?: boolean);
+    /** Wait for `ms`, by default for the next backoff, or until `wake` is called. */
+    pause(ms?: number): Promise<void>;
     /**
      * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
      * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `room` is the hint for the node.

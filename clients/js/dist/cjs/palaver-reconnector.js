@@ -7,6 +7,7 @@ const palaver_happy_eyeballs_js_1 = require("./palaver-happy-eyeballs.js");
 const INITIAL_JITTER_MS = 100;
 const BACKOFF_MS = 500;
 const BACKOFF_LIMIT_MS = 10_000;
+const REDIAL_MS = 2000;
 const KNOCK_MS = 900;
 const RETRY_MS = 3000;
 const RETRY_LIMIT_MS = 10_000;
@@ -35,23 +36,26 @@ class Reconnector {
     wake = () => { };
     #attempt = 0;
     #round = 0;
-    constructor(loss, route, onAttempt) {
+    constructor(loss, route, onAttempt, isSilent = false) {
         this.route = route;
         this.onAttempt = onAttempt;
-        route.lost(loss);
+        route.lost(loss, isSilent);
+    }
+    pause(ms = this.#nextBackoffMs()) {
+        return new Promise((resolve) => {
+            const timer = setTimeout(resolve, ms);
+            this.wake = () => (clearTimeout(timer), resolve());
+        });
     }
     async open(cause, race, Socket, room) {
         const isNewRound = !this.route.untried.length;
         const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
         const url = this.#next(cause, waitMs);
-        if (isNewRound) {
-            const afterMs = cause instanceof palaver_errors_js_1.RequestRefused ? cause.data.afterMs ?? 0 : 0;
-            await new Promise((resolve) => {
-                const timer = setTimeout(resolve, waitMs + afterMs);
-                this.wake = () => (clearTimeout(timer), resolve());
-            });
-        }
-        return (0, palaver_happy_eyeballs_js_1.openFirst)(this.#urls(url, cause), race, Socket, room);
+        const afterMs = cause instanceof palaver_errors_js_1.RequestRefused && cause.retry !== "same" ? cause.data.afterMs ?? 0 : 0;
+        if (isNewRound && !race.signal.aborted)
+            await this.pause(waitMs + afterMs);
+        const pending = new Set();
+        return (0, palaver_happy_eyeballs_js_1.openFirst)(this.#steps(url, cause, pending), race, Socket, room, palaver_happy_eyeballs_js_1.RECONNECT_MS, pending);
     }
     #nextBackoffMs() {
         const longest = this.#round ? Math.min(BACKOFF_LIMIT_MS, BACKOFF_MS * 2 ** (this.#round - 1)) : INITIAL_JITTER_MS;
@@ -63,10 +67,16 @@ class Reconnector {
         this.onAttempt({ attempt: this.#attempt++, waitMs, error, url });
         return url;
     }
-    *#urls(first, cause) {
+    *#steps(first, cause, pending) {
         yield first;
-        while (this.route.untried.length)
-            yield this.#next(cause, 0);
+        do {
+            while (this.route.untried.length)
+                yield this.#next(cause, 0);
+            if (pending.size)
+                yield REDIAL_MS;
+            if (pending.size)
+                this.route.beginRound(pending);
+        } while (pending.size);
     }
 }
 exports.Reconnector = Reconnector;

@@ -19,8 +19,9 @@ export declare function withRoomHint(url: string, room: unknown): string;
  * then `next` before each attempt.
  *
  * A node that shuts down names other nodes: the client tries the named nodes first, then the configured address `home`, then the node that
- * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last. When
- * all addresses have been tried, the next round begins.
+ * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last, in
+ * the order in which the node has shuffled them for this client. A silent node comes after some others. When all addresses have been tried,
+ * the next round begins.
  */
 export declare class Route {
     #private;
@@ -32,9 +33,11 @@ export declare class Route {
     constructor(home: string);
     /** Record that the current node has the session, and that `nodes` are the other members of its cluster. */
     setClusterUrls(nodes: readonly string[]): void;
-    lost({ code, message }: CloseCause): void;
+    lost({ code, message }: CloseCause, isSilent?: boolean): void;
     /** Follow a redirect, which is a close with code 4001 that names other nodes. Return whether the error was a redirect. */
     sent(error: CloseCause): boolean;
+    /** Begin a round of all addresses except those in `pending`. */
+    beginRound(pending?: ReadonlySet<string>): void;
     next(): string;
     /**
      * Stop trying the current node because it has refused the client permanently. The other nodes of its cluster are skipped too.

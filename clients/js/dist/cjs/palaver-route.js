@@ -5,6 +5,7 @@ exports.alternatives = alternatives;
 exports.withRoomHint = withRoomHint;
 const palaver_text_js_1 = require("./palaver-text.js");
 const MAX_ROOM_LENGTH = 128;
+const NODES_BEFORE_SILENT = 3;
 const allowedUrls = (urls, home) => urls.filter((url) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(url));
 function alternatives(reason, home) {
     return allowedUrls(reason.split(" "), home);
@@ -27,10 +28,12 @@ class Route {
     setClusterUrls(nodes) {
         this.#cluster = [this.current, ...allowedUrls(nodes, this.home)];
     }
-    lost({ code, message }) {
+    lost({ code, message }, isSilent = false) {
         const suggested = code === 4001 ? alternatives(message, this.home) : [];
         const order = suggested.length ? [...suggested, this.home, this.current] : [this.current, this.home];
         this.#candidates = [...new Set([...order, ...this.#cluster])];
+        if (isSilent)
+            this.#candidates.splice(NODES_BEFORE_SILENT, 0, ...this.#candidates.splice(0, 1));
         this.untried = [];
     }
     sent(error) {
@@ -39,9 +42,12 @@ class Route {
         this.lost(error);
         return true;
     }
+    beginRound(pending) {
+        this.untried = this.#candidates.filter((url) => !pending?.has(url));
+    }
     next() {
         if (!this.untried.length)
-            this.untried = [...this.#candidates];
+            this.beginRound();
         this.current = this.untried.shift() ?? this.home;
         return this.current;
     }

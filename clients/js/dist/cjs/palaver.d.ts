@@ -107,7 +107,7 @@ export declare class Palaver extends Emitter<ClientEvents> {
     say(data: unknown, { topic, ...delivery }?: Saying): Promise<string>;
     /** Add the data channel for lossy messages to a new connection with the SFU, if the SFU supports it. Used by `MediaNodeCall`. */
     carryLossy(pc: RTCPeerConnection): void;
-    /** Send a heartbeat with a short timeout, and reconnect if the node does not reply. Used by calls when incoming RTP stops. */
+    /** Send a heartbeat with a short timeout, and look for another node if there is no reply. Used by calls when incoming RTP stops. */
     checkSocket(): void;
     /**
      * Call a method that another participant provides with `answer`, and return the result. The method runs at most once. Reject with

@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Palaver = exports.RequestRefused = exports.PeerRefused = exports.PalaverError = exports.Emitter = exports.ConnectionLost = void 0;
 const palaver_credentials_js_1 = require("./palaver-credentials.js");
+const palaver_deadline_js_1 = require("./palaver-deadline.js");
 const palaver_emitter_js_1 = require("./palaver-emitter.js");
 Object.defineProperty(exports, "Emitter", { enumerable: true, get: function () { return palaver_emitter_js_1.Emitter; } });
 const palaver_errors_js_1 = require("./palaver-errors.js");
@@ -26,6 +27,7 @@ const PEER_REQUEST_MS = 10_000;
 const UNAUTHENTICATED = [4501, 4505];
 const MAX_REDIRECTS = 4;
 const WAITING_TOKEN_MS = 20_000;
+const SILENCE_MS = 5000;
 class Palaver extends palaver_emitter_js_1.Emitter {
     state = "idle";
     iceServers = [];
@@ -33,6 +35,10 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     limits = {};
     #WebSocket;
     #socket = null;
+    #silent = null;
+    #mayReplaceItself = false;
+    #replacement = null;
+    #reconnector = null;
     #requests = new palaver_requests_js_1.PendingRequests();
     #room = new palaver_room_js_1.Room();
     #peerRequests = new palaver_peer_requests_js_1.PeerRequests((params, options) => this.call("sendMessage", params, options));
@@ -46,9 +52,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #credentials = new palaver_credentials_js_1.Credentials();
     #heartbeat = new palaver_heartbeat_js_1.Heartbeat();
     #opening = null;
-    #wake = () => { };
     #onNetworkChange = ({ type }) => {
-        this.#wake();
+        this.#reconnector?.wake();
         this.#heartbeat.probe(type === "online" || type === "offline" ? palaver_heartbeat_js_1.NETWORK_CHANGED_MS : undefined);
     };
     #onPageHide = (event) => {
@@ -107,7 +112,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 throw new palaver_errors_js_1.PalaverError(`${method}: ${cause}`, "wrong_state");
             }
             try {
-                return await this.#call(method, params, expiresAt - Date.now(), ["joined", "open"].includes(this.state), (result) => {
+                const maySend = ["joined", "open"].includes(this.state) || this.#silent !== null;
+                return await this.#call(method, params, expiresAt - Date.now(), maySend, (result) => {
                     this.#room.applyReply(method, params, result);
                     if (method === "refreshToken")
                         this.#credentials.storeRenewed(result.token ?? params.token);
@@ -165,9 +171,11 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             this.#send(message);
         return reply;
     }
-    #send(message) {
-        if (this.#socket?.readyState === OPEN)
-            this.#socket.send(message.text);
+    #send({ method, text }) {
+        const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
+        for (const socket of sockets)
+            if (socket?.readyState === OPEN)
+                socket.send(text);
     }
     async #sleep(ms) {
         let timer;
@@ -232,24 +240,36 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     async #connect(room = this.#joinParams?.room ?? this.#credentials.room) {
         if (this.#socket)
             return;
-        await this.#open((race) => (0, palaver_happy_eyeballs_js_1.openFirst)([this.url].values(), race, this.#WebSocket, room)).catch(async (lost) => {
+        const timeoutMs = this.state === "waiting" ? palaver_happy_eyeballs_js_1.RECONNECT_MS : undefined;
+        await this.#open((race) => (0, palaver_happy_eyeballs_js_1.openFirst)([this.url].values(), race, this.#WebSocket, room, timeoutMs)).catch(async (lost) => {
             throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await (0, palaver_errors_js_1.diagnoseHandshake)(lost, this.url) : lost;
         });
     }
     async #joinOrResume() {
-        const ticket = this.#ticket;
+        const [socket, ticket] = [this.#socket, this.#ticket];
         const call = this.room?.call;
         const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
         const params = { ...this.#joinParams, ...(call && { call }), token };
-        const join = (params) => this.#socket ? this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this)) : Promise.reject(new palaver_errors_js_1.ConnectionLost(1006));
+        const join = async (params) => {
+            if (!socket || socket !== this.#socket)
+                throw new palaver_errors_js_1.ConnectionLost(1006);
+            const reply = this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this));
+            if (this.#silent) {
+                this.#mayReplaceItself = true;
+                this.#announceSilence();
+            }
+            return reply;
+        };
         if (ticket) {
             const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
             try {
                 return await join({ ...params, resume, producers: undefined, offer: undefined });
             }
             catch (error) {
-                if (!(error instanceof palaver_errors_js_1.RequestRefused) || error.retry !== "never")
+                if (!(error instanceof palaver_errors_js_1.RequestRefused) || error.retry !== "never" || this.#silent?.hasAnswered)
                     throw error;
+                if (this.#replacement)
+                    throw this.#replacement;
                 if (this.url === this.#ticketIssuer && error.reason === "not_found")
                     this.#ticket = null;
             }
@@ -266,43 +286,110 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#route.current = url;
         this.#socket = socket;
         socket.onmessage = ({ data }) => this.#onMessage(socket, data);
-        socket.onclose = ({ code, reason }) => socket === this.#socket && this.#dropSocket(code, reason);
+        socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket);
     }
-    #dropSocket(code, text = "") {
-        const socket = this.#socket;
+    #isInUse(socket) {
+        return socket === this.#socket || socket === this.#silent?.socket;
+    }
+    #dropSocket(code, text = "", socket = this.#socket) {
         if (!socket)
             return;
-        this.#socket = null;
-        this.#heartbeat.stop();
+        const silent = socket === this.#silent?.socket ? this.#silent : null;
+        const hadSession = silent !== null || (this.state === "joined" && !this.#silent);
+        if (silent)
+            this.#takeSilent();
+        else
+            this.#socket = null;
+        if (hadSession)
+            this.#heartbeat.stop();
         socket.close(code >= 4000 ? code : 1000);
         const error = new palaver_errors_js_1.ConnectionLost(code, text);
-        if (UNAUTHENTICATED.includes(code) && this.state !== "joined")
+        if (!hadSession && UNAUTHENTICATED.includes(code))
             Object.assign(error, { reason: "timeout", final: false });
-        this.#requests.fail(error, (method) => ["auth", "join", "heartbeat"].includes(method));
-        if (this.state === "open" || (this.state === "joined" && error.final))
+        if (hadSession && code === 4504 && this.#mayReplaceItself)
+            this.#replacement = error;
+        const isLost = (method) => (method === "heartbeat" ? hadSession : !silent && ["auth", "join"].includes(method));
+        this.#requests.fail(error, isLost);
+        if (this.state === "open" || (hadSession && error.final && error !== this.#replacement))
             this.#end(error);
-        else if (this.state === "joined")
+        else if (silent)
+            this.#announceSilence(silent);
+        else if (hadSession)
             void this.#reconnect(error);
+        else if (error.reason !== "timeout")
+            this.#reconnector?.wake();
     }
-    async #reconnect(loss) {
+    #onSilence(hasNetworkChanged) {
+        if (this.#silent)
+            this.#silent.hasAnswered = false;
+        if (this.#silent || !this.#socket)
+            return;
+        const cancelAnnouncement = (0, palaver_deadline_js_1.deadline)(SILENCE_MS, () => this.#announceSilence());
+        [this.#silent, this.#socket] = [{ socket: this.#socket, url: this.url, hasAnswered: false, cancelAnnouncement }, null];
+        void this.#reconnect(new palaver_errors_js_1.ConnectionLost(4003, "the server is silent"), !hasNetworkChanged);
+    }
+    #announceSilence(silent = this.#silent) {
+        if (silent && this.state === "joined")
+            this.#setState("reconnecting", silent.attempt);
+    }
+    #takeSilent() {
+        const silent = this.#silent;
+        this.#silent = null;
+        silent?.cancelAnnouncement();
+        return silent?.socket;
+    }
+    #returnToSilent() {
+        if (!this.#silent)
+            return;
+        this.#stopReconnecting();
+        this.#dropSocket(1000);
+        this.#route.current = this.#silent.url;
+        this.#socket = this.#takeSilent() ?? null;
+        if (this.state === "reconnecting")
+            this.#setState("joined", { resumed: true });
+    }
+    #stopReconnecting() {
+        this.#reconnector?.wake();
+        this.#reconnector = null;
+        this.#opening?.abort();
+    }
+    async #reconnect(loss, isSilent = false) {
         let cause = loss;
-        const reconnector = new palaver_reconnector_js_1.Reconnector(loss, this.#route, (next) => this.#setState("reconnecting", next));
-        this.#wake = () => reconnector.wake();
-        for (;;) {
+        const onAttempt = (attempt) => {
+            if (this.#silent && this.state === "joined")
+                this.#silent.attempt = attempt;
+            else
+                this.#setState("reconnecting", attempt);
+        };
+        const reconnector = (this.#reconnector = new palaver_reconnector_js_1.Reconnector(loss, this.#route, onAttempt, isSilent));
+        const isStopped = () => this.#reconnector !== reconnector;
+        while (!isStopped()) {
             try {
-                await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
+                if (!this.#socket)
+                    await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
                 await this.#joinOrResume();
                 return;
             }
             catch (error) {
+                if (isStopped())
+                    return;
+                if (this.#silent?.hasAnswered)
+                    return this.#returnToSilent();
                 cause = error;
                 this.#route.sent(error);
-                if (this.state === "closed")
-                    return;
+                this.#announceSilence();
                 const isFull = error.reason === "limit";
-                if (error.final || (error.retry === "never" && !isFull && !this.#route.refused()))
-                    return this.#end(error);
-                this.#dropSocket(1000);
+                const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
+                if (isStopped())
+                    return;
+                if (error.retry === "same")
+                    await reconnector.pause(error.waitMs ?? undefined);
+                else
+                    this.#dropSocket(1000);
+                if (isFinal && this.#silent)
+                    await reconnector.pause(SILENCE_MS);
+                if (isFinal && !isStopped())
+                    this.#end(error);
             }
         }
     }
@@ -313,8 +400,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#watchPage("removeEventListener");
         this.#setState("closed", { error });
         this.#rejectEnded(error);
-        this.#wake();
-        this.#opening?.abort();
+        this.#stopReconnecting();
+        this.#takeSilent()?.close(1000);
         this.#heartbeat.stop();
         const socket = this.#socket;
         this.#socket = null;
@@ -334,13 +421,19 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.emit("state", { state, ...detail });
     }
     #onMessage(socket, data) {
-        if (socket !== this.#socket)
+        if (!this.#isInUse(socket))
             return;
-        this.#heartbeat.onMessage();
+        if (socket === this.#silent?.socket) {
+            this.#silent.hasAnswered = true;
+            if (!this.#requests.messages.some(({ method }) => method === "join"))
+                this.#returnToSilent();
+        }
+        if (socket !== this.#socket || !this.#silent)
+            this.#heartbeat.onMessage();
         try {
             const parsed = JSON.parse(data);
             for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
-                if (socket !== this.#socket)
+                if (!this.#isInUse(socket))
                     return;
                 if (message.method !== undefined)
                     this.#onEvent(message.method, message.params ?? {});
@@ -350,15 +443,15 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         }
         catch (error) {
             console.error("not a message of this protocol", error);
-            if (socket === this.#socket)
-                this.#dropSocket(1002, "not a message of this protocol");
+            if (this.#isInUse(socket))
+                this.#dropSocket(1002, "not a message of this protocol", socket);
         }
     }
     #onEvent(type, params, replayed = false) {
         if (params.seq !== undefined) {
             const hasGap = !replayed && (params.prev !== this.#seq || params.epoch !== this.room?.epoch);
             if (hasGap)
-                return this.#dropSocket(4010, "an event is missing");
+                return this.#dropSocket(4010, "an event is missing", this.#silent?.socket);
             this.#seq = params.seq;
         }
         if (type === "peerLeft")
@@ -378,6 +471,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         const { name, attributes } = this.you ?? {};
         this.#joinParams = { ...this.#joinParams, room, ...(name && { name }), ...(attributes && { attributes }) };
         this.#ticket = null;
+        this.#returnToSilent();
         if (token)
             this.#credentials.storeForNewRoom(token);
         if (this.#socket?.readyState === OPEN)
@@ -386,6 +480,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     #onJoined(reply) {
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
+        [this.#mayReplaceItself, this.#replacement] = [false, null];
+        this.#takeSilent()?.close(4003);
+        this.#requests.fail(new palaver_errors_js_1.ConnectionLost(4003), (method) => method === "heartbeat");
         this.#route.setClusterUrls(reply.nodes ?? []);
         this.iceServers = (reply.iceServers ?? []);
         this.#hasDataChannels = reply.dataChannels ?? false;
@@ -402,7 +499,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         if (resumed && Array.isArray(reply.missed)) {
             this.#room.details = reply.room;
             for (const { method, params } of reply.missed)
-                this.#onEvent(method, params, true);
+                if (!(params.seq <= this.#seq))
+                    this.#onEvent(method, params, true);
         }
         else {
             const changes = this.#room.replace(reply, !resumed);
@@ -417,7 +515,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             this.#send(message);
         if (this.#credentials.isUnsent)
             void this.#credentials.renew(this);
-        const onTimeout = () => this.#dropSocket(4003, "the server is silent");
+        const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === palaver_heartbeat_js_1.NETWORK_CHANGED_MS);
         this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
         this.emit("state", { state: "joined", resumed: Boolean(resumed) });
     }

@@ -4,8 +4,12 @@ import { ConnectionLost, PalaverError } from "./palaver-errors.js";
 import { withRoomHint } from "./palaver-route.js";
 const SUBPROTOCOL = "palaver.v1";
 const CONNECT_MS = 10_000;
+/** Timeout of a repeated connection attempt, in ms. Starting again would put the client at the end of a busy node's queue. */
+export const RECONNECT_MS = 20_000;
 /** Delay before the next connection attempt starts in parallel, in ms. A reachable server usually answers sooner. */
 const STAGGER_MS = 300;
+/** Return the delay before a further attempt while `count` are open, in ms. Three silent nodes are more often busy than dead. */
+const staggerMs = (count) => STAGGER_MS * (count < 3 ? 1 : 5 * (count - 2));
 /** Create a WebSocket. Throw PalaverError for an invalid or forbidden address, such as `ws:` on a page from `https:`. */
 function createSocket(url, Socket, room) {
     try {
@@ -16,7 +20,7 @@ function createSocket(url, Socket, room) {
     }
 }
 /** Open one WebSocket. `signal` aborts the attempt, but has no effect on an open socket. */
-function open(url, signal, Socket, room) {
+function open(url, signal, Socket, timeoutMs, room) {
     return new Promise((resolve, reject) => {
         const socket = createSocket(url, Socket, room);
         const settle = () => {
@@ -31,7 +35,7 @@ function open(url, signal, Socket, room) {
             reject(Object.assign(new ConnectionLost(code, text), detail));
         };
         const abort = () => fail(1006, "given up");
-        const cancelTimeout = deadline(CONNECT_MS, () => fail(1006, `nobody answers at ${url} in time`, { isSlow: true }));
+        const cancelTimeout = deadline(timeoutMs, () => fail(1006, `nobody answers at ${url} in time`, { isSlow: true }));
         signal.addEventListener("abort", abort);
         socket.onerror = () => fail(1006, ""); // Node 20 sends no `close` after a refused handshake
         socket.onopen = () => (settle(), resolve({ url, socket }));
@@ -39,32 +43,38 @@ function open(url, signal, Socket, room) {
     });
 }
 /**
- * Open a WebSocket to the first of `urls` that answers. The next attempt starts when one fails, or after `STAGGER_MS` without an answer.
- * Reject with the last error if all attempts fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
+ * Open a WebSocket to the first address in `steps` that answers. The next attempt starts when one fails, or after `staggerMs` without an
+ * answer. A number in `steps` is a pause in ms, which ends early if all attempts have failed. Reject with the last error if all attempts
+ * fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
- * `urls` must not be empty. The caller must set the listeners of the socket at once. `room` is added to each address as a hint.
+ * `steps` must start with an address. The caller must set the listeners of the socket at once. `room` is added to each address as a hint.
+ * `pending` receives the addresses of the open attempts.
  */
-export function openFirst(urls, race, Socket = WebSocket, room) {
+export function openFirst(steps, race, Socket = WebSocket, room, timeoutMs = CONNECT_MS, pending = new Set()) {
     return new Promise((resolve, reject) => {
-        let running = 0;
         let timer;
+        let isPaused = false;
         const next = (failure) => {
             clearTimeout(timer);
-            const step = race.signal.aborted ? null : urls.next();
+            const step = race.signal.aborted ? null : steps.next();
             if (!step || step.done) {
-                if (!running)
+                if (!pending.size)
                     reject(failure);
                 return;
             }
-            running++;
-            timer = setTimeout(next, STAGGER_MS, failure);
-            open(step.value, race.signal, Socket, room).then((first) => {
+            const { value } = step;
+            isPaused = typeof value === "number";
+            if (typeof value === "number")
+                return void (timer = setTimeout(next, value, failure));
+            timer = setTimeout(next, staggerMs(pending.add(value).size), failure);
+            open(value, race.signal, Socket, timeoutMs, room).then((first) => {
                 clearTimeout(timer);
                 resolve(first);
                 race.abort();
             }, (error) => {
-                running--;
-                next(error);
+                pending.delete(value);
+                if (!isPaused || !pending.size)
+                    next(error);
             });
         };
         next(new ConnectionLost(1006, "given up"));

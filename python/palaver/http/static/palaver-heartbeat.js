@@ -4,6 +4,8 @@ import { deadline } from "./palaver-deadline.js";
 const IDLE_MS = 2500;
 /** Minimum timeout for the reply to a heartbeat, in ms. On a slow network the timeout is four times the last round-trip time. */
 const TIMEOUT_MS = 1500;
+/** Maximum timeout for the reply to a heartbeat, in ms. The last round trip may have included a stall of the node. */
+const TIMEOUT_LIMIT_MS = 6000;
 /** Heartbeat timeout after a network change, in ms. The socket is probably dead, and a needless resume costs little. */
 export const NETWORK_CHANGED_MS = 500;
 /** Heartbeat timeout after incoming RTP has stopped, in ms. Longer than `NETWORK_CHANGED_MS`, because the server may only have stalled. */
@@ -15,7 +17,7 @@ export class Heartbeat {
     #probe = (_timeoutMs) => { };
     #receivedAt = 0;
     #cancelTimeout = null;
-    /** Call `send` every `intervalMs`, and earlier on a quiet socket. Call `onTimeout` if no message follows a heartbeat in time. */
+    /** Call `send` every `intervalMs`, and earlier on a quiet socket. Call `onTimeout` whenever no message follows a heartbeat in time. */
     start(intervalMs, send, onTimeout, rttMs) {
         this.stop();
         let sentAt = Date.now();
@@ -26,7 +28,12 @@ export class Heartbeat {
                 this.#cancelTimeout?.();
             else if (this.#cancelTimeout)
                 return;
-            this.#cancelTimeout = deadline(Math.max(timeoutMs, 4 * rttMs()), () => (this.#cancelTimeout = deadline(GRACE_MS, onTimeout)));
+            const expire = () => {
+                this.#cancelTimeout = null;
+                onTimeout(timeoutMs);
+            };
+            const waitMs = Math.min(Math.max(timeoutMs, 4 * rttMs()), TIMEOUT_LIMIT_MS);
+            this.#cancelTimeout = deadline(waitMs, () => (this.#cancelTimeout = deadline(GRACE_MS, expire)));
         };
         const leftMs = () => Math.min(Math.max(this.#receivedAt, sentAt) + Math.min(IDLE_MS, intervalMs), sentAt + intervalMs) - Date.now();
         const schedule = () => {

@@ -2,6 +2,8 @@
 import { toWellFormed } from "./palaver-text.js";
 /** Maximum length of a room's name. A longer name must fail in the join, with a clear error, not in the URL. */
 const MAX_ROOM_LENGTH = 128;
+/** Number of other nodes that are tried before a silent one. That node may be the only one that the client can reach. */
+const NODES_BEFORE_SILENT = 3;
 const allowedUrls = (urls, home) => urls.filter((url) => (home.startsWith("wss:") ? /^wss:\/\// : /^wss?:\/\//).test(url));
 /**
  * Parse the node addresses in the reason of a close with code 4001 (shutdown), best first. If the configured address `home` is encrypted,
@@ -24,8 +26,9 @@ export function withRoomHint(url, room) {
  * then `next` before each attempt.
  *
  * A node that shuts down names other nodes: the client tries the named nodes first, then the configured address `home`, then the node that
- * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last. When
- * all addresses have been tried, the next round begins.
+ * shut down. After any other loss the client tries the node with the session, then `home`. Other known nodes of the cluster come last, in
+ * the order in which the node has shuffled them for this client. A silent node comes after some others. When all addresses have been tried,
+ * the next round begins.
  */
 export class Route {
     home;
@@ -44,10 +47,12 @@ export class Route {
     setClusterUrls(nodes) {
         this.#cluster = [this.current, ...allowedUrls(nodes, this.home)];
     }
-    lost({ code, message }) {
+    lost({ code, message }, isSilent = false) {
         const suggested = code === 4001 ? alternatives(message, this.home) : [];
         const order = suggested.length ? [...suggested, this.home, this.current] : [this.current, this.home];
         this.#candidates = [...new Set([...order, ...this.#cluster])];
+        if (isSilent)
+            this.#candidates.splice(NODES_BEFORE_SILENT, 0, ...this.#candidates.splice(0, 1));
         this.untried = [];
     }
     /** Follow a redirect, which is a close with code 4001 that names other nodes. Return whether the error was a redirect. */
@@ -57,9 +62,13 @@ export class Route {
         this.lost(error);
         return true;
     }
+    /** Begin a round of all addresses except those in `pending`. */
+    beginRound(pending) {
+        this.untried = this.#candidates.filter((url) => !pending?.has(url));
+    }
     next() {
         if (!this.untried.length)
-            this.untried = [...this.#candidates];
+            this.beginRound();
         this.current = this.untried.shift() ?? this.home;
         return this.current;
     }

@@ -13,9 +13,10 @@
  * same events, so listeners need no second code path. When a node shuts down, the client continues at another one.
  */
 import { Credentials } from "./palaver-credentials.js";
+import { deadline } from "./palaver-deadline.js";
 import { Emitter } from "./palaver-emitter.js";
 import { diagnoseHandshake, ConnectionLost, PalaverError, PeerRefused, RequestRefused } from "./palaver-errors.js";
-import { openFirst } from "./palaver-happy-eyeballs.js";
+import { openFirst, RECONNECT_MS } from "./palaver-happy-eyeballs.js";
 import { NETWORK_CHANGED_MS, Heartbeat, MEDIA_STOPPED_MS } from "./palaver-heartbeat.js";
 import { PeerRequests } from "./palaver-peer-requests.js";
 import { joinRetryMs, Reconnector } from "./palaver-reconnector.js";
@@ -39,6 +40,8 @@ const UNAUTHENTICATED = [4501, 4505];
 const MAX_REDIRECTS = 4;
 /** Time for which repeated joins reuse a token before the application's token function is called again, in ms. */
 const WAITING_TOKEN_MS = 20_000;
+/** Time that a silent socket gets to recover before the application is told of it, and before a refusal elsewhere ends the client, in ms. */
+const SILENCE_MS = 5000;
 /** Signaling client for one participant in one room. The session lasts until `leave`, or until the node closes it permanently. */
 export class Palaver extends Emitter {
     state = "idle";
@@ -48,7 +51,14 @@ export class Palaver extends Emitter {
     /** Limits of the room's node on what a call receives. Empty for a node before release 0.4.0. */
     limits = {};
     #WebSocket;
+    /** Socket that has the session, or on which the client joins or resumes. */
     #socket = null;
+    #silent = null;
+    /** Whether a resume was sent beside a silent socket. The node then closes that socket with 4504, even if its reply gets lost. */
+    #mayReplaceItself = false;
+    /** Such a close with 4504, which ends the client only if the session turns out to be gone. */
+    #replacement = null;
+    #reconnector = null;
     #requests = new PendingRequests();
     #room = new Room();
     #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
@@ -64,10 +74,9 @@ export class Palaver extends Emitter {
     #heartbeat = new Heartbeat();
     /** Controller that aborts the connection attempts in progress. */
     #opening = null;
-    #wake = () => { };
     /** Probe the socket after a change of network or page visibility, because the socket may be dead without a close event. */
     #onNetworkChange = ({ type }) => {
-        this.#wake();
+        this.#reconnector?.wake();
         this.#heartbeat.probe(type === "online" || type === "offline" ? NETWORK_CHANGED_MS : undefined);
     };
     /** Leave the room when the page closes. A page in the back/forward cache keeps its session, because the user may return. */
@@ -145,7 +154,8 @@ export class Palaver extends Emitter {
                 throw new PalaverError(`${method}: ${cause}`, "wrong_state");
             }
             try {
-                return await this.#call(method, params, expiresAt - Date.now(), ["joined", "open"].includes(this.state), (result) => {
+                const maySend = ["joined", "open"].includes(this.state) || this.#silent !== null;
+                return await this.#call(method, params, expiresAt - Date.now(), maySend, (result) => {
                     this.#room.applyReply(method, params, result);
                     if (method === "refreshToken")
                         this.#credentials.storeRenewed(result.token ?? params.token);
@@ -182,7 +192,7 @@ export class Palaver extends Emitter {
         if (this.#hasDataChannels)
             this.#unreliableChannel.open(pc);
     }
-    /** Send a heartbeat with a short timeout, and reconnect if the node does not reply. Used by calls when incoming RTP stops. */
+    /** Send a heartbeat with a short timeout, and look for another node if there is no reply. Used by calls when incoming RTP stops. */
     checkSocket() {
         this.#heartbeat.probe(MEDIA_STOPPED_MS);
     }
@@ -221,9 +231,12 @@ export class Palaver extends Emitter {
             this.#send(message);
         return reply;
     }
-    #send(message) {
-        if (this.#socket?.readyState === OPEN)
-            this.#socket.send(message.text);
+    /** Send a request on the socket that has the session, a `join` on the new one, and `leave` on both. */
+    #send({ method, text }) {
+        const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
+        for (const socket of sockets)
+            if (socket?.readyState === OPEN)
+                socket.send(text);
     }
     /** Wait for `ms`. Rejects at once when the client closes. */
     async #sleep(ms) {
@@ -294,25 +307,37 @@ export class Palaver extends Emitter {
     async #connect(room = this.#joinParams?.room ?? this.#credentials.room) {
         if (this.#socket)
             return;
-        await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, room)).catch(async (lost) => {
+        const timeoutMs = this.state === "waiting" ? RECONNECT_MS : undefined;
+        await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, room, timeoutMs)).catch(async (lost) => {
             // After a slow handshake, the diagnosis would only be further work for a busy node.
             throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await diagnoseHandshake(lost, this.url) : lost;
         });
     }
     async #joinOrResume() {
-        const ticket = this.#ticket;
+        const [socket, ticket] = [this.#socket, this.#ticket];
         const call = this.room?.call; // a room that has to be created again keeps its kind of call
         const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
         const params = { ...this.#joinParams, ...(call && { call }), token };
-        const join = (params) => this.#socket ? this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this)) : Promise.reject(new ConnectionLost(1006));
+        const join = async (params) => {
+            if (!socket || socket !== this.#socket)
+                throw new ConnectionLost(1006);
+            const reply = this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this));
+            if (this.#silent) {
+                this.#mayReplaceItself = true;
+                this.#announceSilence();
+            }
+            return reply;
+        };
         if (ticket) {
             const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
             try {
                 return await join({ ...params, resume, producers: undefined, offer: undefined }); // a resumed session keeps its media
             }
             catch (error) {
-                if (!(error instanceof RequestRefused) || error.retry !== "never")
+                if (!(error instanceof RequestRefused) || error.retry !== "never" || this.#silent?.hasAnswered)
                     throw error;
+                if (this.#replacement)
+                    throw this.#replacement;
                 // Another node may not know the ticket, which does not make it invalid at the node that issued it.
                 if (this.url === this.#ticketIssuer && error.reason === "not_found")
                     this.#ticket = null; // already used, or expired
@@ -330,44 +355,115 @@ export class Palaver extends Emitter {
         this.#route.current = url;
         this.#socket = socket;
         socket.onmessage = ({ data }) => this.#onMessage(socket, data);
-        socket.onclose = ({ code, reason }) => socket === this.#socket && this.#dropSocket(code, reason);
+        socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket);
     }
-    /** Close the current socket, if any, because it is lost or unusable. Then reconnect, or close the client if the loss is final. */
-    #dropSocket(code, text = "") {
-        const socket = this.#socket;
+    #isInUse(socket) {
+        return socket === this.#socket || socket === this.#silent?.socket;
+    }
+    /** Close a socket, by default the current one, because it is lost or unusable. Then reconnect, or close the client if the loss is final. */
+    #dropSocket(code, text = "", socket = this.#socket) {
         if (!socket)
             return;
-        this.#socket = null;
-        this.#heartbeat.stop();
+        const silent = socket === this.#silent?.socket ? this.#silent : null;
+        const hadSession = silent !== null || (this.state === "joined" && !this.#silent);
+        if (silent)
+            this.#takeSilent();
+        else
+            this.#socket = null;
+        if (hadSession)
+            this.#heartbeat.stop();
         socket.close(code >= 4000 ? code : 1000);
         const error = new ConnectionLost(code, text);
-        if (UNAUTHENTICATED.includes(code) && this.state !== "joined")
+        if (!hadSession && UNAUTHENTICATED.includes(code))
             Object.assign(error, { reason: "timeout", final: false });
-        this.#requests.fail(error, (method) => ["auth", "join", "heartbeat"].includes(method)); // a resume sends the others again
-        if (this.state === "open" || (this.state === "joined" && error.final))
+        if (hadSession && code === 4504 && this.#mayReplaceItself)
+            this.#replacement = error;
+        const isLost = (method) => (method === "heartbeat" ? hadSession : !silent && ["auth", "join"].includes(method));
+        this.#requests.fail(error, isLost); // a resume sends the others again
+        if (this.state === "open" || (hadSession && error.final && error !== this.#replacement))
             this.#end(error);
-        else if (this.state === "joined")
-            void this.#reconnect(error); // in any other state, the pending join handles the error
+        else if (silent)
+            this.#announceSilence(silent);
+        else if (hadSession)
+            void this.#reconnect(error);
+        else if (error.reason !== "timeout")
+            this.#reconnector?.wake(); // a pending join handles the error; a pause is for this node only
     }
-    async #reconnect(loss) {
+    /** Look for another socket after a missed heartbeat, and keep the current one. After a change of network, the node is not to blame. */
+    #onSilence(hasNetworkChanged) {
+        if (this.#silent)
+            this.#silent.hasAnswered = false;
+        if (this.#silent || !this.#socket)
+            return;
+        const cancelAnnouncement = deadline(SILENCE_MS, () => this.#announceSilence());
+        [this.#silent, this.#socket] = [{ socket: this.#socket, url: this.url, hasAnswered: false, cancelAnnouncement }, null];
+        void this.#reconnect(new ConnectionLost(4003, "the server is silent"), !hasNetworkChanged);
+    }
+    /** Enter the state `reconnecting`, once the silence is more than a short stall of the node. */
+    #announceSilence(silent = this.#silent) {
+        if (silent && this.state === "joined")
+            this.#setState("reconnecting", silent.attempt);
+    }
+    /** Stop treating a socket as silent, and return that socket. */
+    #takeSilent() {
+        const silent = this.#silent;
+        this.#silent = null;
+        silent?.cancelAnnouncement();
+        return silent?.socket;
+    }
+    /** Give up the search for another socket, if there is one, and continue on the socket that was silent. */
+    #returnToSilent() {
+        if (!this.#silent)
+            return;
+        this.#stopReconnecting();
+        this.#dropSocket(1000);
+        this.#route.current = this.#silent.url;
+        this.#socket = this.#takeSilent() ?? null;
+        if (this.state === "reconnecting")
+            this.#setState("joined", { resumed: true });
+    }
+    #stopReconnecting() {
+        this.#reconnector?.wake();
+        this.#reconnector = null;
+        this.#opening?.abort();
+    }
+    async #reconnect(loss, isSilent = false) {
         let cause = loss;
-        const reconnector = new Reconnector(loss, this.#route, (next) => this.#setState("reconnecting", next));
-        this.#wake = () => reconnector.wake();
-        for (;;) {
+        const onAttempt = (attempt) => {
+            if (this.#silent && this.state === "joined")
+                this.#silent.attempt = attempt;
+            else
+                this.#setState("reconnecting", attempt);
+        };
+        const reconnector = (this.#reconnector = new Reconnector(loss, this.#route, onAttempt, isSilent));
+        const isStopped = () => this.#reconnector !== reconnector;
+        while (!isStopped()) {
             try {
-                await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
+                if (!this.#socket)
+                    await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
                 await this.#joinOrResume();
                 return;
             }
             catch (error) {
+                if (isStopped())
+                    return;
+                if (this.#silent?.hasAnswered)
+                    return this.#returnToSilent();
                 cause = error;
                 this.#route.sent(error);
-                if (this.state === "closed")
-                    return;
+                this.#announceSilence();
                 const isFull = error.reason === "limit"; // another node may have space, or this one later
-                if (error.final || (error.retry === "never" && !isFull && !this.#route.refused()))
-                    return this.#end(error);
-                this.#dropSocket(1000);
+                const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
+                if (isStopped())
+                    return; // a listener has left the room
+                if (error.retry === "same")
+                    await reconnector.pause(error.waitMs ?? undefined);
+                else
+                    this.#dropSocket(1000);
+                if (isFinal && this.#silent)
+                    await reconnector.pause(SILENCE_MS);
+                if (isFinal && !isStopped())
+                    this.#end(error);
             }
         }
     }
@@ -378,8 +474,8 @@ export class Palaver extends Emitter {
         this.#watchPage("removeEventListener");
         this.#setState("closed", { error });
         this.#rejectEnded(error);
-        this.#wake();
-        this.#opening?.abort();
+        this.#stopReconnecting();
+        this.#takeSilent()?.close(1000);
         this.#heartbeat.stop();
         const socket = this.#socket;
         this.#socket = null;
@@ -401,13 +497,19 @@ export class Palaver extends Emitter {
     }
     // ---- messages
     #onMessage(socket, data) {
-        if (socket !== this.#socket)
+        if (!this.#isInUse(socket))
             return;
-        this.#heartbeat.onMessage();
+        if (socket === this.#silent?.socket) {
+            this.#silent.hasAnswered = true;
+            if (!this.#requests.messages.some(({ method }) => method === "join"))
+                this.#returnToSilent();
+        }
+        if (socket !== this.#socket || !this.#silent)
+            this.#heartbeat.onMessage();
         try {
             const parsed = JSON.parse(data);
             for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
-                if (socket !== this.#socket)
+                if (!this.#isInUse(socket))
                     return; // the previous message has closed the socket
                 if (message.method !== undefined)
                     this.#onEvent(message.method, message.params ?? {});
@@ -417,15 +519,15 @@ export class Palaver extends Emitter {
         }
         catch (error) {
             console.error("not a message of this protocol", error);
-            if (socket === this.#socket)
-                this.#dropSocket(1002, "not a message of this protocol");
+            if (this.#isInUse(socket))
+                this.#dropSocket(1002, "not a message of this protocol", socket);
         }
     }
     #onEvent(type, params, replayed = false) {
         if (params.seq !== undefined) {
             const hasGap = !replayed && (params.prev !== this.#seq || params.epoch !== this.room?.epoch);
             if (hasGap)
-                return this.#dropSocket(4010, "an event is missing");
+                return this.#dropSocket(4010, "an event is missing", this.#silent?.socket);
             this.#seq = params.seq;
         }
         if (type === "peerLeft")
@@ -447,6 +549,7 @@ export class Palaver extends Emitter {
         const { name, attributes } = this.you ?? {};
         this.#joinParams = { ...this.#joinParams, room, ...(name && { name }), ...(attributes && { attributes }) };
         this.#ticket = null;
+        this.#returnToSilent();
         if (token)
             this.#credentials.storeForNewRoom(token);
         if (this.#socket?.readyState === OPEN)
@@ -455,6 +558,9 @@ export class Palaver extends Emitter {
     }
     #onJoined(reply) {
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
+        [this.#mayReplaceItself, this.#replacement] = [false, null];
+        this.#takeSilent()?.close(4003);
+        this.#requests.fail(new ConnectionLost(4003), (method) => method === "heartbeat");
         this.#route.setClusterUrls(reply.nodes ?? []);
         this.iceServers = (reply.iceServers ?? []);
         this.#hasDataChannels = reply.dataChannels ?? false;
@@ -471,7 +577,8 @@ export class Palaver extends Emitter {
         if (resumed && Array.isArray(reply.missed)) {
             this.#room.details = reply.room;
             for (const { method, params } of reply.missed)
-                this.#onEvent(method, params, true);
+                if (!(params.seq <= this.#seq))
+                    this.#onEvent(method, params, true); // the previous socket may have delivered some meanwhile
         }
         else {
             const changes = this.#room.replace(reply, !resumed);
@@ -486,7 +593,7 @@ export class Palaver extends Emitter {
             this.#send(message);
         if (this.#credentials.isUnsent)
             void this.#credentials.renew(this); // `setToken` was called while the join was in flight
-        const onTimeout = () => this.#dropSocket(4003, "the server is silent");
+        const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
         this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
         this.emit("state", { state: "joined", resumed: Boolean(resumed) });
     }
