@@ -97,11 +97,12 @@ class ProcessCluster:
         state: str | None = None,
         more: str = "",
         python: Path | str = sys.executable,
+        **variables: str,
     ) -> ClusterNode:
         """Start a node. A previous node of this name must have ended.
 
         Nodes with the same `state` share a state directory. `more` is TOML for the settings, and `python` may belong to another
-        release.
+        release. `variables` are added to the environment.
         """
         others = [node for node in self.alive if node.name != name]
         seeds = ("--join", others[0].gossip) if join and others and others[0].gossip else ()
@@ -115,6 +116,7 @@ class ProcessCluster:
                 *("--set", f"http.admin_token={ADMIN_TOKEN}", *seeds, *self._flags, *flags),
                 python=python,
                 tolerates_stalls=self._tolerates_stalls,
+                **variables,
             )
         )
         node = self.nodes[name] = ClusterNode(name, process, process.where)

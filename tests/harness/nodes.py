@@ -16,7 +16,7 @@ from harness.plane import Client, Stage, make_plane
 from harness.simulated_media import SimulatedMediaNode, VirtualFuture, run_coroutine
 from harness.virtual_time import VirtualTime
 from palaver.ledger import MemoryBanStorage
-from palaver.links.port import NodeIncarnation
+from palaver.links.port import SIGN_OF_LIFE_SECONDS, NodeIncarnation
 from palaver.node.wiring import ClusterRoomDirectory
 from palaver.rooms.observer import Observer
 from palaver.rooms.turns import TurnScheduler
@@ -47,6 +47,8 @@ class Node:
         links = stage.network.join(_id(name), life)
         self.member: NodeIncarnation = links.me
         self.runs = True
+        self.is_loop_stalled = False
+        """Whether only the event loop is suspended, while gossip and media continue."""
         self._work_seconds = 0.0
         self.answer: RequestHandler = lambda request, reply: reply(503, b"")
         """Handler of admin requests from other nodes."""
@@ -99,6 +101,7 @@ class Node:
             answer=lambda request, reply: self.answer(request, reply),
             hand_off=self._hand_over if name in stage.workers else None,
             is_sibling=lambda member: name in stage.workers and member.node in map(_id, stage.workers),
+            is_running=lambda member: stage.gives_sign_of_life(member, name),
             name=name,
         )
         self.router.roster.set_location(*stage.locations.get(name, (DEFAULT_REGION, "")))
@@ -319,7 +322,7 @@ class Cluster(Stage):
     def kill(self, name: str, with_machine: bool = False) -> None:
         """Kill a node's process, which breaks its client connections. With its machine, data in flight are lost, too."""
         node = self.nodes[name]
-        node.runs = False
+        node.runs = node.is_loop_stalled = False
         (self.network.lose_machine if with_machine else self.network.kill)(node.member)
         for client in node.clients:
             client.closed = client.closed or (1006, "")
@@ -341,10 +344,25 @@ class Cluster(Stage):
         self.nodes[name].runs, self.nodes[name].unread = False, []
         self.network.stall(self.nodes[name].member)
 
+    def stall_loop(self, name: str) -> None:
+        """Block a node's event loop until `resume`. Its other threads continue."""
+        self.stop(name)
+        self.nodes[name].is_loop_stalled = True
+
+    def gives_sign_of_life(self, member: NodeIncarnation, to: str) -> bool:
+        return any(
+            node.member == member
+            and node.is_loop_stalled
+            and not any((node.name in side) != (to in side) for side in self._sides)
+            for node in self.nodes.values()
+        )
+
     def resume(self, name: str, clients_first: bool = False) -> None:
         """Continue a suspended node. `clients_first` decides whether it reads from clients or from links first."""
         node = self.nodes[name]
         unread, node.runs, node.unread = node.unread or [], True, None
+        if node.is_loop_stalled:  # its last sign of life counts a little longer
+            self.clock.later(SIGN_OF_LIFE_SECONDS, lambda: setattr(node, "is_loop_stalled", False))
         if not clients_first:
             self.network.resume(node.member)
         for each in unread:
@@ -458,7 +476,9 @@ class MediaCluster(Cluster):
 
     def _reach_engine(self, sender: str, receiver_id: str) -> SimulatedMediaNode | None:
         node = next(node for node in self.nodes.values() if node.member.node == receiver_id)
-        return node.engine if node.runs and not self.firewalled & {sender, node.name} else None
+        return (
+            node.engine if (node.runs or node.is_loop_stalled) and not self.firewalled & {sender, node.name} else None
+        )
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> None:
         run_coroutine(work)

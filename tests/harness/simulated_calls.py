@@ -156,4 +156,6 @@ class SimulatedMeeting:
         return {each.node for each in self._engines() if each.connected}
 
     def _engines(self) -> list[Any]:
-        return [node.engine for node in self.cluster.nodes.values() if node.runs and node.engine]
+        return [
+            node.engine for node in self.cluster.nodes.values() if (node.runs or node.is_loop_stalled) and node.engine
+        ]

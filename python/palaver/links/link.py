@@ -72,6 +72,11 @@ class Link:
         self._loop.add_reader(self._in, self._read)
         self._loop.add_reader(self._out, self._detect_peer_close)
 
+    @property
+    def is_quiet(self) -> bool:
+        """Whether the other side has missed a heartbeat."""
+        return self._silent_heartbeats > 2
+
     def figures(self) -> LinkTrafficStats:
         pipe = self.pipe
         return LinkTrafficStats(

@@ -21,6 +21,12 @@ HEARTBEAT_SECONDS: Final = 0.25
 SILENCE_SECONDS: Final = 1.5
 """Default and minimum of `cluster.link_timeout_seconds`, the time without any received data after which a link is closed. The
 other process has stalled, or the network is down."""
+SIGN_OF_LIFE_SECONDS: Final = 1.0
+"""Time for which a process counts as running after a sign of life from one of its other threads, in seconds. Shorter than
+SILENCE_SECONDS, so that a frozen process has ceased to count when its link ends."""
+MAX_STALL_SECONDS: Final = 10.0
+"""Time after the end of its link for which a running process keeps its media, in seconds. No track can be added, muted or removed
+there meanwhile."""
 
 
 class NodeIncarnation(Struct, frozen=True, order=True):

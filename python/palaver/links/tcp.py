@@ -11,9 +11,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import random
 import secrets
 import socket
+import time
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -23,7 +25,15 @@ from palaver.gossip.member import ClusterMember
 from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, configure_socket
 from palaver.links.link import Link
 from palaver.links.open_links import OpenLinks
-from palaver.links.port import HEARTBEAT_SECONDS, MAX_QUEUED_BYTES, LinkListener, NodeIncarnation, check_size
+from palaver.links.port import (
+    HEARTBEAT_SECONDS,
+    MAX_QUEUED_BYTES,
+    MAX_STALL_SECONDS,
+    SIGN_OF_LIFE_SECONDS,
+    LinkListener,
+    NodeIncarnation,
+    check_size,
+)
 from palaver.native import EncryptedLinkPipe
 
 log = logging.getLogger(__name__)
@@ -40,6 +50,9 @@ MAX_RETRY_SECONDS: Final = 2.0
 REFUSAL_LOG_DELAY_SECONDS: Final = 2.0
 """Delay of the warning about a refused node, in seconds. A node that joins or restarts can dial before gossip announces it."""
 
+PING_SECONDS: Final = 0.5
+"""Timeout for the acknowledgement of a ping by a member's gossip thread, in seconds."""
+
 MAX_HANDSHAKES: Final = 64
 """Maximum number of connections that have not completed the handshake. The oldest is closed first."""
 
@@ -47,9 +60,19 @@ MAX_HANDSHAKES: Final = 64
 class ClusterLinks(OpenLinks[Link]):
     """TCP links between a running ClusterMember and all other members. All calls must come from the member's event loop."""
 
-    def __init__(self, cluster: ClusterMember, *, max_waiting: int = MAX_QUEUED_BYTES) -> None:
+    def __init__(
+        self, cluster: ClusterMember, *, max_waiting: int = MAX_QUEUED_BYTES, pings_quiet_members: bool = False
+    ) -> None:
+        """`pings_quiet_members` keeps `is_running` up to date, with empty gossip messages that the members see as events."""
         super().__init__(NodeIncarnation(cluster.node_id, cluster.driver.incarnation), max_waiting)
         self._cluster = cluster
+        self._pings_quiet_members = pings_quiet_members
+        self._pings_until: dict[str, float] = {}
+        """Time until which a member's gossip thread is pinged, by node id, for members whose link is quiet or broken."""
+        self._pings: dict[int, tuple[float, list[str]]] = {}
+        """Time and receivers of each round of pings, by the id of the flush that reports their acknowledgements."""
+        self._answered: dict[str, float] = {}
+        """Time of the last acknowledged ping, by node id."""
         self.handshaker = Handshaker(cluster.keeper.keys, cluster.keeper.cluster, self.me, self.refused)
         self._unpaired: dict[tuple[NodeIncarnation, int], LinkConnection] = {}
         """Connections after the handshake that wait for the second connection of their link."""
@@ -96,6 +119,10 @@ class ClusterLinks(OpenLinks[Link]):
         self.refused.add(member)
         self.close(member, why)
 
+    def is_running(self, member: NodeIncarnation) -> bool:
+        """Return whether the member's gossip thread has just answered, which it also does while the event loop stalls."""
+        return time.monotonic() - self._answered.get(member.node, -math.inf) < SIGN_OF_LIFE_SECONDS
+
     async def stop(self) -> None:
         """End all links and accept no more. Data that the kernel has accepted is still delivered."""
         self._end_all("this node closes its links")
@@ -132,6 +159,10 @@ class ClusterLinks(OpenLinks[Link]):
                 for change in changes:
                     member = self._cluster.member(change.node_id)
                     self._update_member(change.node_id, change.after if member is None else member.proven_status)
+            case events.Flushed(flush_id=flush_id, unconfirmed=unconfirmed) if flush_id in self._pings:
+                sent_at, pinged = self._pings.pop(flush_id)
+                for node in set(pinged).difference(unconfirmed):
+                    self._answered[node] = max(sent_at, self._answered.get(node, sent_at))
             case events.Stopped() if not self._is_stopped:
                 self._end_all("this node has left the cluster")
 
@@ -158,6 +189,27 @@ class ClusterLinks(OpenLinks[Link]):
         for link in list(self._links.values()):
             link.send_heartbeat(self._cluster.settings.link_timeout_seconds)
         self._heartbeat_timer = asyncio.get_running_loop().call_later(HEARTBEAT_SECONDS, self._send_heartbeats)
+        if self._pings_quiet_members:
+            self._ping_quiet_members()
+
+    def _ping_quiet_members(self) -> None:
+        """Make the gossip threads of quiet members send acknowledgements. Probes are too rare in a large cluster."""
+        now = time.monotonic()
+        for node, link in self._links.items():
+            if link.is_quiet:
+                self._pings_until[node] = now + MAX_STALL_SECONDS
+            elif not link.end_reason:
+                self._pings_until.pop(node, None)
+        self._pings_until = {node: until for node, until in self._pings_until.items() if until > now}
+        self._answered = {node: at for node, at in self._answered.items() if node in self._pings_until}
+        pinged = []
+        for node in self._pings_until:
+            with suppress(CoreError):  # the member is dead, or this node has left
+                self._cluster.driver.send(node, b"")
+                pinged.append(node)
+        if pinged:
+            with suppress(CoreError):
+                self._pings[self._cluster.driver.begin_flush(PING_SECONDS)] = now, pinged
 
     # --- incoming connections ---
 

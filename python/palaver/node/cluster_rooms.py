@@ -77,6 +77,7 @@ class RoomRouterDriver:
             answer=handler,
             hand_off=None if self._worker_handoff is None else self._worker_handoff.hand_over,
             is_sibling=lambda member: self._worker_handoff is not None and self._worker_handoff.is_sibling(member),
+            is_running=self.links.is_running,
             client_url=client_url(gateway.settings, gateway.address[1], cluster.advertised),
             name=cluster.name,
         )

@@ -10,7 +10,7 @@ from palaver.cluster import ClusterMember, Vitals
 from palaver.core import events
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.links.nats.client import require_client
-from palaver.links.port import Links, LinkTrafficStats
+from palaver.links.port import Links, LinkTrafficStats, NodeIncarnation
 from palaver.links.tcp import ClusterLinks
 from palaver.settings import ClusterSettings, Settings
 from palaver.settings.addresses import ANY_ADDRESS, url_host
@@ -65,6 +65,8 @@ class InterNodeLinks(Links, Protocol):
     def figures(self) -> Sequence[LinkTrafficStats]: ...
     def totals(self) -> dict[str, int]: ...
     async def stop(self) -> None: ...
+    def is_running(self, member: NodeIncarnation) -> bool:
+        """Return whether a member's process gives signs of life besides its link, as it does while only its event loop stalls."""
 
 
 def create_membership(
@@ -90,7 +92,7 @@ def create_membership(
 def links_of(membership: Membership) -> InterNodeLinks:
     """Return the TCP or NATS links that belong to a started membership."""
     if isinstance(membership, ClusterMember):
-        return ClusterLinks(membership)
+        return ClusterLinks(membership, pings_quiet_members=True)
     return _over_nats(membership).open_links()
 
 

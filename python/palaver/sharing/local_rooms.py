@@ -122,6 +122,9 @@ class LocalRooms:
             self.replica_sender.send_complete(local_room)
             self.plane.streams.take_control(local_room)  # the other owner may have controlled the room's media
 
+    def resynchronize_media(self, member: NodeIncarnation, rooms: Iterable[str]) -> None:
+        self.media.resynchronize(member, rooms)
+
     def return_suspended(self, room: str, owner: NodeIncarnation) -> None:
         replica = self.replicas.pop(room, None)
         if replica is not None:

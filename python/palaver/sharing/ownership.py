@@ -66,6 +66,9 @@ class OwnershipCallbacks(Protocol):
         The standby node may have rejected the previous replica in favour of another owner's.
         """
 
+    def resynchronize_media(self, member: NodeIncarnation, rooms: Iterable[str]) -> None:
+        """Take control of these rooms' media at a member, which has ignored all commands while it owned the rooms, too."""
+
     def return_suspended(self, room: str, owner: NodeIncarnation) -> None:
         """Send a room that this node closed on the smaller side of a partition to `owner`, which has continued the room."""
 
@@ -470,6 +473,7 @@ class Ownership:
             if is_open:
                 self.rooms.surrender(room, member)
         self._announce_rooms(member, kept)
+        self.rooms.resynchronize_media(member, kept)
 
     def _is_vacant(self, room: str) -> bool:
         return room in self._unopened or self.rooms.is_vacant(room)

@@ -81,6 +81,7 @@ class RoomRouter:
         answer: RequestHandler,
         hand_off: ProcessHandoff | None,
         is_sibling: Callable[[NodeIncarnation], bool] = lambda member: False,
+        is_running: Callable[[NodeIncarnation], bool] = lambda member: False,
         client_url: str = "",
         name: str = "",
     ) -> None:
@@ -89,8 +90,8 @@ class RoomRouter:
         The router keeps `media_nodes` up to date for signaling. `next_id` numbers connections. `read` handles client messages
         that waited while `may_read` returned False, and `write` sends data that waited while `may_write` did. `answer` handles
         admin requests from other nodes. `hand_off` passes clients to other processes on this machine. `is_sibling` tells
-        whether a member is a worker of the same supervisor. `client_url` is the WebSocket URL that other nodes announce for this
-        one.
+        whether a member is a worker of the same supervisor, and `is_running` whether the process of a member without a link still
+        runs. `client_url` is the WebSocket URL that other nodes announce for this one.
         """
         self._plane = plane
         self._soon = soon
@@ -164,6 +165,7 @@ class RoomRouter:
             hosted_media=hosted_media,
             placement=MediaPlacement(lambda: self.roster.statuses, clock, random),
             new_future=promise,
+            is_running=is_running,
         )
         self.rooms = self.ownership.rooms = LocalRooms(
             plane=plane,
@@ -270,8 +272,10 @@ class RoomRouter:
     def linked(self, member: NodeIncarnation) -> None:
         self.check_stall()
         self.client_links.add(member)
-        self.media.linked(member)
         self.roster.linked(member)
+        self.media.linked(
+            member
+        )  # after the list of this node's rooms, which may make the member give up its own copies
         self.bans.linked(member)
         self.room_setup.linked(member)
         self.rooms.orphans.member_returned(member)

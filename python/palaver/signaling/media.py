@@ -128,6 +128,8 @@ class StreamRouter:
         self._unreachable: dict[frozenset[str], float] = {}
         """Pairs of media nodes between which a pipe has failed, with the time until which the pair is avoided."""
         self._expected_until = -math.inf
+        self.is_stalled: Callable[[str], bool] = lambda node: False
+        """Function that returns whether a media node forwards, but takes no commands right now."""
 
     @property
     def _awaits_media(self) -> bool:
@@ -267,6 +269,8 @@ class StreamRouter:
             return
         sender, receiver = router.pipes[pipe].sender, router.pipes[pipe].receiver
         if sender not in self.nodes or receiver not in self.nodes:
+            return
+        if self.is_stalled(sender) or self.is_stalled(receiver):  # all pipes are replaced when the node returns
             return
         self._unreachable[frozenset((sender, receiver))] = self.sessions.now() + UNREACHABLE_SECONDS
         counts = room.media.nodes()

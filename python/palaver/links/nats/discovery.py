@@ -47,7 +47,7 @@ class NatsSubjects:
         self.all_members = f"{self.prefix}.all"
 
     def of(self, member: NodeIncarnation, kind: str) -> str:
-        """Return a member's subject for one kind of message: "greeting", "call" (a LinkRequest), "packet", or "*" for all."""
+        """Return a member's subject for "greeting", "call" (a LinkRequest), "packet" or "beacon", or for all kinds ("*")."""
         return f"{self.prefix}.{member.node}.{member.life}.{kind}"
 
 

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -38,8 +39,16 @@ from palaver.links.nats.handshake import (
 )
 from palaver.links.nats.link import DATA, LINK_ABORTED, LINK_CLOSED, NODE_LEFT, NatsLink, PacketType
 from palaver.links.nats.roster import NatsMemberList
+from palaver.links.nats.stall_beacon import StallBeacons
 from palaver.links.open_links import OpenLinks
-from palaver.links.port import HEARTBEAT_SECONDS, MAX_QUEUED_BYTES, LinkListener, NodeIncarnation, check_size
+from palaver.links.port import (
+    HEARTBEAT_SECONDS,
+    MAX_QUEUED_BYTES,
+    SIGN_OF_LIFE_SECONDS,
+    LinkListener,
+    NodeIncarnation,
+    check_size,
+)
 from palaver.settings.groups import ClusterSettings
 
 log = logging.getLogger(__name__)
@@ -77,6 +86,7 @@ class NatsLinks(OpenLinks[NatsLink]):
         subjects = self.discovery.subjects
         own_subjects = subjects.all_members, subjects.of(self.me, "*")
         self.connection = NatsConnection(settings, name, own_subjects, self)
+        self._beacons = StallBeacons(settings, name, keeper.keys, life)
         self._unsent: dict[str, NatsLink] = {}
         self._heartbeats = 0
 
@@ -85,6 +95,7 @@ class NatsLinks(OpenLinks[NatsLink]):
     def listen(self, listener: LinkListener) -> None:
         self._listener = listener
         self.connection.start()
+        self._beacons.start()
         self._heartbeat_timer = asyncio.get_running_loop().call_later(HEARTBEAT_SECONDS, self._send_heartbeats)
 
     def send(self, to: NodeIncarnation, message: bytes) -> bool:
@@ -126,6 +137,10 @@ class NatsLinks(OpenLinks[NatsLink]):
         self._roster.refused(member)
         self.close(member, why)
 
+    def is_running(self, member: NodeIncarnation) -> bool:
+        """Return whether the member has just reported that it runs, although its event loop stalls."""
+        return time.monotonic() - self._beacons.heard_at(member) < SIGN_OF_LIFE_SECONDS
+
     def _send_queued(self) -> None:
         links, self._unsent = self._unsent, {}
         for link in links.values():
@@ -135,6 +150,7 @@ class NatsLinks(OpenLinks[NatsLink]):
     async def stop(self) -> None:
         """End all links and accept no more. Messages that the server has received are still delivered."""
         self._mark_stopped()
+        self._beacons.stop()
         for link in list(self._links.values()):
             self._end_link(link, "this node closes its links", NODE_LEFT)
             self._report_end(link)
@@ -171,6 +187,8 @@ class NatsLinks(OpenLinks[NatsLink]):
                     self.discovery.handle_greeting(decode(payload, type=Greeting))
                 case "call":
                     self.discovery.handle_request(decode(payload, type=LinkRequest))
+                case "beacon":
+                    self._beacons.receive(payload)
         except (CoreError, DecodeError) as error:
             log.debug("ignored an invalid message over NATS: %s", error)
 
@@ -271,6 +289,8 @@ class NatsLinks(OpenLinks[NatsLink]):
             if not link.end_reason and not link.send_heartbeat(self._timeout_seconds):
                 self._end_link(link, "no data from the other node for too long")
         self._roster.tick()
+        subject_of = self.discovery.subjects.of
+        self._beacons.tick({member: subject_of(member, "beacon") for member in self._roster.processes()})
         if self.connection.is_connected:
             self.discovery.tick(self._roster.has_missing_members)
         if self._heartbeats % ADMISSION_HEARTBEATS == 0:

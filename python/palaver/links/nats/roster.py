@@ -52,6 +52,10 @@ class NatsMemberList:
     def has_missing_members(self) -> bool:
         return any(not known.is_linked for known in self._known.values())
 
+    def processes(self) -> list[NodeIncarnation]:
+        """Return the processes that have a link, or have lost it without leaving."""
+        return [known.member for known in self._known.values()]
+
     def members(self) -> list[events.Member]:
         """Return all members except this node."""
         return [as_gossip_member(known.member, known.name, known.is_alive) for known in self._known.values()]

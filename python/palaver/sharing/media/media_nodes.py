@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+import math
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, cast
 
-from palaver.links.port import NodeIncarnation
+from palaver.links.port import HEARTBEAT_SECONDS, MAX_STALL_SECONDS, NodeIncarnation
 from palaver.sharing import wire
 from palaver.sharing.clients.remote_clients import RemoteClient
 from palaver.sharing.media.hosted_media import MediaRpcServer, deliver_event
@@ -27,7 +29,11 @@ RESTART_GRACE_SECONDS: Final = 5.0
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class MediaNodes:
-    """Registry of the cluster's reachable media nodes. Places participants, and notifies the rooms when a node is lost."""
+    """Registry of the cluster's media nodes. Places participants, and notifies the rooms when a node is lost.
+
+    A media engine forwards without Python. So a media node without a link is lost only when its process gives no sign of life
+    (`is_running`), or after MAX_STALL_SECONDS.
+    """
 
     by_node: dict[str, MediaNode]
     ownership: Ownership
@@ -35,6 +41,7 @@ class MediaNodes:
     hosted_media: MediaRpcServer
     placement: MediaPlacement
     new_future: Callable[[], FutureLike]
+    is_running: Callable[[NodeIncarnation], bool]
 
     def __post_init__(self) -> None:
         self.links, self.later = self.ownership.links, self.ownership.later
@@ -43,7 +50,9 @@ class MediaNodes:
         self._remote_nodes: dict[NodeIncarnation, RemoteMediaNode] = {}
         self._engine_generations: dict[str, int] = {}
         """Last announced `NodeStatus.engine_generation` by node id."""
-        self._unreachable: set[NodeIncarnation] = set()
+        self._unreachable: dict[NodeIncarnation, float] = {}
+        """Time at which the link has ended, by media node that is still in use."""
+        self.plane.streams.is_stalled = lambda node: any(member.node == node for member in self._unreachable)
         self._unreported_losses: set[str] = set()
         """Lost nodes whose clients have not been notified, because there is no other media node yet."""
 
@@ -90,31 +99,56 @@ class MediaNodes:
 
     def linked(self, member: NodeIncarnation) -> None:
         """Restore control of the rooms' media at a reconnected media node, and repeat its unanswered commands."""
-        if member in self._unreachable:
-            self._unreachable.remove(member)
-            for room in [*self.plane.sessions.rooms.values()]:
-                if member.node in room.media.nodes():
-                    self.plane.streams.take_control(room)
-            self._remote_nodes[member].retry_pending()
+        if self._unreachable.pop(member, None) is not None:
+            remote_node = self._remote_nodes[member]
+            remote_node.is_reachable = True
+            rooms = self.resynchronize(member, self.plane.sessions.rooms)
+            remote_node.retry_pending(lambda room: room not in rooms)
+
+    def resynchronize(self, member: NodeIncarnation, names: Iterable[str]) -> Collection[str]:
+        """Take control of the media of those rooms that use a member's engine, and return the names of these rooms."""
+        remote_node, sessions = self._remote_nodes.get(member), self.plane.sessions
+        if remote_node is None:
+            return ()
+        rooms = {
+            name: room
+            for name in names
+            if (room := sessions.rooms.get(name)) is not None and member.node in room.media.nodes()
+        }
+        for name in rooms:
+            remote_node.hold(name)
+        for name, room in rooms.items():
+            self.plane.streams.take_control(room)
+            sessions.turns.after_operation(name, partial(remote_node.release_hold, name))
+        return rooms
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool, has_stalled: bool) -> None:
-        """Remove a media node whose link has closed.
+        """Remove a media node whose link has closed, unless only its event loop stalls.
 
         `has_ended`: its process has exited. `has_stalled`: this process has just stalled.
         """
         if has_ended:
             self._remove(member)
         elif member in self._remote_nodes:
-            self._unreachable.add(member)
+            self._remote_nodes[member].link_lost()
+            lost_at = self._unreachable[member] = self.ownership.clock()
             delay = REMOVAL_DELAY_AFTER_STALL_SECONDS if has_stalled else 0.0
-            self.later(delay, lambda: self._remove_unreachable(member))
+            self.later(delay, partial(self._check_unreachable, member, lost_at, math.inf))
 
-    def _remove_unreachable(self, member: NodeIncarnation) -> None:
-        if member in self._unreachable:
+    def _check_unreachable(self, member: NodeIncarnation, lost_at: float, due: float) -> None:
+        """Remove a media node without a link, or check it again later. `due` is the planned time of a repeated check."""
+        if self._unreachable.get(member) != lost_at:
+            return
+        now = self.ownership.clock()
+        is_late = now > due + 2 * HEARTBEAT_SECONDS  # this process has stalled, and has asked for no sign of life
+        if now >= lost_at + MAX_STALL_SECONDS or not (is_late or self.is_running(member)):
             self._remove(member)
+        else:
+            delay = REMOVAL_DELAY_AFTER_STALL_SECONDS if is_late else HEARTBEAT_SECONDS
+            self.later(delay, partial(self._check_unreachable, member, lost_at, now + delay))
 
     def _remove(self, member: NodeIncarnation) -> None:
-        self._unreachable.discard(member)
+        self._unreachable.pop(member, None)
         remote_node = self._remote_nodes.pop(member, None)
         if remote_node is None:
             return

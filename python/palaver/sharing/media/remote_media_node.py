@@ -59,6 +59,11 @@ class RemoteMediaNode:
         self._numbers = count(1)
         self._pending: dict[int, tuple[FutureLike, str, Struct]] = {}
         """Commands without a reply so far, by number."""
+        self._unsent: set[int] = set()
+        """Numbers of the pending commands that were held back, or may have been lost with a link."""
+        self._unsynchronized: set[str] = set()
+        """Rooms whose next command must be `keep_only`. Any other would make the media node close the room's media."""
+        self.is_reachable = True
         self._sections: defaultdict[str, RoomSdpSectionAllocator] = defaultdict(RoomSdpSectionAllocator)
         """Predicted assignment of consumers to SDP media sections, by room."""
 
@@ -134,6 +139,14 @@ class RemoteMediaNode:
         if future is not None:
             number = next(self._numbers)
             self._pending[number] = future, method, call
+        if method == "keep_only":
+            self._unsynchronized.discard(room)
+        if (
+            not self.is_reachable or room in self._unsynchronized
+        ):  # the resynchronization replaces commands without a result
+            if number:
+                self._unsent.add(number)
+            return
         message = wire.MediaRpcRequest(room, self.term_of(room), method, wire.encode(call), number)
         wire.send(self.links, self.member, message)
 
@@ -148,12 +161,28 @@ class RemoteMediaNode:
         else:
             future.set_result(msgspec.msgpack.decode(message.result, type=COMMANDS[method].result))
 
-    def retry_pending(self) -> None:
-        """Repeat unanswered commands over a new link, because the old one may have lost them."""
-        requests, self._pending = self._pending, {}
-        for future, method, call in requests.values():
-            if not future.done():
-                self._send(method, call, future)
+    def link_lost(self) -> None:
+        self.is_reachable = False
+        self._unsent.update(self._pending)
+
+    def hold(self, room: str) -> None:
+        """Send no command about a room before `keep_only` or `release_hold`."""
+        self._unsynchronized.add(room)
+
+    def release_hold(self, room: str) -> None:
+        self._unsynchronized.discard(room)
+        self.retry_pending(lambda other: other == room)
+
+    def retry_pending(self, is_due: Callable[[str], bool]) -> None:
+        """Send the unanswered commands that may not have arrived, for the rooms that are due."""
+        for number in sorted(self._unsent):
+            if number not in self._pending:  # answered after all
+                self._unsent.remove(number)
+            elif is_due(room_of(self._pending[number][2])):
+                self._unsent.remove(number)
+                future, method, call = self._pending.pop(number)
+                if not future.done():
+                    self._send(method, call, future)
 
     def fail_pending(self) -> None:
         """Fail all pending commands after the media node was lost."""
