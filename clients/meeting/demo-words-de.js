@@ -30,6 +30,7 @@ export default {
   "lobby.straight": "Direkt zueinander",
   "lobby.straightFor": "Für wenige Personen.",
   "lobby.knocked": "Sie haben angeklopft. Bleiben Sie hier: Sie kommen herein, sobald jemand drinnen öffnet.",
+  "lobby.busy": "Der Server ist ausgelastet. Sie werden automatisch hereingelassen.",
   "lobby.again": "Die Seite versucht es von selbst wieder.",
   "lobby.stopped": "Sie warten nicht mehr.",
   "lobby.left": "Sie haben den Raum verlassen.",

@@ -33,6 +33,7 @@ export default {
   "lobby.straight": "Straight to each other",
   "lobby.straightFor": "For a few people.",
   "lobby.knocked": "You have knocked. Stay here: you come in as soon as somebody inside opens.",
+  "lobby.busy": "The server is busy. You will be let in automatically.",
   "lobby.again": "The page tries again by itself.",
   "lobby.stopped": "You stopped waiting.",
   "lobby.left": "You left the room.",

@@ -30,6 +30,7 @@ export default {
   "lobby.straight": "Directamente entre ustedes",
   "lobby.straightFor": "Para unas pocas personas.",
   "lobby.knocked": "Ha llamado a la puerta. Quédese aquí: entrará en cuanto alguien abra.",
+  "lobby.busy": "El servidor está ocupado. Entrará automáticamente.",
   "lobby.again": "La página lo intenta de nuevo por sí sola.",
   "lobby.stopped": "Ha dejado de esperar.",
   "lobby.left": "Ha salido de la sala.",

@@ -30,6 +30,7 @@ export default {
   "lobby.straight": "Directement entre vous",
   "lobby.straightFor": "Pour quelques personnes.",
   "lobby.knocked": "Vous avez frappé. Restez ici : vous entrerez dès que quelqu’un ouvrira.",
+  "lobby.busy": "Le serveur est occupé. Vous entrerez automatiquement.",
   "lobby.again": "La page réessaie d’elle-même.",
   "lobby.stopped": "Vous n’attendez plus.",
   "lobby.left": "Vous avez quitté la salle.",

@@ -30,6 +30,7 @@ export default {
   "lobby.straight": "Diretamente entre vocês",
   "lobby.straightFor": "Para poucas pessoas.",
   "lobby.knocked": "Você bateu à porta. Fique aqui: você entra assim que alguém abrir.",
+  "lobby.busy": "O servidor está ocupado. Você vai entrar automaticamente.",
   "lobby.again": "A página tenta de novo sozinha.",
   "lobby.stopped": "Você parou de esperar.",
   "lobby.left": "Você saiu da sala.",

@@ -182,13 +182,19 @@ function showView({ state, error, problem }) {
     showCall(controller?.client.room?.id ?? "");
   } else if (isWaiting) {
     showBusy("lobby.waiting");
-    showProblem(problem ? `${explain(problem)} ${translate("lobby.again")}` : translate("lobby.knocked"), "calm");
+    showProblem(explainWaiting(problem), "calm");
   } else if (state === "closed") {
     showBusy();
     if (isInCall) returnToForm(error);
     else if (error) showForm(explain(error), "bad");
     else showForm(translate("lobby.stopped"));
   }
+}
+
+/** @param {any} problem why the join is repeated; null for a guest who has knocked */
+function explainWaiting(problem) {
+  if (!problem) return translate("lobby.knocked");
+  return problem.data?.busy ? translate("lobby.busy") : `${explain(problem)} ${translate("lobby.again")}`;
 }
 
 /** Show the current activity in the join button, or enable the button. @param {import("./demo-language.js").Key} [activity] */

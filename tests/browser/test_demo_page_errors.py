@@ -11,7 +11,7 @@ from playwright.async_api import Browser, expect
 
 from harness.application import application
 from harness.browser import Participant, WebSocketProxy, join_link
-from harness.meeting_page import ROOM, Meeting, join_url
+from harness.meeting_page import PUT_ELEMENT, ROOM, Meeting, join_url
 from harness.node import running_node
 from harness.settings import KEY_ID
 from harness.web_app import serve_application
@@ -53,6 +53,22 @@ async def test_meeting_page_lets_an_early_participant_wait_until_the_room_opens(
     await expect(anna.page.locator("#problem")).to_contain_text("The room is not open yet.")
     rooms.change(ROOM, ChangeRoomSettings(opens_at=None))
     await anna.wait_until_connected(1)
+
+
+@pytest.mark.release
+async def test_meeting_page_and_call_element_tell_a_guest_to_wait_for_a_busy_server(meeting: Meeting) -> None:
+    wire, text = WebSocketProxy(), "The server is busy. You will be let in automatically."
+    wire.is_busy = True
+    anna = await meeting.join("anna", wire=wire)
+    await expect(anna.page.locator("#problem")).to_have_text(text)
+    page = await meeting.page(wire=wire)
+    node = await meeting.node()
+    await page.evaluate(PUT_ELEMENT, {"url": node.url, "token": node.token("ben", room=ROOM)})
+    await page.get_by_role("button", name="Join").click()
+    await expect(page.get_by_text(text)).to_be_visible()
+    wire.is_busy = False
+    await anna.wait_until_connected(2)
+    await expect(page.get_by_text(text)).to_be_hidden()
 
 
 async def test_the_rejection_reason_of_the_admission_hook_is_shown_as_text(meeting: Meeting) -> None:

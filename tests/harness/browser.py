@@ -18,6 +18,7 @@ from urllib.parse import urlencode
 from playwright.async_api import Browser, JSHandle, Locator, Page, WebSocketRoute, async_playwright, expect
 
 from harness.waiting import TIMEOUT_SECONDS
+from palaver.protocol.errors import ProtocolError
 
 # The default of 5 s is too short on a busy machine.
 expect.set_options(timeout=TIMEOUT_SECONDS * 1000)
@@ -204,6 +205,8 @@ class WebSocketProxy:
         """Name of an event to drop once on its way to the page."""
         self.withheld: tuple[str, str] | None = None
         """Pair of methods: the reply to the first is held until the page sends a request with the second."""
+        self.is_busy = False
+        """Whether joins are refused as by a busy node."""
         self.gate = asyncio.Event()
         """New connections wait until this event is set."""
         self.gate.set()
@@ -235,14 +238,18 @@ class WebSocketProxy:
         self.silent = False
         self._route = route
         server = route.connect_to_server()
-        route.on_message(lambda data: self._to_server(server, data))
+        route.on_message(lambda data: self._to_server(route, server, data))
         server.on_message(lambda data: self._to_page(route, data))
         async with self._more:
             self.opened += 1
             self._more.notify_all()
 
-    async def _to_server(self, server: WebSocketRoute, data: str | bytes) -> None:
-        server.send(data)
+    async def _to_server(self, route: WebSocketRoute, server: WebSocketRoute, data: str | bytes) -> None:
+        if self.is_busy and (request := json.loads(data))["method"] == "join":
+            error = ProtocolError("unavailable", after_ms=200, busy=True)
+            route.send(json.dumps({"jsonrpc": "2.0", "id": request["id"], "error": error.body()}))
+        else:
+            server.send(data)
         async with self._more:
             self.sent.append(json.loads(data))
             self._more.notify_all()

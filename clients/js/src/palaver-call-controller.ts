@@ -116,7 +116,8 @@ export class CallController extends Emitter<CallControllerEvents> {
   #onWaiting(error: View["error"]): void {
     const state = error?.reason === "room_locked" ? "knocking" : "waiting";
     const problem = state === "waiting" ? error : null;
-    if (state !== this.view.state || problem?.reason !== this.view.problem?.reason) this.#update({ state, problem });
+    const causeOf = (problem: any) => problem?.data?.busy ?? problem?.reason;
+    if (state !== this.view.state || causeOf(problem) !== causeOf(this.view.problem)) this.#update({ state, problem });
   }
 
   #onState(state: State): void {

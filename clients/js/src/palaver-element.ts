@@ -131,6 +131,7 @@ const WORDS: Record<string, string> = {
   reconnecting: "Reconnecting…",
   knocking: "Somebody inside has to let you in.",
   waiting: "Waiting for the server. {reason}",
+  busy: "The server is busy. You will be let in automatically.",
   room_not_open: "The call opens at {time}. You join by yourself then.",
   alone: "Nobody else is here yet.",
   recorded: "This call is recorded.",
@@ -397,8 +398,9 @@ export class PalaverCall extends ElementBase {
     if (failure.reason === "no_device" && this.#deviceError) return this.#deviceError;
     if (failure.reason === "token_expired" && !this.#hasJoined) return failure.message;
     if (state !== "waiting") return words[failure.reason ?? ""] ?? failure.message;
-    const word = words[failure.reason === "room_not_open" ? "room_not_open" : "waiting"];
-    return fill(word, { reason: failure.message, time: formatTime(Number((failure as any).data?.opensAt) * 1000) });
+    const { busy, opensAt } = (failure as any).data ?? {};
+    const word = words[busy ? "busy" : failure.reason === "room_not_open" ? "room_not_open" : "waiting"];
+    return fill(word, { reason: failure.message, time: formatTime(Number(opensAt) * 1000) });
   }
 
   #drawControls(): void {

@@ -32,7 +32,7 @@ import type { AuthResult, Events, Join, JoinResult, Verbs } from "./protocol.js"
 export { ConnectionLost, Emitter, PalaverError, PeerRefused, RequestRefused };
 export type { Answering, CallOptions, Leases, Peer, Producer, Saying };
 
-/** State of the client. `open`: authenticated, but in no room. `waiting`: retrying the join, as the room is locked or no node answers. */
+/** State of the client. `open`: authenticated, but in no room. `waiting`: retrying the join, as the room is locked, or a node busy or away. */
 export type State = "idle" | "connecting" | "open" | "waiting" | "joined" | "reconnecting" | "closed";
 
 /**
@@ -59,7 +59,7 @@ export interface JoinRequest extends Omit<Join, "token" | "resume" | "room"> {
   room?: string | undefined;
   /** A token, or the code of an invitation. */
   token: Token;
-  /** Whether to repeat the join until it succeeds while a moderator has to admit you, the room is not open yet, or no node answers. */
+  /** Whether to repeat the join until it succeeds while a moderator has to admit you, the room is not open yet, or the node is busy or away. */
   wait?: boolean | undefined;
 }
 
@@ -348,7 +348,8 @@ export class Palaver extends Emitter<ClientEvents> {
         if (wasRefused && UNAUTHENTICATED.includes(error.code)) quickRetryMs = 0;
         wasRefused = error instanceof RequestRefused;
         const waitMs = shouldWait ? joinRetryMs(error) : null;
-        if (quickRetryMs !== null && Date.now() + quickRetryMs < expiresAt) {
+        const isQueued = shouldWait && error.data?.busy;
+        if (quickRetryMs !== null && !isQueued && Date.now() + quickRetryMs < expiresAt) {
           await this.#sleep(quickRetryMs);
         } else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
           redirects++;

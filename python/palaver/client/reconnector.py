@@ -50,6 +50,8 @@ def _requested_seconds(error: ClientError) -> float:
 def join_retry_seconds(error: ClientError, rng: random.Random) -> float | None:
     """Return the delay before a client with `wait=True` repeats a failed join, in seconds, or None if the error is permanent."""
     if isinstance(error, RequestRefused):
+        if error.data.get("busy") and error.wait is not None:
+            return min(error.wait, RETRY_LIMIT_SECONDS)  # the node has added jitter
         if error.reason == "room_locked":
             return KNOCK_SECONDS if error.data.get("mode") == "knock" else None
         if error.retry == "never" or error.reason in REPORTED_AT_ONCE:

@@ -190,7 +190,8 @@ class Session:
                 quick_delay = _quick_retry_seconds(error, was_refused=was_refused)
                 delay = join_retry_seconds(error, self._rng) if wait else None
                 was_refused = isinstance(error, RequestRefused)
-                if quick_delay is not None and now() + quick_delay < deadline:
+                is_queued = wait and isinstance(error, RequestRefused) and error.data.get("busy")
+                if quick_delay is not None and not is_queued and now() + quick_delay < deadline:
                     await self._sleep(quick_delay)
                 elif isinstance(error, ConnectionLost) and redirects < MAX_REDIRECTS and self._nodes.sent(error):
                     redirects += 1

@@ -232,3 +232,25 @@ test("an attempt stays in a busy node's queue while the lost node is tried again
   const times = await dialTimes(t, [B], { [B]: 15_000 });
   assert.deepEqual([times(B), times(A).slice(0, 3)], [[0], [0, 2300, 4300]]);
 });
+
+const BUSY = refusal("unavailable", "same", { afterMs: 1000, busy: true });
+
+test("a waiting join stays on the socket of a busy node without limit, and sends no heartbeats", async (t) => {
+  const { client, sockets, answers, joined, pass, join } = setUp(t);
+  answers.join = () => BUSY;
+  await join({ wait: true });
+  assert.equal(client.state, "waiting");
+  await pass(40_000);
+  assert.deepEqual(sockets.map(({ methods }) => methods), [Array(41).fill("join")]);
+  answers.join = (params) => joined(params);
+  await pass(1100);
+  assert.equal(client.state, "joined");
+});
+
+test("a join without `wait` reports a busy node when its timeout is over", async (t) => {
+  const { client, sockets, states, answers, pass } = setUp(t);
+  answers.join = () => BUSY;
+  const joining = assert.rejects(client.join({ room: "r", token: "token" }), { reason: "unavailable" });
+  await Promise.all([joining, pass(15_100)]);
+  assert.deepEqual([states, sockets.length, sockets[0].methods.length], [["connecting", "closed"], 1, 15]);
+});

@@ -225,3 +225,24 @@ async def test_failed_address_is_dialed_again_while_a_slow_attempt_stays_open(mo
         await Reconnector(nodes, connect, lambda event: None, NoWait()).open(ConnectionLost(1006)) == "ws://restarting"
     )
     assert dialed == ["ws://slow", *3 * ["ws://restarting"]]
+
+
+async def test_waiting_join_is_in_the_state_waiting_from_the_first_refusal_of_a_busy_node(node: ScriptedNode) -> None:
+    states = []
+
+    def join(params):
+        states.append(client.state)
+        return Refusal("unavailable", "same", afterMs=1, busy=True) if len(states) < 3 else node.join()
+
+    node.answers["join"] = join
+    async with node.client() as client:
+        await client.join("r", wait=True)
+        assert [*states, client.state] == ["open", "waiting", "waiting", "joined"]
+        assert [[method for method, _ in socket.seen] for socket in node.sockets] == [3 * ["join"]]
+
+
+async def test_join_without_wait_reports_a_busy_node_that_asks_for_more_than_its_timeout(node: ScriptedNode) -> None:
+    node.answers["join"] = lambda params: Refusal("unavailable", "same", afterMs=10_000, busy=True)
+    async with node.client(timeout=9) as client:
+        with pytest.raises(RequestRefused, match="unavailable"):
+            await client.join("r")

@@ -116,6 +116,7 @@ const WORDS = {
     reconnecting: "Reconnecting…",
     knocking: "Somebody inside has to let you in.",
     waiting: "Waiting for the server. {reason}",
+    busy: "The server is busy. You will be let in automatically.",
     room_not_open: "The call opens at {time}. You join by yourself then.",
     alone: "Nobody else is here yet.",
     recorded: "This call is recorded.",
@@ -365,8 +366,9 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
             return failure.message;
         if (state !== "waiting")
             return words[failure.reason ?? ""] ?? failure.message;
-        const word = words[failure.reason === "room_not_open" ? "room_not_open" : "waiting"];
-        return (0, palaver_dom_js_1.fill)(word, { reason: failure.message, time: formatTime(Number(failure.data?.opensAt) * 1000) });
+        const { busy, opensAt } = failure.data ?? {};
+        const word = words[busy ? "busy" : failure.reason === "room_not_open" ? "room_not_open" : "waiting"];
+        return (0, palaver_dom_js_1.fill)(word, { reason: failure.message, time: formatTime(Number(opensAt) * 1000) });
     }
     #drawControls() {
         const { you } = this.view;

@@ -18,6 +18,8 @@ function joinRetryMs(error) {
     const { reason, status = 500, data, retryAfterMs = 0 } = error;
     if (reason === "room_locked")
         return data.mode === "knock" ? KNOCK_MS : null;
+    if (data?.busy && error.waitMs !== null)
+        return Math.min(error.waitMs, RETRY_LIMIT_MS);
     let isTransient = reason === "timeout";
     if (error instanceof palaver_errors_js_1.RequestRefused)
         isTransient = error.retry !== "never" && !REPORTED_AT_ONCE.includes(reason);

@@ -24,7 +24,7 @@ import type { Limits } from "./palaver-subscriptions.js";
 import type { AuthResult, Events, Join, Verbs } from "./protocol.js";
 export { ConnectionLost, Emitter, PalaverError, PeerRefused, RequestRefused };
 export type { Answering, CallOptions, Leases, Peer, Producer, Saying };
-/** State of the client. `open`: authenticated, but in no room. `waiting`: retrying the join, as the room is locked or no node answers. */
+/** State of the client. `open`: authenticated, but in no room. `waiting`: retrying the join, as the room is locked, or a node busy or away. */
 export type State = "idle" | "connecting" | "open" | "waiting" | "joined" | "reconnecting" | "closed";
 /**
  * Payload of the event `state`. `resumed` is set in the state `joined`; `error` in `closed`, `waiting` and `reconnecting`; `attempt`,
@@ -52,7 +52,7 @@ export interface JoinRequest extends Omit<Join, "token" | "resume" | "room"> {
     room?: string | undefined;
     /** A token, or the code of an invitation. */
     token: Token;
-    /** Whether to repeat the join until it succeeds while a moderator has to admit you, the room is not open yet, or no node answers. */
+    /** Whether to repeat the join until it succeeds while a moderator has to admit you, the room is not open yet, or the node is busy or away. */
     wait?: boolean | undefined;
 }
 /** Signaling client for one participant in one room. The session lasts until `leave`, or until the node closes it permanently. */

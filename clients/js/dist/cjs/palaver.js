@@ -218,7 +218,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                     quickRetryMs = 0;
                 wasRefused = error instanceof palaver_errors_js_1.RequestRefused;
                 const waitMs = shouldWait ? (0, palaver_reconnector_js_1.joinRetryMs)(error) : null;
-                if (quickRetryMs !== null && Date.now() + quickRetryMs < expiresAt) {
+                const isQueued = shouldWait && error.data?.busy;
+                if (quickRetryMs !== null && !isQueued && Date.now() + quickRetryMs < expiresAt) {
                     await this.#sleep(quickRetryMs);
                 }
                 else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {

@@ -74,7 +74,8 @@ export class CallController extends Emitter {
     #onWaiting(error) {
         const state = error?.reason === "room_locked" ? "knocking" : "waiting";
         const problem = state === "waiting" ? error : null;
-        if (state !== this.view.state || problem?.reason !== this.view.problem?.reason)
+        const causeOf = (problem) => problem?.data?.busy ?? problem?.reason;
+        if (state !== this.view.state || causeOf(problem) !== causeOf(this.view.problem))
             this.#update({ state, problem });
     }
     #onState(state) {

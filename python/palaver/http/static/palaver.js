@@ -284,7 +284,8 @@ export class Palaver extends Emitter {
                     quickRetryMs = 0;
                 wasRefused = error instanceof RequestRefused;
                 const waitMs = shouldWait ? joinRetryMs(error) : null;
-                if (quickRetryMs !== null && Date.now() + quickRetryMs < expiresAt) {
+                const isQueued = shouldWait && error.data?.busy;
+                if (quickRetryMs !== null && !isQueued && Date.now() + quickRetryMs < expiresAt) {
                     await this.#sleep(quickRetryMs);
                 }
                 else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
