@@ -73,12 +73,12 @@ async def test_node_banned_from_a_nats_cluster_is_refused_permanently_by_all_mem
     await wait_until(lambda: all(len(nodes.linked(name)) == 2 for name in "abc"))
     banned = nodes.members["c"].node_id
     with pytest.raises(NoticeError):
-        nodes.members["a"].take_notice(sign_ban(KeyManager(), "garden", banned))
+        await nodes.members["a"].accept_notice(sign_ban(KeyManager(), "garden", banned))
     await nodes.members["b"].close()  # who is away hears of it afterwards
     await wait_until(lambda: nodes.linked("a") == {"c"})
-    nodes.members["a"].take_notice(nodes.authority.ban(banned))
+    await nodes.members["a"].accept_notice(nodes.authority.ban(banned))
     await wait_until(lambda: not nodes.linked("a") and not nodes.linked("c"))
-    assert nodes.members["c"].why_alone() == "banned from its cluster"
+    await wait_until(lambda: nodes.members["c"].why_alone() == "banned from its cluster")
     await nodes.start("b")
     await wait_until(lambda: nodes.linked("b") == {"a"})
     await nodes.members["a"].close()
@@ -98,7 +98,7 @@ async def test_node_banned_during_its_handshake_over_nats_gets_no_inter_node_lin
     def call_and_ban(meetings: NatsDiscovery, member: NodeIncarnation, greeting: Greeting) -> None:
         call(meetings, member, greeting)
         caller = next(each for each in nodes.members.values() if each.open_links().discovery is meetings)
-        caller.take_notice(nodes.authority.ban(member.node))
+        caller._notices.apply(nodes.authority.ban(member.node))
         callers.append((caller, member.node))
 
     monkeypatch.setattr(NatsDiscovery, "_request_link", call_and_ban)
@@ -115,11 +115,11 @@ async def test_cluster_authority_key_rotation_keeps_inter_node_links_over_nats_o
     first = nodes.authority.ledger.keys[0].id
     before = {nodes.ticket(name) for name in "abc"}
     for notice in nodes.authority.rotate():
-        nodes.members["a"].take_notice(notice)
+        await nodes.members["a"].accept_notice(notice)
     await wait_until(lambda: not before & {nodes.ticket(name) for name in "abc"})
     await wait_until(lambda: all(nodes.shown(name) == {nodes.ticket(name)} for name in "abc"))
     for notice in nodes.authority.revoke_key(first):
-        nodes.members["b"].take_notice(notice)
+        await nodes.members["b"].accept_notice(notice)
     await wait_until(lambda: all(len(each.keeper.authorities) == 1 for each in nodes.members.values()))
     for member in nodes.members.values():
         member.open_links().check_admission()

@@ -33,8 +33,8 @@ class ClusterAdmin(Protocol):
     def reachability(self) -> ReachabilityView: ...
     def diagnostics(self) -> DiagnosticsView: ...
     def events(self, after: int, limit: int) -> ClusterEventPage: ...
-    def take_notice(self, notice: bytes) -> None: ...
-    def ban(self, ban: bytes) -> None: ...
+    async def take_notice(self, notice: bytes) -> None: ...
+    async def ban(self, ban: bytes) -> None: ...
     async def leave(self) -> LeaveView: ...
     async def force_leave(self, node_id: str) -> ForceLeaveView: ...
 
@@ -90,21 +90,21 @@ class ClusterApi:
     async def force_leave(self, call: OperationCall) -> ForceLeaveView:
         return await self._cluster.force_leave(self._find_member(call.path["node"]).node_id)
 
-    def put_credentials(self, call: OperationCall) -> CredentialsUpdateResult:
+    async def put_credentials(self, call: OperationCall) -> CredentialsUpdateResult:
         body: CredentialsBody = call.body
         notices = [_decode_base64(notice, f"$.notices[{index}]") for index, notice in enumerate(body.notices)]
         ban = None if body.ban is None else _decode_base64(body.ban, "$.ban")
         accepted, last_error = 0, None
         for notice in notices:
             try:
-                self._cluster.take_notice(notice)
+                await self._cluster.take_notice(notice)
                 accepted += 1
             except ProtocolError as error:  # all notices say the same, each signed by another key; one suffices
                 last_error = error
         if last_error is not None and not accepted:
             raise last_error
         if ban is not None:
-            self._cluster.ban(ban)
+            await self._cluster.ban(ban)
         return CredentialsUpdateResult(accepted + (ban is not None))
 
     def _find_member(self, id_or_name: str) -> MemberView:

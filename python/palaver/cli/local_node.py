@@ -13,6 +13,7 @@ import ssl
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from http.client import RemoteDisconnected
 from pathlib import Path
@@ -72,7 +73,8 @@ def store_connection_info(
     """Publish a node's URLs and admin token for local commands in the file running.json, while the context is active.
 
     `token` is empty without an admin API. `gateway` is the URL for clients, and `certificate` the PEM certificate of `http`, or
-    empty. The context provides a function that must be called with the new certificate and token after each reload.
+    empty. The context provides a function that must be called with the new certificate and token after each reload. That
+    function writes on a thread. Entering and leaving the context block.
     """
     from palaver.storage.private_file import write_private
 
@@ -82,7 +84,7 @@ def store_connection_info(
         info = {"pid": os.getpid(), "http": http, "adminToken": token, "certificate": certificate, "gateway": gateway}
         write_private(path, json.dumps(info).encode())
 
-    def renew(certificate: str, token: str) -> None:
+    def rewrite(certificate: str, token: str) -> None:
         try:
             write_info(certificate, token)
         except SettingsError as error:
@@ -90,10 +92,18 @@ def store_connection_info(
                 "commands on this machine may not know the new certificate or admin token of the side port: %s", error
             )
 
+    def renew(certificate: str, token: str) -> None:
+        nonlocal latest
+        latest.cancel()  # has no effect once the write has begun
+        latest = thread.submit(rewrite, certificate, token)
+
     write_info(certificate, token)
+    thread = ThreadPoolExecutor(1, "connection info")
+    latest: Future[None] = Future()
     try:
         yield renew
     finally:
+        thread.shutdown()
         if _read_connection_info(path).get("pid") == os.getpid():
             path.unlink(missing_ok=True)
 

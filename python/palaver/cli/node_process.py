@@ -9,7 +9,7 @@ import resource
 import signal
 import socket
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AsyncExitStack, ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -97,7 +97,10 @@ def run_node(
             http = side_port_url(settings, node.http_address)
             gateway = gateway_url(settings, node.gateway_address)
             token, certificate = settings.http.admin_token, node.side_port.certificate
-            with store_connection_info(settings.node.state_dir, http, token, certificate, gateway) as renew:
+            info, files = store_connection_info(settings.node.state_dir, http, token, certificate, gateway), ExitStack()
+            async with AsyncExitStack() as stack:
+                stack.push_async_callback(asyncio.to_thread, files.close)
+                renew = await asyncio.to_thread(files.enter_context, info)
 
                 @contextmanager
                 def reloading() -> Iterator[None]:

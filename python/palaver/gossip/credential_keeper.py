@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
 from collections import deque
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, TypeVar
 
 from msgspec.structs import replace
 
@@ -19,22 +22,28 @@ from palaver.gossip.notice import AuthorityKeysUpdate, NoticeError, read_notice
 from palaver.settings.groups import ClusterSettings
 
 _log = logging.getLogger(__name__)
+T = TypeVar("T")
 
 MAX_PENDING_NOTICES: Final = 1_024
 """Maximum number of authority messages that are buffered because their signing key is not known yet. Enough for the ticket
 renewals of a large cluster, and below 1 MiB."""
+MAX_QUEUED_NOTICES: Final = 8_192
+"""Maximum number of notices that wait for the disk. A change of keys sends one for each member."""
 
 
 class NodeCredentialManager:
     """Holder of a node's key, admission ticket and trusted authorities.
 
-    Signed updates from an authority are saved to disk before they take effect.
+    Signed updates from an authority are saved to disk before they take effect. `take` and `retry` therefore block, and a running
+    node calls them through `run_on_thread`.
     """
 
     def __init__(self, settings: ClusterSettings, directory: Path | None) -> None:
         """Read the credentials of this node. Raises SettingsError if they are missing, expired or invalid."""
         self._settings = settings
         self._pending_notices: deque[bytes] = deque(maxlen=MAX_PENDING_NOTICES)
+        self._thread = ThreadPoolExecutor(1, "credentials")
+        self._queued = 0
         self._store = IdentityStore(directory) if directory is not None else None
         self.keys, stored = self._load_identity(settings.invitation)
         needs_ticket = settings.admission == "authorities" or bool(settings.invitation)
@@ -101,6 +110,40 @@ class NodeCredentialManager:
         """Apply new lists of keys and authorities after a reload of the settings."""
         self._settings = settings
 
+    @property
+    def is_storing(self) -> bool:
+        return self._queued > 0
+
+    def run_on_thread(self, store: Callable[[], T], apply: Callable[[T], None]) -> asyncio.Future[None]:
+        """Call `store` on a thread, after all earlier calls, and then `apply` with its result on the event loop.
+
+        The future gets the exception of either, or SettingsError if too many notices wait. Cancelling it stops nothing.
+        """
+        loop = asyncio.get_running_loop()
+        outcome: asyncio.Future[None] = loop.create_future()
+
+        def finish(stored: asyncio.Future[T]) -> None:
+            self._queued -= 1
+            try:
+                apply(stored.result())
+            except Exception as error:
+                if not outcome.done():
+                    outcome.set_exception(error)
+            if not outcome.done():
+                outcome.set_result(None)
+
+        if self._queued >= MAX_QUEUED_NOTICES:
+            outcome.set_exception(SettingsError("too many notices wait for the disk"))
+        else:
+            self._queued += 1
+            loop.run_in_executor(self._thread, store).add_done_callback(finish)
+        return outcome
+
+    async def flush(self) -> None:
+        """Wait until all queued notices are stored."""
+        if self.is_storing:
+            await asyncio.get_running_loop().run_in_executor(self._thread, lambda: None)
+
     def take(self, payload: bytes) -> str:
         """Apply an authority's signed notice (new keys or a renewed ticket). Return what has changed, or "" if nothing has.
 
@@ -140,3 +183,14 @@ class NodeCredentialManager:
         if self._store is not None:
             self._store.save(credentials)
         self.credentials = credentials
+
+
+def log_notice_error(outcome: asyncio.Future[None]) -> None:
+    """Log why a notice from another member has had no effect."""
+    error = outcome.exception()
+    if isinstance(error, NoticeError):  # a key set is sent once per valid key, and this node may not know all of them
+        _log.debug("ignored an invalid notice of an authority: %s", error)
+    elif isinstance(error, SettingsError):
+        _log.error("a notice of an authority cannot be stored: %s", error)
+    elif error is not None:
+        _log.error("a notice of an authority could not be applied", exc_info=error)

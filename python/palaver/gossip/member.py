@@ -12,18 +12,19 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
 from msgspec import Struct
 
 from palaver.core import ClusterDriver, CoreError, DecodeError, NodeMetadata, StoppedError, events
-from palaver.errors import SettingsError, StartError
+from palaver.errors import StartError
 from palaver.gossip.bootstrap import Address, BootstrapConfig, other_nodes
-from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.gossip.credential_keeper import NodeCredentialManager, log_notice_error
 from palaver.gossip.journal import EventJournal, log_entries
 from palaver.gossip.manager import ClusterManager, format_address
-from palaver.gossip.notice import NoticeError, is_notice
+from palaver.gossip.notice import is_notice
 from palaver.net.listening import explain_bind_error
 from palaver.observe import MetricsTracker, member_names
 from palaver.settings.cluster_rules import parse_advertised
@@ -257,7 +258,16 @@ class ClusterMember:
 
     def take_notice(self, payload: bytes) -> None:
         """Apply a signed update from the cluster's authority and broadcast it to all members. Raises NoticeError or CoreError."""
-        self._apply_notice(payload)
+        self._apply_and_broadcast(payload, self._store_notice(payload))
+
+    async def accept_notice(self, payload: bytes) -> None:
+        """Do the same as `take_notice`, without blocking the event loop while the update is written to disk."""
+        await self.keeper.run_on_thread(
+            partial(self._store_notice, payload), partial(self._apply_and_broadcast, payload)
+        )
+
+    def _apply_and_broadcast(self, payload: bytes, stored: tuple[list[str], bool]) -> None:
+        self._apply_notice(stored)
         self.manager.broadcast_change(payload, urgent=True)
 
     def reconfigure(self, settings: ClusterSettings) -> None:
@@ -285,6 +295,7 @@ class ClusterMember:
     async def close(self) -> None:
         """Leave the cluster and stop the driver. Further calls have no effect."""
         await self.leave()
+        await self.keeper.flush()
         await cancel_and_wait(*self._tasks)
         self._tasks = []
         if self._event_descriptor is not None:
@@ -312,7 +323,8 @@ class ClusterMember:
             case events.BroadcastReceived(origin=origin, payload=payload):
                 self.tracker.record_gossip(origin)
                 if is_notice(payload):
-                    self._handle_notice(origin, payload)
+                    outcome = self.keeper.run_on_thread(partial(self._store_notice, payload), self._apply_notice)
+                    outcome.add_done_callback(log_notice_error)
                 return
             case events.Suspected(node_id=node_id, suspect=True):
                 self.tracker.record_suspicion(node_id)
@@ -336,28 +348,24 @@ class ClusterMember:
             self.journal.add(time.time(), kind, fields)
             log.log(level, message, extra=fields)
 
-    def _handle_notice(self, origin: str, payload: bytes) -> None:
-        try:
-            self._apply_notice(payload)
-        # A key set is sent once per valid key, and this node may not know all of them.
-        except NoticeError as error:
-            log.debug("ignored an invalid notice: %s", error, extra={"member": origin})
-        except SettingsError as error:
-            log.error("a notice of an authority cannot be stored: %s", error)
-
-    def _apply_notice(self, payload: bytes) -> None:
+    def _store_notice(self, payload: bytes) -> tuple[list[str], bool]:
+        """Store a notice, which blocks. Return descriptions of the changes, and whether the authority has a new key."""
         before = set(self.keeper.authorities)
         first = self.keeper.take(payload)
-        if not first:
+        changes = [first, *self.keeper.retry()] if first else []
+        return changes, not before.issuperset(self.keeper.authorities)
+
+    def _apply_notice(self, stored: tuple[list[str], bool]) -> None:
+        changes, has_new_key = stored
+        if not changes:
             return
-        changes = [first, *self.keeper.retry()]
         admission = self.keeper.admission()
         admission.pop("ticket", None)
-        self.driver.set_admission(**admission)
+        self._query_driver(lambda: self.driver.set_admission(**admission), None)
         # Even a revocation must not shorten the delay: members that lack the new key would drop the packets with the
         # notices about that key, and the cluster would split for good.
         loop = asyncio.get_running_loop()
-        if not before.issuperset(self.keeper.authorities):
+        if has_new_key:
             self._ticket_due = loop.time() + TICKET_DELAY_SECONDS
         if self._ticket_timer is not None:
             self._ticket_timer.cancel()
@@ -372,6 +380,9 @@ class ClusterMember:
         self._query_driver(lambda: self.driver.set_admission(**self.keeper.admission()), None)
 
     def _announce_ticket(self) -> None:
+        if self.keeper.is_storing:  # the keeper may already have a ticket of a key that the members do not know yet
+            self._ticket_timer = asyncio.get_running_loop().call_later(HEARTBEAT_SECONDS, self._announce_ticket)
+            return
         try:
             self._update_admission()
         except CoreError as error:

@@ -84,11 +84,11 @@ class GossipClusterAdmin:
             [ClusterEvent(entry.number, entry.time, entry.kind, dict(entry.facts)) for entry in entries]
         )
 
-    def take_notice(self, notice: bytes) -> None:
+    async def take_notice(self, notice: bytes) -> None:
         self._require_membership()
-        _apply_notice(self._member, notice)
+        await _apply_notice(self._member, notice)
 
-    def ban(self, ban: bytes) -> None:
+    async def ban(self, ban: bytes) -> None:
         self._require_membership()
         try:
             self._member.driver.ban(ban)
@@ -190,10 +190,11 @@ class NatsClusterAdmin:
     def events(self, after: int, limit: int) -> ClusterEventPage:
         return ClusterEventPage([])
 
-    def take_notice(self, notice: bytes) -> None:
-        _apply_notice(self._member, notice)
+    async def take_notice(self, notice: bytes) -> None:
+        await _apply_notice(self._member, notice)
 
-    ban = take_notice
+    async def ban(self, ban: bytes) -> None:
+        await _apply_notice(self._member, ban)
 
     async def leave(self) -> LeaveView:
         _raise_unsupported()
@@ -226,10 +227,10 @@ def _cluster_view(membership: Membership, reachability: ReachabilityView, **spec
     )
 
 
-def _apply_notice(member: Membership, notice: bytes) -> None:
+async def _apply_notice(member: Membership, notice: bytes) -> None:
     """Apply a signed update of the cluster's authority, such as new keys, for the admin API. Raises ProtocolError."""
     try:
-        member.take_notice(notice)
+        await member.accept_notice(notice)
     except (NoticeError, CoreError) as error:
         raise ProtocolError("invalid_params", str(error)) from None
     except SettingsError as error:

@@ -53,7 +53,7 @@ class Membership(Protocol):
     def is_banned(self) -> bool:
         """Whether an authority has banned this node."""
 
-    def take_notice(self, payload: bytes) -> None:
+    async def accept_notice(self, payload: bytes) -> None:
         """Apply a signed update from the cluster's authority, such as new keys, and forward it to all members."""
 
     def reconfigure(self, settings: ClusterSettings) -> None: ...

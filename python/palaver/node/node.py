@@ -144,14 +144,16 @@ class SignalingNode:
         reload_task = asyncio.create_task(self.reloader.run(hangup, reload_in), name="reload")
         try:
             await self._stop.wait()
-            if self._parts.lock is not None:
-                self._parts.lock.mark_stopping(self)
+            lock = self._parts.lock
+            marking = None if lock is None else loop.run_in_executor(None, lock.mark_stopping, self)
             draining = asyncio.create_task(self._drain_before_shutdown(), name="drain")
             second_signal = asyncio.create_task(self._stop_at_once.wait(), name="second signal")
             await asyncio.wait({draining, second_signal}, return_when=asyncio.FIRST_COMPLETED)
             self._closes_quickly = True  # all clients were notified, or the operator does not want to wait
             self._awaits_delivery = not second_signal.done()
             await cancel_and_wait(draining, second_signal)
+            if marking is not None:
+                await marking
         finally:
             reload_task.cancel()
             self._stop.clear()

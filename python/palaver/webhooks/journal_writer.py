@@ -105,5 +105,5 @@ class JournalWriter:
             pass
         if self._buffer:
             log.error("events are lost", extra={"count": len(self._buffer)})
+        await self.read(Journal.close)  # writes a checkpoint
         self._thread.shutdown()
-        self._journal.close()

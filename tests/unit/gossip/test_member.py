@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from itertools import count
@@ -36,6 +37,7 @@ async def test_cluster_authority_notice_that_cannot_be_stored_is_not_applied_and
     before = member.keeper.authorities
     for notice in authority.rotate():
         member._handle(told.BroadcastReceived(origin="b" * 32, urgent=True, payload=notice))
+    await wait_until(lambda: caplog.records and not member.keeper.is_storing)
     assert member.keeper.authorities == before
     assert {each.message.partition(":")[0] for each in caplog.records} == {"a notice of an authority cannot be stored"}
 
@@ -150,6 +152,21 @@ async def test_node_banned_from_its_cluster_still_restarts_and_reports_the_ban(t
         await member.close()
 
 
+async def test_authority_notice_is_stored_outside_of_the_event_loop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    authority = Authority.create(tmp_path / "authority", "garden")
+    settings = ClusterSettings(enabled=True, port=0, invitation=authority.invite(name="a", ttl_seconds=3600).token())
+    member, notices = ClusterMember(settings, name="a", directory=tmp_path / "a"), authority.rotate()
+    threads: set[threading.Thread] = set()
+    monkeypatch.setattr("os.fsync", lambda descriptor: threads.add(threading.current_thread()))
+    for notice in notices:
+        member._handle(told.BroadcastReceived(origin="b" * 32, urgent=True, payload=notice))
+    await member.close()
+    assert IdentityStore(tmp_path / "a").credentials().authorities == authority.trusted
+    assert threads and threading.main_thread() not in threads
+
+
 async def test_authority_key_revocation_right_after_a_rotation_reaches_the_other_members(tmp_path: Path) -> None:
     """Members that lack the new key drop all packets of a node with the new ticket, and so the notices in these packets."""
     authority = Authority.create(tmp_path / "authority", "garden")
@@ -169,6 +186,7 @@ async def test_authority_key_revocation_right_after_a_rotation_reaches_the_other
         notices = [*authority.rotate(), *authority.revoke_key(old.id)]
         for notice in notices:  # applied before any is sent, as when the next gossip round comes late
             a._handle(told.BroadcastReceived(origin="c" * 32, urgent=True, payload=notice))
+        await a.keeper.flush()
         await asyncio.to_thread(a.members)  # lets the timers run that are due
         for notice in notices:
             a.manager.broadcast_change(notice, urgent=True)

@@ -226,7 +226,7 @@ class NatsLinks(OpenLinks[NatsLink]):
             count_links=lambda: len(self._links),
         )
         log.info("opened a link to a member", extra={"member": member.node, "life": member.life})
-        for ban in self._banned.values():
+        for ban in list(self._banned.values()):  # another thread adds bans
             self._send(member, AUTHORITY_NOTICE, ban)
         self._roster.linked(member, proof.name, proof.machine)
         self._notify(self._listener.linked, member)

@@ -5,15 +5,17 @@ Keys, tickets and authorities are the same as for the gossip. The gossip itself 
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from palaver.core import CoreError, PairwiseLinks, StateStore, events
 from palaver.errors import SettingsError, StartError
-from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.gossip.credential_keeper import NodeCredentialManager, log_notice_error
 from palaver.gossip.notice import NoticeError, is_notice
 from palaver.links.nats.handshake import machine_id
 from palaver.links.nats.links import NatsLinks
@@ -57,7 +59,7 @@ class AuthorityNoticeReceiver:
     def apply(self, notice: bytes) -> str:
         """Apply a signed update of the cluster's authority: new keys, a renewed admission ticket, or a ban.
 
-        Return what has changed, or "" if the update was known. Raises NoticeError and SettingsError.
+        Return what has changed, or "" if the update was known. Raises NoticeError and SettingsError. Blocks on the disk.
         """
         if is_notice(notice):
             first = self._keeper.take(notice)
@@ -121,7 +123,8 @@ class NatsMembership:
         life = int(time.time() * 65_536)  # the incarnation that the gossip driver uses without a state directory
         if self._directory is not None:
             try:
-                life = StateStore(self._directory / "view").first_incarnation()
+                view = self._directory / "view"
+                life = await asyncio.to_thread(lambda: StateStore(view).first_incarnation())
             except (OSError, CoreError) as error:
                 raise StartError(f"{self._directory}: {getattr(error, 'strerror', None) or error}") from error
         self._links = NatsLinks(
@@ -175,23 +178,24 @@ class NatsMembership:
     def is_banned(self) -> bool:
         return self.node_id in self._notices.bans
 
-    def take_notice(self, payload: bytes) -> None:
+    async def accept_notice(self, payload: bytes) -> None:
         """Apply a signed update of the cluster's authority (keys, admission ticket or ban), and forward it to all members.
 
         Raises NoticeError and SettingsError.
         """
-        changed = self._notices.apply(payload)
-        assert self._links is not None, "links exist only after `start`"
-        self._links.send_notice(payload)
-        self._announce_change(changed)
+
+        def forward(changed: str) -> None:
+            assert self._links is not None, "links exist only after `start`"
+            self._links.send_notice(payload)
+            self._announce_change(changed)
+
+        await self.keeper.run_on_thread(partial(self._notices.apply, payload), forward)
 
     def _handle_notice(self, notice: bytes) -> None:
-        try:
-            self._announce_change(self._notices.apply(notice))
-        except NoticeError as error:  # several authorities sign the same notice, and some may be unknown here
-            log.debug("ignored an invalid notice of an authority: %s", error)
-        except SettingsError as error:
-            log.error("a notice of an authority cannot be stored: %s", error)
+        if self._notices.bans.get(notice[32:48].hex()) == notice:  # each new link repeats all bans
+            return
+        outcome = self.keeper.run_on_thread(partial(self._notices.apply, notice), self._announce_change)
+        outcome.add_done_callback(log_notice_error)
 
     def _announce_change(self, changed: str) -> None:
         if changed and self._links is not None:
@@ -208,3 +212,4 @@ class NatsMembership:
         """End all links and leave the cluster. Can be called repeatedly."""
         if self._links is not None:
             await self._links.stop()
+        await self.keeper.flush()
