@@ -11,6 +11,8 @@ from typing import Final, NamedTuple, Self
 
 PERIOD_MICROSECONDS: Final = 20_000
 """Period of a quota. A short period makes a thread slow, whereas the usual 100 ms would make it stall."""
+MIN_CORES: Final = 1_000 / PERIOD_MICROSECONDS
+"""Smallest quota: the kernel grants at least 1 ms in each period."""
 NEEDS: Final = (
     "a CPU quota needs root, or with cgroup v2 a delegated cgroup:"
     " systemd-run --user --scope -p Delegate=cpu make bench-overload"

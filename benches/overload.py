@@ -11,6 +11,8 @@ A run is a case, optionally with a colon and variants that are separated by comm
 |---|---|---|
 | loss | one of three nodes fails at 60 % load | kill, freeze or restart; old-client, nats, workers, sfu |
 | rush | calls arrive at multiples of a node's capacity | 0.5, 1, 2, 4; old-client |
+| media | running calls need twice the CPU time that their media thread gets | |
+| stall | the event loop or the disk of one of two nodes stalls for 5 s | loop, fsync |
 
 A CPU quota makes the nodes small, which needs root, or a delegated cgroup of version 2. The people need Node.js. `--write`
 replaces only the rows that were measured, and leaves out a row if the generator or the machine was the limit.
@@ -30,7 +32,9 @@ from typing import Final, NamedTuple
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
 import overload_loss
+import overload_media
 import overload_rush
+from cpu_quota import MIN_CORES
 from loaded_node import print_progress
 from overload_lab import Installation, Result, Setup
 from page import BAR_MISSED, BENCHMARKS, ROOT, Check, Section, describe_origin, has_missed_bar, options, terminal_table
@@ -39,7 +43,7 @@ from program import Skipped
 from palaver.bench.load_test import raise_file_limit
 from palaver.bench.plot import Axis, PlotSeries, line_plot, zero_axis
 
-CHART: Final = BENCHMARKS.with_name("overload.svg")
+CHART: Final = "overload.svg"
 EARLIER_LABEL: Final = "; release "
 """Text between the label of a row and the version of an earlier release."""
 
@@ -53,9 +57,11 @@ class Case(NamedTuple):
 CASES: Final = {
     "loss": Case(overload_loss.measure, overload_loss.VARIANTS, overload_loss.HEAD),
     "rush": Case(overload_rush.measure, overload_rush.VARIANTS, overload_rush.HEAD),
+    "media": Case(overload_media.measure_full_thread, (), overload_media.MEDIA_HEAD),
+    "stall": Case(overload_media.measure_stall, overload_media.STALL_VARIANTS, overload_media.STALL_HEAD),
 }
-ALL_RUNS: Final = (*(f"loss:{variant}" for variant in overload_loss.VARIANTS), "rush")
-EARLIER_RUNS: Final = ("loss", "rush")
+ALL_RUNS: Final = (*(f"loss:{variant}" for variant in overload_loss.VARIANTS), "rush", "media", "stall")
+EARLIER_RUNS: Final = tuple(CASES)
 """Runs that are the default for an earlier release."""
 
 
@@ -79,15 +85,15 @@ def parse_run(text: str) -> Run:
     return Run(case, variants)
 
 
-def merged_rows(page: str, name: str, head: Sequence[str], measured: Sequence[Result]) -> list[Result]:
-    """Return the rows of a section of the page, replaced or extended by the measured ones. Earlier releases come last."""
+def merged_rows(page: str, name: str, head: Sequence[str], measured: Result) -> list[Result]:
+    """Return the rows of a section of the page, with the measured row in place of its predecessor. Earlier releases come last."""
     section = page.partition(f"<!-- {name} -->")[2].partition(f"<!-- /{name} -->")[0]
     lines = [[cell.strip() for cell in line.split("|")[1:-1]] for line in re.findall(r"^\| .*", section, re.MULTILINE)]
     rows = {}
     for cells in lines[1:]:
         by_column = dict(zip(lines[0], cells, strict=True))  # the page omits empty columns
         rows[cells[0]] = Result([by_column.get(column, "") for column in head], Check())
-    rows |= {row.cells[0]: row for row in measured if row.is_published}
+    rows[measured.cells[0]] = measured
     return sorted(rows.values(), key=lambda row: EARLIER_LABEL in row.cells[0])
 
 
@@ -105,12 +111,16 @@ def rush_chart(rows: Sequence[Result]) -> str:
     return line_plot("Calls that a node sets up in a rush", x, y, series)
 
 
-def write(case: str, measured: Sequence[Result]) -> None:
+def write(case: str, row: Result, page: Path = BENCHMARKS) -> None:
+    """Put a row into the section of its case, unless the row is in doubt."""
+    if not row.is_published:
+        return
     name, head = f"overload-{case}", CASES[case].head
-    rows = merged_rows(BENCHMARKS.read_text(), name, head, measured)
-    Section(name, describe_origin("bench-overload"), rows, head=head).write()
+    rows = merged_rows(page.read_text(), name, head, row)
+    notes = f"![calls that are set up against offered calls]({CHART})" if case == "rush" else ""
+    Section(name, describe_origin("bench-overload"), rows, notes, head, page).write()
     if case == "rush":
-        CHART.write_text(rush_chart(rows))
+        page.with_name(CHART).write_text(rush_chart(rows))
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -118,14 +128,14 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("runs", nargs="*", type=parse_run, metavar="CASE[:VARIANTS]", help="default: all")
     parser.add_argument("--earlier", metavar="PYTHON", help="measure the installation of this Python instead")
     parser.add_argument("--people", type=int, help="people at each node in `loss`; default: as many as make 60 %% load")
-    parser.add_argument("--cores", type=float, help="CPU quota of each event loop or media thread, at least 0.05")
+    parser.add_argument("--cores", type=float, help="CPU quota of each event loop or media thread")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="setting of the nodes")
     parser.add_argument("--callers", type=Path, default=ROOT / "target/release/palaver-callers", help="media clients")
     chosen = parser.parse_args()
     if chosen.write and (chosen.quick or chosen.set or chosen.cores):
         parser.error("the manual describes the defaults, so --write excludes --quick, --set and --cores")
-    if chosen.cores is not None and chosen.cores < 0.05:
-        parser.error("the kernel grants no quota below --cores 0.05")
+    if chosen.cores is not None and chosen.cores < MIN_CORES:
+        parser.error(f"the kernel grants no quota below --cores {MIN_CORES:g}")
     if shutil.which("node") is None:
         parser.error("the people need Node.js")
     return chosen
@@ -147,8 +157,8 @@ def main() -> int:
                 row = result._replace(cells=(result.cells[0] + suffix, *result.cells[1:]))
                 results.setdefault(run.case, []).append(row)
                 print_progress("  " + " | ".join([*row.cells, *row.doubts]))
-                if chosen.write and row.is_published:
-                    write(run.case, [row])
+                if chosen.write:
+                    write(run.case, row)
     for case, rows in results.items():
         print(f"{terminal_table(rows, CASES[case].head)}\n")
         for row in rows:

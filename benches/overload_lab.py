@@ -140,18 +140,24 @@ class Node:
         setup: Setup,
         name: str,
         *flags: str,
-        launcher: Sequence[str | Path] = ("-m", "palaver.cli"),
         environment: Mapping[str, str] | None = None,
         state: Path | None = None,
     ) -> None:
-        """Start the node. `launcher` are the arguments of Python that run the command `palaver`."""
         self.name = name
         self._stack = stack
         self._environment = clean_environ(**(environment or {}))
         self._starts = count(1)
         settings = (f"node.name={name}", f"auth.keys.{KEY_ID}={SECRET}", "media.addresses=127.0.0.1", *setup.settings)
         self._command = [
-            *(setup.installation.python, *launcher, "serve", "--json", "--state-dir", state or temporary_folder(stack)),
+            *(
+                setup.installation.python,
+                "-m",
+                "palaver.cli",
+                "serve",
+                "--json",
+                "--state-dir",
+                state or temporary_folder(stack),
+            ),
             *("--http-port", "0", "--set=media.port=0", *issue_certificate(stack).flags),
             *(f"--set={setting}" for setting in settings),
             *flags,

@@ -188,7 +188,7 @@ def measure(setup: Setup, variants: Sequence[str]) -> Iterator[Result]:
             crowd.ask("cutMedia", ports=ports)
         presence = watch(cluster, crowd, monitor, setup)
         doubts = monitor.doubts()
-    if not setup.people and abs(load - LOAD) > 2 * LOAD_TOLERANCE:
+    if not (setup.people or setup.is_quick) and abs(load - LOAD) > 2 * LOAD_TOLERANCE:
         doubts.append(f"the load was {load:.0%} instead of {LOAD:.0%}")
     print_progress(
         f"  longest wait for a chat message {presence.longest_chat_wait:.1f} s, {presence.failed_chats} failed"

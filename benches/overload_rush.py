@@ -26,6 +26,8 @@ CALM_FACTOR: Final = 0.5
 """Offered load after a rush, as a multiple of the capacity."""
 PROMPT_SECONDS: Final = 3
 """Longest setup of a call that has not waited behind a backlog."""
+STILL_FAILING_SECONDS: Final = 5
+"""Time before the end of the observation in which a failed call means that the node has not recovered."""
 MIN_OFFERED_SHARE: Final = 0.95
 BARS: Final = {"0.5": 0.45, "1": 0.8, "2": 0.8, "4": 0.5}
 """Lowest acceptable rate of calls that are set up by the offered load, both as multiples of the capacity."""
@@ -138,7 +140,7 @@ class RushedNode:
         return Result(cells, check_condition(f"≥ {BARS[factor]:g}, ≤ {RECOVERY_BAR_SECONDS} s", is_met), doubts)
 
     def _format_delay(self, seconds: float | None) -> str:
-        return f"over {self._durations.recovery:g} s" if seconds is None else f"{seconds:.0f} s"
+        return f"not within {self._durations.recovery:g} s" if seconds is None else f"{seconds:.0f} s"
 
     def _recover(self, monitor: Monitor, capacity: float, rush_end: float) -> tuple[float | None, float | None]:
         """Offer a calm load. Return the times after the rush from which all new calls were set up, and were set up promptly.
@@ -157,10 +159,11 @@ class RushedNode:
             is_over = now - rush_end >= self._durations.recovery
             if is_over or (is_calm and all(call.settled_at for call in slow)):
                 break
-        # While the backlog lasts, a call that still waits may yet be set up.
-        failed = [call.arrived_at for call in slow if not call.is_set_up and (call.settled_at or is_calm)]
-        last_failed = max(failed, default=rush_end)
-        has_recovered = any(call.is_set_up and call.arrived_at > last_failed for call in calls)
+        # While the backlog lasts, a call that still waits may yet be set up, unless calls still fail.
+        failed = [call for call in slow if not call.is_set_up and (call.settled_at or is_calm)]
+        last_failed = max((call.arrived_at for call in failed), default=rush_end)
+        still_fails = not is_calm and any((call.settled_at or now) > now - STILL_FAILING_SECONDS for call in failed)
+        has_recovered = not still_fails and any(call.is_set_up and call.arrived_at > last_failed for call in calls)
         return last_failed - rush_end if has_recovered else None, last_slow - rush_end if is_calm else None
 
 

@@ -128,7 +128,7 @@ class Person {
     this.call.on("trackEnded", ({ producer }) => this.#producers.delete(producer));
     this.call.on("problem", ({ error }) => {
       if (!error.reason) throw error; // a fault of the client or of a stand-in, which would falsify the figures
-      if (!this.#hasLeft) record(`media problem: ${error.reason}`);
+      if (!this.#hasLeft) record(`media problem: ${error.reason === "bad_sdp" ? error.message : error.reason}`);
     });
     this.call.start();
     void this.call.publish(Object.fromEntries(Object.entries(sources).map(([source, kind]) => [source, newTrack(kind)])));

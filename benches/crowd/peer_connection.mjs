@@ -10,6 +10,7 @@
  */
 
 import { spawn } from "node:child_process";
+import { randomBytes, randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 
@@ -22,6 +23,9 @@ const chromiumOffer = readFileSync(new URL("../../tests/harness/chromium_offer.s
 const [SESSION, ...SECTIONS] = chromiumOffer.replace(/\r?\n/g, "\r\n").split(/^(?=m=)/m);
 const sectionOf = (kind, direction = "") => SECTIONS.find((text) => text.startsWith(`m=${kind}`) && text.includes(`a=${direction}`));
 const lineOf = (sdp, name) => new RegExp(`^a=${name}:.*`, "m").exec(sdp)[0];
+const midsOf = (sdp) => [...sdp.matchAll(/^a=mid:(\S+)/gm)].map(([, mid]) => mid);
+/** Return a description that has one media section, with another `mid`. */
+const withMid = (sdp, mid) => sdp.replace(/^(a=mid:|a=group:BUNDLE ).*/gm, (_, name) => name + mid);
 
 export const newTrack = (kind) => ({ kind, enabled: true, getSettings: () => ({}), addEventListener() {}, removeEventListener() {} });
 
@@ -33,7 +37,10 @@ export class Callers {
   #waiting = [];
 
   constructor(program) {
-    this.#process = spawn(program, ["127.0.0.1"], { stdio: ["pipe", "pipe", "inherit"] });
+    this.#process = spawn(program, ["127.0.0.1"], { stdio: ["pipe", "pipe", "ignore"] });
+    this.#process.on("exit", (code) => {
+      throw new Error(`palaver-callers has ended with ${code}`);
+    });
     createInterface({ input: this.#process.stdout }).on("line", (line) => {
       const { resolve, reject, askedAt } = this.#waiting.shift();
       this.longestWaitMs = Math.max(this.longestWaitMs, performance.now() - askedAt);
@@ -69,6 +76,8 @@ export class Connection {
   /** Time at which the media node has failed, in ms, or null. */
   cutAt = null;
   #transceivers = [];
+  /** Second fingerprint (RFC 8122 § 5). All callers share a certificate, but a node tells a new connection from an ICE restart by that. */
+  #ownFingerprint = `a=fingerprint:sha-256 ${randomBytes(32).toString("hex").toUpperCase().match(/../g).join(":")}`;
 
   addTransceiver(trackOrKind, { direction, sendEncodings = [] }) {
     const track = typeof trackOrKind === "string" ? null : trackOrKind;
@@ -111,7 +120,8 @@ export class Connection {
   }
 
   async createOffer() {
-    return { type: "offer", sdp: await this.offer(this.#transceivers.filter(({ mid }) => mid === null)) };
+    const sdp = await this.offer(this.#transceivers.filter(({ mid }) => mid === null));
+    return { type: "offer", sdp: sdp.replace(/^a=fingerprint:.*/gm, `$&\r\n${this.#ownFingerprint}`) };
   }
 
   async setLocalDescription(description) {
@@ -166,15 +176,19 @@ export class SilentConnection extends Connection {
   /** Append a media section, and return its `mid`. */
   #addSection(template) {
     const mid = String(this.#sections.length);
-    const section = template.replace(CREDENTIALS, (_, name) => lineOf(this.#callerOffer, name));
-    this.#sections.push(section.replace(/^a=mid:.*/m, `a=mid:${mid}`).replace(/(msid:- ).*/g, `$1track-${this.number}-${mid}`));
+    const ssrc = randomInt(1, 2 ** 32);
+    this.#sections.push(template
+      .replace(CREDENTIALS, (_, name) => lineOf(this.#callerOffer, name))
+      .replace(/^a=mid:.*/m, `a=mid:${mid}`)
+      .replace(/^a=ssrc:\d+/gm, `a=ssrc:${ssrc}`)
+      .replace(/msid:- .*/g, `msid:- track-${ssrc}`));
     return mid;
   }
 
   /** Give the caller an answer to its own offer, with the transport of the node's first answer. */
   async accept(sdp) {
     if (this.remotePort) return;
-    const mid = lineOf(this.#callerOffer, "mid").slice("a=mid:".length);
+    const [mid] = midsOf(this.#callerOffer);
     const lines = [
       "v=0", "o=- 1 1 IN IP4 0.0.0.0", "s=-", "t=0 0", `a=group:BUNDLE ${mid}`, "a=ice-lite",
       "m=audio 9 UDP/TLS/RTP/SAVPF 111", "c=IN IP4 0.0.0.0", `a=mid:${mid}`, "a=inactive", "a=rtcp-mux", "a=rtpmap:111 opus/48000/2",
@@ -188,20 +202,27 @@ export class SilentConnection extends Connection {
 export class SendingConnection extends Connection {
   #offer = "";
   #awaitsAnswer = false;
+  /** `mid` that the caller has chosen for a lone microphone, which the node knows as `0`. */
+  #renamedMid = null;
 
   async offer(added) {
     if (added.length === 0) return this.#offer;
     const kinds = added.map(({ sender, receiver }) => (sender.getParameters().encodings.length > 1 ? "layers" : receiver.track.kind));
     this.#offer = await Connection.callers.ask("offer", this.number, added[0].direction === "sendonly" ? "send" : "receive", ...kinds);
     this.#awaitsAnswer = true;
-    const mids = [...this.#offer.matchAll(/^a=mid:(\S+)/gm)].slice(-added.length);
-    for (const [index, transceiver] of added.entries()) transceiver.mid = mids[index][1];
+    if (added[0].direction === "sendonly" && kinds.join() === "audio") {
+      // A replacement must have the `mid` of the old connection, but the callers choose theirs at random. Audio is identified by its SSRC.
+      [this.#renamedMid] = midsOf(this.#offer);
+      this.#offer = withMid(this.#offer, "0").replace(/^a=extmap:.*:sdes:mid\r\n/m, "");
+    }
+    const mids = midsOf(this.#offer).slice(-added.length);
+    for (const [index, transceiver] of added.entries()) transceiver.mid = mids[index];
     return this.#offer;
   }
 
   async accept(sdp) {
     if (!this.#awaitsAnswer) return;
     this.#awaitsAnswer = false;
-    await Connection.callers.ask("accept", this.number, sdp);
+    await Connection.callers.ask("accept", this.number, this.#renamedMid ? withMid(sdp, this.#renamedMid) : sdp);
   }
 }
