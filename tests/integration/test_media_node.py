@@ -426,7 +426,7 @@ async def test_media_node_ignores_unknown_transport_producer_and_consumer_ids() 
         node.close_consumer("r", "x")
         node.close_transport(nobody)
         await node.accept_answer(nobody, ANSWER)
-        assert not any(count for name, count in node.stats().items() if name != "busyMicros")
+        assert not any(count for name, count in node.stats().items() if name not in ("busyMicros", "shards"))
 
 
 async def test_closed_media_node_refuses_requests() -> None:

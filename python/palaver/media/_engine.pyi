@@ -103,7 +103,7 @@ class LayersChanged:
     spatial: Final[int]
     """Simulcast or spatial layer, or -1 for no video."""
     temporal: Final[int]
-    reason: Final[Literal["asked", "publisher", "line", "codec"]]
+    reason: Final[Literal["asked", "publisher", "line", "overload", "codec"]]
 
 @final
 class QualityChanged:
@@ -218,6 +218,22 @@ class Engine:
     @property
     def busy_micros(self) -> list[int]:
         """Wall time in which each shard's thread did not wait for work, in microseconds. A starved thread counts as busy."""
+
+    @property
+    def overloaded(self) -> list[bool]:
+        """Whether each shard limits video, or has been behind with its work within the last seconds."""
+
+    @property
+    def limited_videos(self) -> int:
+        """Number of video tracks that overloaded shards reduce or pause, counted for each shard."""
+
+    @property
+    def shed_packets(self) -> int:
+        """Number of incoming video packets that overloaded shards have dropped."""
+
+    @property
+    def socket_drops(self) -> int:
+        """Number of incoming datagrams that the kernel has dropped, mostly because a socket's buffer was full. 0 except on Linux."""
 
     @property
     def pipe_bytes(self) -> tuple[int, int]:

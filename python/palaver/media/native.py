@@ -248,6 +248,11 @@ class NativeMediaNode(EmbeddedMediaNode):
         return super().stats() | {
             "framesForwarded": engine.forwarded,
             "busyMicros": sum(busy_micros) // len(busy_micros),  # the mean, because new rooms go to the lightest thread
+            "shards": len(busy_micros),
+            "overloadedShards": sum(self._engine.overloaded()),
+            "videosLimited": getattr(engine, "limited_videos", 0),
+            "videoPacketsShed": getattr(engine, "shed_packets", 0),
+            "socketDrops": getattr(engine, "socket_drops", 0),
             "datagramsRedirected": engine.redirected,
             "bytesSent": engine.bytes_sent,
             "pipes": len(self._pipes),
@@ -267,7 +272,7 @@ class AsyncEngineWrapper:
         self.engine = engine
         self._events = events
         self._numbers = count(1)
-        self.placement = ShardPlacement(lambda: engine.busy_micros, time.monotonic)
+        self.placement = ShardPlacement(lambda: engine.busy_micros, self.overloaded, time.monotonic)
         self.pipes = Pipes(self.engine, self.placement)
         self._speakers = ShardSpeakers()
         self._requests: dict[int, tuple[int, asyncio.Future[str]]] = {}
@@ -279,6 +284,10 @@ class AsyncEngineWrapper:
         self._closed = False
         self.crashed_at: float | None = None
         """Time at which a shard was last restarted after a crash, in monotonic seconds. None if none has crashed."""
+
+    def overloaded(self) -> list[bool]:
+        """Return for each shard whether it sheds video or is behind with its work."""
+        return getattr(self.engine, "overloaded", None) or [False] * len(self.engine.busy_micros)
 
     def start_reading(self) -> None:
         """Dispatch the engine's events on the running loop from now on."""

@@ -24,12 +24,18 @@ SAMPLE_SECONDS: Final = 0.5
 class ShardPlacement:
     """Source of the engine's ids for connections and ends of pipes. An id modulo the number of shards is the index of its shard.
 
-    A room stays on one shard until it is large or that shard is busy, because each further shard needs a copy of its tracks.
+    A room stays on one shard until it is large or that shard is busy or overloaded, because each further shard needs a copy of its tracks.
     """
 
-    def __init__(self, busy_micros: Callable[[], Sequence[int]], clock: Callable[[], float]) -> None:
-        """Create a placement. `busy_micros` returns the total busy time of each shard."""
+    def __init__(
+        self,
+        busy_micros: Callable[[], Sequence[int]],
+        overloaded: Callable[[], Sequence[bool]],
+        clock: Callable[[], float],
+    ) -> None:
+        """Create a placement. `busy_micros` returns the total busy time of each shard, and `overloaded` whether each is overloaded."""
         self._busy_micros = busy_micros
+        self._overloaded = overloaded
         self._clock = clock
         self._sampled_at, self._sample = clock(), busy_micros()
         self._meters = [LoadMeter() for _ in self._sample]
@@ -62,7 +68,9 @@ class ShardPlacement:
 
     def _choose(self, room: str) -> int:
         loads = [meter.current.percent for meter in self.meters()]
-        usable = [shard for shard, load in enumerate(loads) if load < FULL_UNTIL] or range(len(loads))
+        # A shard that sheds video can look less busy than one that forwards everything.
+        healthy = [shard for shard, is_overloaded in enumerate(self._overloaded()) if not is_overloaded]
+        usable = [shard for shard in healthy if loads[shard] < FULL_UNTIL] or healthy or range(len(loads))
         used = self._rooms.get(room, Counter())
         own = [shard for shard in usable if 0 < used[shard] < ROOM_CONNECTIONS]
         return min(own or usable, key=lambda shard: loads[shard] / 100 + CONNECTION_LOAD * self._expected[shard])

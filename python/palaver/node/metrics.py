@@ -295,6 +295,14 @@ def media_metrics(media: EmbeddedMediaNode | None) -> list[Metric]:
         "consumers": (numbers["consumers"], "Number of outgoing tracks."),
         "pipes": (numbers.get("pipes", 0), "Number of tracks that are sent to or received from other media nodes."),
         "threads": (len(loads), "Number of threads of the native engine."),
+        "overloaded_threads": (
+            numbers.get("overloadedShards", 0),
+            "Number of media threads that are behind with their work, or limit video to keep up.",
+        ),
+        "limited_videos": (
+            numbers.get("videosLimited", 0),
+            "Number of videos that overloaded media threads reduce or pause.",
+        ),
         "busiest_thread_ratio": (max(loads, default=0.0), "Share of time in which the busiest media thread works."),
     }
     totals = {  # aiortc counts no bytes and has no pipes
@@ -306,6 +314,14 @@ def media_metrics(media: EmbeddedMediaNode | None) -> list[Metric]:
         "redirected_datagrams": (
             numbers.get("datagramsRedirected", 0),
             "Datagrams that one media thread has read and passed on to another.",
+        ),
+        "shed_packets": (
+            numbers.get("videoPacketsShed", 0),
+            "Incoming video packets that overloaded media threads have dropped.",
+        ),
+        "socket_drops": (
+            numbers.get("socketDrops", 0),
+            "Datagrams for the media port that Linux has dropped, mostly because a socket's buffer was full.",
         ),
         "pipe_sent_bytes": (numbers.get("pipeBytesSent", 0), "Bytes sent to other media nodes."),
         "pipe_received_bytes": (numbers.get("pipeBytesReceived", 0), "Bytes received from other media nodes."),

@@ -11,8 +11,8 @@ class Shards:
     """Placement with a simulated clock and simulated busy times."""
 
     def __init__(self, count: int) -> None:
-        self.now, self.busy = 0.0, [0] * count
-        self.placement = ShardPlacement(lambda: [*self.busy], lambda: self.now)
+        self.now, self.busy, self.overloaded = 0.0, [0] * count, [False] * count
+        self.placement = ShardPlacement(lambda: [*self.busy], lambda: self.overloaded, lambda: self.now)
 
     def place(self, room: str) -> int:
         return self.placement.shard_of(self.placement.new_id(room))
@@ -44,6 +44,16 @@ def test_large_room_spreads_over_all_shards_before_it_causes_load() -> None:
     chosen = [shards.place("hall") for _ in range(1_000)]
     assert chosen[: 2 * ROOM_CONNECTIONS] == [0] * ROOM_CONNECTIONS + [1] * ROOM_CONNECTIONS
     assert Counter(chosen) == dict.fromkeys(range(4), 250)
+
+
+def test_shard_that_sheds_video_gets_no_connection_while_another_is_only_busy() -> None:
+    shards = Shards(2)
+    assert shards.place("call") == 0
+    shards.run(0.3, 0.9)
+    shards.overloaded = [True, False]
+    assert [shards.place("call"), shards.place("new")] == [1, 1]
+    shards.overloaded = [True, True]
+    assert shards.place("last") == 0
 
 
 def test_room_leaves_its_busy_shard_only_if_another_shard_has_capacity() -> None:
