@@ -25,7 +25,7 @@ from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
 from palaver.sharing.roster import DEFAULT_REGION
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
-from palaver.signaling.plane import SignalingPlane
+from palaver.signaling.plane import NodePressure, SignalingPlane
 from palaver.signaling.ports import Connection, MediaEventListener, MediaNode, Tracer
 
 
@@ -49,6 +49,8 @@ class Node:
         self.runs = True
         self.is_loop_stalled = False
         """Whether only the event loop is suspended, while gossip and media continue."""
+        self.pressure: NodePressure | None = None
+        """Measurements that the node reports to admission at each tick. With None, all joins are admitted at once."""
         self._work_seconds = 0.0
         self.answer: RequestHandler = lambda request, reply: reply(503, b"")
         """Handler of admin requests from other nodes."""
@@ -175,8 +177,11 @@ class Node:
 
     def _tick(self) -> None:
         if self.runs:
+            if self.pressure is not None:
+                self.plane.update_pressure(self.pressure)
             if self.router.may_read():
                 self.plane.sessions.advance(self._clock.now)
+                self.plane.messages.finish_waiting_joins()
             self.router.tick()
             self._clock.later(self._stage.tick, self._tick)
 

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from palaver.net.turn_share import SHARE_SECONDS, TurnShare
+from palaver.net.turn_share import MAX_POLLING, SHARE_SECONDS, TurnShare
 
 
 @pytest.mark.parametrize(("tasks", "requests"), [(1, 300), (300, 1), (40, 10)])
@@ -30,3 +30,20 @@ async def test_protocol_adapters_handle_few_requests_per_loop_iteration_and_serv
     assert handled == tasks * requests
     assert max(per_turn) == 4
     assert len(per_turn) < handled, "waiting costs no further turns"
+
+
+async def test_waiting_tasks_of_lower_rank_go_first_and_cancelled_ones_free_their_places() -> None:
+    handled = []
+    share = TurnShare(clock=lambda: len(handled) * SHARE_SECONDS)
+
+    async def client(rank: int) -> None:
+        await share.wait(rank)
+        handled.append(rank)
+
+    tasks = [asyncio.create_task(client(rank)) for rank in [9] * 4 * MAX_POLLING + [5, 1]]
+    await asyncio.sleep(0)
+    for task in tasks[1 : 2 * MAX_POLLING]:
+        task.cancel()
+    await asyncio.wait(tasks)
+    assert len(handled) == 2 * MAX_POLLING + 3
+    assert max(handled.index(1), handled.index(5)) <= MAX_POLLING + 1

@@ -1493,6 +1493,8 @@ class FastPathContext:
         last list, at the rate ``large``.
         """
 
+    def set_behind(self, is_behind: bool) -> None:
+        """Set whether the node is so busy that heartbeats are answered even if they acknowledge events or have news."""
     def answer_heartbeats(
         self,
         *,
@@ -1821,6 +1823,8 @@ class HeartbeatReplyContext:
         A client's heartbeat is forwarded to the room's owner every ``owner_hears`` seconds. Heartbeats less than ``at_most``
         seconds apart are all forwarded, so that the owner's rate limit applies.
         """
+    def set_behind(self, is_behind: bool) -> None:
+        """Set whether the cluster is so busy that only heartbeats less than ``at_most`` seconds apart are forwarded."""
 
 @disjoint_base
 class HeartbeatReplyCache:

@@ -22,6 +22,7 @@ from palaver.gateway.tls import GatewayTls
 from palaver.gateway.upgrade import PendingUpgrade, capacity_refusal
 from palaver.net.acceptor import Acceptor, open_transport
 from palaver.net.listening import Address, explain_bind_error, open_listener
+from palaver.net.platform import has_peer_closed
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings
 from palaver.settings.addresses import LOOPBACK
@@ -171,7 +172,7 @@ class ClientGateway:
             may_write=may_write,
         )
         self._receive = batch_receiver(handler)
-        self._acceptor = Acceptor(self._accepted)
+        self._acceptor = Acceptor(self._accepted, self._is_abandoned)
         self._local_acceptor = Acceptor(self._accepted_locally)
         self._local_listener: socket.socket | None = None
         self._steering: Steering | None = None
@@ -197,6 +198,14 @@ class ClientGateway:
     def pauses(self) -> int:
         """Number of times that the gateway has stopped accepting clients for lack of file descriptors."""
         return self._acceptor.pauses
+
+    def take_backlog(self) -> bool:
+        """Return whether connections have waited in the kernel all the time since the previous call."""
+        return self._acceptor.take_backlog()
+
+    def set_busy(self, is_busy: bool) -> None:
+        """Set whether the node cannot admit everybody. A busy gateway spends less of its time on new connections."""
+        self._acceptor.is_busy = is_busy
 
     @property
     def is_serving(self) -> bool:
@@ -407,6 +416,10 @@ class ClientGateway:
         return HandshakePolicy(
             settings.path, settings.origins, settings.trusted_proxies, token_in_query, self._page_ports
         )
+
+    def _is_abandoned(self, client: socket.socket) -> bool:
+        """Return whether a client has closed its connection before the TLS handshake. A plain HTTP client may still read."""
+        return self._tls is not None and has_peer_closed(client.fileno())
 
     def _accepted(self, client: socket.socket, address: Address) -> None:
         peer, steering = address[0], self._steering

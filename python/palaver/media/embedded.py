@@ -11,6 +11,7 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, nullcontext
+from itertools import count
 from typing import Any, Final, NamedTuple
 from weakref import WeakValueDictionary
 
@@ -57,6 +58,9 @@ class MediaHealthIssue(NamedTuple):
 OnState = Callable[[MediaConnection, TransportState], None]
 OnLayersChanged = Callable[[MediaConnection, str, int, int, LayerReason], None]
 """Callback (connection, mid, spatial, temporal, reason) for a change of the layers that a client receives on a section."""
+NEGOTIATION_SHARE_SECONDS: Final = 0.025
+"""Time of each turn of the event loop for offers and answers, in seconds. As long as a room's share, because the negotiations of
+admitted participants must not fall behind new connections."""
 
 
 class EmbeddedMediaNode(ABC):
@@ -79,6 +83,9 @@ class EmbeddedMediaNode(ABC):
         self._events = events
         self._transports: dict[SfuTransportId, Transport] = {}
         self._rooms: dict[str, set[SfuTransportId]] = {}
+        self._room_numbers: dict[str, int] = {}
+        """Positive numbers of the rooms in `_rooms`, in the order of their first transports."""
+        self._next_room_number = count(1).__next__
         self._producers: dict[tuple[str, str], Producer] = {}
         self._consumers: dict[tuple[str, str], Consumer] = {}
         self._consumers_by_producer: dict[tuple[str, str], dict[str, Consumer]] = {}
@@ -92,7 +99,7 @@ class EmbeddedMediaNode(ABC):
         self._to_route: dict[Consumer, None] = {}
         """Consumers whose source or media section may have changed in this turn. Their producers are in `_to_forward`."""
         self._tasks: set[asyncio.Task[None]] = set()
-        self._turns = TurnShare()
+        self._turns = TurnShare(seconds=NEGOTIATION_SHARE_SECONDS)
         self._large_negotiations = WeakValueDictionary[str, asyncio.Semaphore]()
         self._forwarded = 0
         self._closed = False
@@ -200,7 +207,8 @@ class EmbeddedMediaNode(ABC):
         room = transport.handle.room
         queue = self._large_negotiations.setdefault(room, asyncio.Semaphore(LARGE_NEGOTIATIONS)) if is_large else None
         async with transport.lock, nullcontext() if queue is None else queue:
-            await self._turns.wait()
+            # Running calls go first. First offers follow by room, so that a rush completes some calls instead of starting all.
+            await self._turns.wait(0 if transport.was_answered else self._room_numbers.get(room, 0))
             yield
 
     def add_candidates(self, handle: SfuTransportId, candidates: Sequence[Candidate]) -> None:
@@ -297,7 +305,7 @@ class EmbeddedMediaNode(ABC):
         transport.closed = True
         self._rooms[handle.room].remove(handle)
         if not self._rooms[handle.room]:
-            del self._rooms[handle.room]
+            del self._rooms[handle.room], self._room_numbers[handle.room]
         for consumer in list(transport.consumers):
             self.close_consumer(handle.room, consumer)
         for producer in list(transport.producers):
@@ -336,6 +344,10 @@ class EmbeddedMediaNode(ABC):
     def thread_loads(self) -> list[float]:
         """Return the busy share of each of the engine's own threads, from 0 to 1."""
         return []
+
+    @property
+    def transport_count(self) -> int:
+        return len(self._transports)
 
     def stats(self) -> dict[str, int]:
         connections = [t.connection for t in self._transports.values() if t.connection is not None]
@@ -379,6 +391,7 @@ class EmbeddedMediaNode(ABC):
                 raise MediaUnavailable("the media node is shutting down")
             self._transports[handle] = Transport(handle)
             self._rooms.setdefault(handle.room, set()).add(handle)
+            self._room_numbers.setdefault(handle.room, self._next_room_number())
         return self._transports[handle]
 
     def _create_connection(self, transport: Transport) -> MediaConnection:

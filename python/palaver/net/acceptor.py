@@ -1,4 +1,4 @@
-"""Acceptor for TCP connections, which pauses when the process runs out of file descriptors."""
+"""Acceptor for TCP connections, which slows down in a burst, and pauses when the process runs out of file descriptors."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import logging
 import os
 import resource
 import socket
+import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
@@ -19,6 +20,14 @@ BACKLOG: Final = 1024
 """Maximum number of connections that wait in the kernel, enough for a storm of reconnects. Limited by net.core.somaxconn."""
 MAX_ACCEPTS_PER_TURN: Final = 64
 """Maximum number of connections accepted per iteration of the event loop, so that a burst does not delay existing clients."""
+MIN_ACCEPTS_PER_TURN: Final = 2
+FIRST_ACCEPTS_PER_TURN: Final = 8
+"""Number of connections accepted in the first iteration of a burst. Their handshakes cost time only in later ones."""
+TURN_SECONDS: Final = 0.15
+"""Length of an iteration of the event loop above which fewer connections are accepted, in seconds. The others wait in the kernel,
+where they cost nothing, while the node answers the heartbeats of its clients."""
+BUSY_TURN_SECONDS: Final = 0.05
+"""Replacement of TURN_SECONDS while the node cannot admit everybody, so that admitted work gets most of the time."""
 RESERVED_DESCRIPTORS: Final = 32
 """Number of file descriptors that clients cannot use: for the database, certificates, key sets, and the admin HTTP port."""
 RESERVED_FOR_FILES: Final = 16
@@ -60,13 +69,36 @@ class Acceptor:
     """Number of file descriptors that this acceptor leaves free for the rest of the process, by pausing early."""
     max_accepts_per_turn = MAX_ACCEPTS_PER_TURN
 
-    def __init__(self, on_accept: Callable[[socket.socket, Address], None]) -> None:
+    def __init__(
+        self,
+        on_accept: Callable[[socket.socket, Address], None],
+        is_abandoned: Callable[[socket.socket], bool] = lambda client: False,
+    ) -> None:
+        """Create an acceptor. A connection that has waited is closed without a handshake if it `is_abandoned` by its client."""
         self._on_accept = on_accept
+        self._is_abandoned = is_abandoned
         self._loop: asyncio.AbstractEventLoop
         self._listeners: list[socket.socket] = []
         self._retry_timer: asyncio.TimerHandle | None = None
         self.pauses = 0
         """Number of times that accepting was paused."""
+        self.is_busy = False
+        """Whether the process has more work than it can do, so that new connections get a smaller part of its time."""
+        self._accepts_per_turn = FIRST_ACCEPTS_PER_TURN
+        self._left_backlog_at: float | None = None
+        """Time of the latest call of `_accept`, if that call has left connections waiting."""
+        self._has_left_backlog = self._has_caught_up = False
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the connections that are accepted now have waited for at least one iteration of the event loop."""
+        return self._left_backlog_at is not None
+
+    def take_backlog(self) -> bool:
+        """Return whether connections have waited in the kernel all the time since the previous call."""
+        has_backlog = self._has_left_backlog and not self._has_caught_up
+        self._has_left_backlog = self._has_caught_up = False
+        return has_backlog
 
     @property
     def paused(self) -> bool:
@@ -113,10 +145,17 @@ class Acceptor:
         ceiling = lowest_reserved_descriptor(self.reserved_descriptors)
         family = listener.family
         kind = _SOCKET_CLASSES[family]
-        for _ in range(self.max_accepts_per_turn):
+        began = time.monotonic()
+        self._adapt_pace(began)
+        accepted = 0
+        for _ in range(BACKLOG):
+            if accepted >= min(self._accepts_per_turn, self.max_accepts_per_turn):
+                break
             try:
                 descriptor, address = listener._accept()  # type: ignore[attr-defined]  # `accept` would create a socket object
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+                self._left_backlog_at, self._has_caught_up = None, True
+                self._accepts_per_turn = max(accepted, FIRST_ACCEPTS_PER_TURN)
                 return
             except OSError as error:
                 if error.errno not in _EXHAUSTED:
@@ -124,10 +163,24 @@ class Acceptor:
                 self._handle_exhaustion()
                 return
             client = kind(family, socket.SOCK_STREAM, 0, fileno=descriptor)
+            if self.is_behind and self._is_abandoned(client):
+                client.close()
+                continue
+            accepted += 1
             self._on_accept(client, address)
             if descriptor >= ceiling:
                 self._handle_exhaustion()
                 return
+        self._left_backlog_at, self._has_left_backlog = began, True
+
+    def _adapt_pace(self, now: float) -> None:
+        """Accept fewer connections after a long iteration of the event loop, and more after a short one."""
+        if self._left_backlog_at is None:
+            return
+        if now - self._left_backlog_at > (BUSY_TURN_SECONDS if self.is_busy else TURN_SECONDS):
+            self._accepts_per_turn = max(MIN_ACCEPTS_PER_TURN, self._accepts_per_turn * 2 // 3)
+        else:
+            self._accepts_per_turn = min(MAX_ACCEPTS_PER_TURN, self._accepts_per_turn * 5 // 4 + 1)
 
     def _handle_exhaustion(self) -> None:
         """Free a file descriptor, or else pause until one is free."""

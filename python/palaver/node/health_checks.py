@@ -25,6 +25,7 @@ RESOURCE_ADVICE: Final[dict[Resource, tuple[str, str]]] = {
     "event_loop": ("event loop", "add nodes or workers (gateway.workers), or stop programs that compete for the cores"),
     "media_thread": ("media threads", "add media nodes, or stop programs that compete for the cores"),
     "cpu": ("CPU time", "raise the CPU limit of the container or service, or add cores or nodes"),
+    "memory": ("memory", "raise the memory limit of the container or service, or add memory or nodes"),
     "bandwidth": ("bandwidth", "add media nodes, or raise media.max_bits_per_second if the network allows more"),
     "sessions": ("sessions", "add nodes, or raise limits.sessions"),
     "rooms": ("rooms", "add nodes, or raise limits.rooms"),

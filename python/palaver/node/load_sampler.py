@@ -1,4 +1,7 @@
-"""Periodic measurement of a node's resources for its `LoadMeter`. Adds no work to the handling of a message or a packet."""
+"""Periodic measurement of a node's resources for its `LoadMeter` and for admission.
+
+Adds no work to the handling of a message or a packet.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +11,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from palaver.observe.cpu_usage import CpuQuotas, QuotaUsage, thread_runnable_seconds, usable_cores
 from palaver.observe.load import Resource
+from palaver.observe.memory_usage import MemoryGauge
+from palaver.signaling.plane import NodePressure
 
 if TYPE_CHECKING:
     from palaver.node.parts import NodeParts
@@ -16,6 +21,10 @@ SAMPLE_SECONDS: Final = 1.0
 """Interval at which CPU times and the counters of the media engine are read, in seconds."""
 TIMER_SLACK_SECONDS: Final = 0.005
 """Delay of a timer that also occurs in an idle process, in seconds."""
+LATE_SECONDS: Final = 0.25
+"""Interval of the timer from which the event loop counts as behind, in seconds."""
+RESUMING_SECONDS: Final = 30.0
+"""Time after the loss or drain of a member in which waiting connections are taken for resumes, in seconds."""
 
 
 class Totals(NamedTuple):
@@ -28,6 +37,7 @@ class Totals(NamedTuple):
     quotas: dict[Path, QuotaUsage]
     media_busy: float
     media_bytes_sent: int
+    is_media_overloaded: bool = False
 
 
 def stalled_seconds(elapsed: float, interval: float) -> float:
@@ -61,14 +71,22 @@ class LoadSampler:
         self._node = node
         self._tick_seconds = tick_seconds
         self._quotas = CpuQuotas()
+        self._memory = MemoryGauge()
         self._stalled_seconds = 0.0
         self._totals = self._read_totals()
 
     def record_tick(self, elapsed: float) -> None:
-        """Update the node's load after a timer of `tick_seconds` has fired, `elapsed` seconds after the previous one."""
+        """Update load and admission after a timer of `tick_seconds` has fired, `elapsed` seconds after the previous one."""
         node = self._node
         sessions, gateway = node.plane.sessions, node.gateway
         self._stalled_seconds += stalled_seconds(elapsed, self._tick_seconds)
+        node.plane.update_pressure(self._pressure(elapsed))
+        gateway.set_busy(bool(node.plane.admission.overload or node.plane.admission.joins))
+        node.load.record_overload(bool(node.plane.admission.overload), elapsed)
+        if node.rooms is not None:
+            node.rooms.router.roster.set_status(
+                delays_resumes=node.plane.delays_resumes, is_media_overloaded=self._totals.is_media_overloaded
+            )
         node.load.record_counts(
             {
                 "sessions": len(sessions.sessions) / sessions.settings.limits.sessions,
@@ -80,6 +98,27 @@ class LoadSampler:
             before, self._totals = self._totals, self._read_totals()
             shares = used_shares(before, self._totals, usable_cores(), node.live.media.max_bits_per_second)
             node.load.record_rates(shares, self._totals.wall - before.wall)
+            occupants = len(sessions.sessions) + (0 if node.media is None else node.media.transport_count)
+            node.load.record_counts({"memory": self._memory.read(occupants)})
+
+    def _pressure(self, elapsed: float) -> NodePressure:
+        node = self._node
+        is_media_overloaded, has_lost_node, does_member_delay = self._totals.is_media_overloaded, False, False
+        if node.rooms is not None:
+            roster = node.rooms.router.roster
+            statuses = roster.statuses.values()
+            media = [status.is_media_overloaded for status in statuses if status.media_capacity]
+            is_media_overloaded = bool(media) and all(media)
+            has_lost_node = time.monotonic() < roster.disconnects_until + RESUMING_SECONDS
+            does_member_delay = any(status.delays_resumes for status in statuses)
+        return NodePressure(
+            is_late=elapsed >= LATE_SECONDS,
+            has_waiting_connections=node.gateway.take_backlog(),
+            has_lost_node=has_lost_node,
+            does_member_delay_resumes=does_member_delay,
+            is_media_overloaded=is_media_overloaded,
+            memory=node.load.shares["memory"],
+        )
 
     def _read_totals(self) -> Totals:
         media = {} if self._node.media is None else self._node.media.stats()
@@ -91,4 +130,5 @@ class LoadSampler:
             quotas=self._quotas.read(),
             media_busy=media.get("busyMicros", 0) / 1e6,  # only the native engine has these two counters
             media_bytes_sent=media.get("bytesSent", 0),
+            is_media_overloaded=media.get("overloadedShards", 0) >= media.get("shards", 1),
         )

@@ -254,6 +254,7 @@ class SignalingNode:
                 sampler.record_tick(elapsed)
                 if self.rooms is None or self.rooms.router.may_read():
                     self.plane.sessions.advance(now)
+                    self.plane.messages.finish_waiting_joins()
                     self._parts.agents.tick()
                 if self.rooms is not None:
                     self.rooms.router.tick()

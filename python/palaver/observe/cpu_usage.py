@@ -51,7 +51,7 @@ class CpuQuotas:
 
     def __init__(self, proc: Path = PROC) -> None:
         try:
-            self._cgroups = [*_find_cgroups(proc)]
+            self._cgroups = [*find_cgroups(proc, "cpu")]
         except (OSError, ValueError):
             self._cgroups = []
 
@@ -68,20 +68,20 @@ class CpuQuotas:
         return usages
 
 
-def _find_cgroups(proc: Path) -> Iterator[tuple[Path, bool]]:
+def find_cgroups(proc: Path, controller: str) -> Iterator[tuple[Path, bool]]:
     """Yield the directories of the process's cgroup and of its visible ancestors, each with whether it belongs to cgroup v2."""
     paths: dict[str, PurePosixPath] = {}
     for line in (proc / "self/cgroup").read_text().splitlines():
         _, controllers, path = line.split(":", 2)
         paths |= dict.fromkeys(controllers.split(","), PurePosixPath(path))
-    is_v2 = "cpu" not in paths
-    own = paths.get("" if is_v2 else "cpu")
+    is_v2 = controller not in paths
+    own = paths.get("" if is_v2 else controller)
     for line in (proc / "self/mountinfo").read_text().splitlines():  # proc_pid_mountinfo(5)
         mount, _, source = line.partition(" - ")
         root, mount_point = mount.split()[3:5]
         kind, _, options = source.partition(" ")
-        has_cpu = kind == "cgroup2" if is_v2 else kind == "cgroup" and "cpu" in options.split()[-1].split(",")
-        if has_cpu and own is not None and own.is_relative_to(root):
+        matches = kind == "cgroup2" if is_v2 else kind == "cgroup" and controller in options.split()[-1].split(",")
+        if matches and own is not None and own.is_relative_to(root):
             below = own.relative_to(root)
             yield from ((Path(mount_point, cgroup), is_v2) for cgroup in (below, *below.parents))
             return
@@ -91,7 +91,7 @@ def _read_v2(directory: Path) -> QuotaUsage | None:
     quota, period = (directory / "cpu.max").read_text().split()
     if quota == "max":
         return None
-    stat = _read_stat(directory)
+    stat = read_stat(directory / "cpu.stat")
     return QuotaUsage(int(quota) / int(period), stat["usage_usec"] / 1e6, stat["nr_throttled"] * int(period) / 1e6)
 
 
@@ -104,8 +104,9 @@ def _read_v1(directory: Path) -> QuotaUsage | None:
         cpu_seconds = int((directory / "cpuacct.usage").read_text()) / 1e9
     except FileNotFoundError:  # cpuacct is mounted elsewhere, where the process may be in a different cgroup
         cpu_seconds = time.process_time()
-    return QuotaUsage(quota / period, cpu_seconds, _read_stat(directory)["nr_throttled"] * period / 1e6)
+    return QuotaUsage(quota / period, cpu_seconds, read_stat(directory / "cpu.stat")["nr_throttled"] * period / 1e6)
 
 
-def _read_stat(directory: Path) -> dict[str, int]:
-    return {name: int(value) for name, value in map(str.split, (directory / "cpu.stat").read_text().splitlines())}
+def read_stat(file: Path) -> dict[str, int]:
+    """Return the values in a statistics file of a cgroup, by name."""
+    return {name: int(value) for name, value in map(str.split, file.read_text().splitlines())}

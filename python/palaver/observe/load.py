@@ -6,7 +6,7 @@ import math
 from collections.abc import Mapping
 from typing import Final, Literal, NamedTuple, get_args
 
-Resource = Literal["event_loop", "media_thread", "cpu", "bandwidth", "sessions", "rooms", "connections"]
+Resource = Literal["event_loop", "media_thread", "cpu", "memory", "bandwidth", "sessions", "rooms", "connections"]
 
 FULL_FROM: Final = 80
 """Load at which a node becomes full, in percent."""
@@ -18,6 +18,8 @@ MAX_SAMPLE_SECONDS: Final = 2.0
 """Maximum weight of one sample, in seconds, so that a single long stall does not make a node full."""
 STEP: Final = 10
 """Resolution of the announced load, in percentage points. Each change costs a message to every other node."""
+OVERLOAD_SECONDS: Final = 3.0
+"""Time for which a node stays full after an overload, in seconds. Admission ends and repeats an overload about once a second."""
 MIN_CHANGE: Final = 8
 """Distance from the announced load at which another step is announced, in percentage points. More than half a step, so that a
 load between two steps does not alternate."""
@@ -41,6 +43,12 @@ class LoadMeter:
         self.current = Load()
         self.announced = Load()
         """Load for other nodes, which follows `current` in steps."""
+        self._overload_seconds = 0.0
+        """Remaining time for which the node counts as full because of an overload."""
+
+    def record_overload(self, is_overloaded: bool, seconds: float) -> None:
+        """Record whether the node has made newcomers wait during the last `seconds`. That makes the node full at once."""
+        self._overload_seconds = OVERLOAD_SECONDS if is_overloaded else max(0.0, self._overload_seconds - seconds)
 
     def record_rates(self, shares: Mapping[Resource, float], seconds: float) -> None:
         """Add the fractions of resources that were used during the last `seconds` to their moving averages."""
@@ -58,7 +66,7 @@ class LoadMeter:
     def _update(self) -> None:
         resource = max(self.shares, key=self.shares.__getitem__)
         percent = int(100 * self.shares[resource] + 1e-9)  # rounded down, so that 100 means that a limit is reached
-        is_full = percent >= (FULL_UNTIL if self.current.is_full else FULL_FROM)
+        is_full = self._overload_seconds > 0 or percent >= (FULL_UNTIL if self.current.is_full else FULL_FROM)
         self.current = Load(percent, resource, is_full)
         announced = self.announced
         is_outdated = (

@@ -76,6 +76,13 @@ class ProtocolError(PalaverError):
         return {"code": self.code, "message": str(self), "data": data}
 
 
+class NodeBusyError(ProtocolError):
+    """Refusal of new work by an overloaded node. The client should repeat the request on the same socket after `after_ms`."""
+
+    def __init__(self, after_ms: int) -> None:
+        super().__init__("unavailable", "the server is busy: try again shortly", after_ms=after_ms, busy=True)
+
+
 def stale_generation(current: int | None) -> ProtocolError:
     """Return the error for an offer, answer or candidate that does not belong to the transport's current offer generation."""
     return ProtocolError("stale_generation", f"the current generation is {current}", generation=current)

@@ -35,6 +35,9 @@ from palaver.rooms.turns import Steps, TurnScheduler, in_steps
 from palaver.settings import LiveSettings
 
 RANDOM_BLOCK_BYTES: Final = 4096
+MAX_GRACE_EXTENSION_SECONDS: Final = 60.0
+"""Maximum time by which overload prolongs a grace period, in seconds, so that a lasting overload does not keep the seats of
+everybody who has gone."""
 
 
 class RandomBytePool:
@@ -311,6 +314,8 @@ class SessionManager:
         self.index = RoomIndex()
         self.sessions = self.index.sessions
         self.resumes = {"replayed": 0, "snapshot": 0}
+        self.resumes_delayed_at = -math.inf
+        """Latest time at which this node or a member was too busy to accept resumes promptly. Grace periods restart then."""
         self._observer = observer
         self.now = clock
         self.entropy = entropy
@@ -499,7 +504,8 @@ class SessionManager:
         deadline = lost_at + min(max_seconds, self.settings.rooms.grace_ms / 1000)
         disconnected_at = min(lost_at, self.now())
         call_at = partial(self.timers.call_at, room=session.room_id)
-        session.timers = [call_at(deadline, partial(self.end, session, "timeout"))]
+        latest = min(lost_at + max_seconds, deadline + MAX_GRACE_EXTENSION_SECONDS)
+        session.timers = [call_at(deadline, partial(self._end_grace_period, session, latest))]
         room, participant = session.room, session.participant
         if room is not None and participant is not None:
             room.dispatcher.disconnected.add(participant.peer)
@@ -511,6 +517,15 @@ class SessionManager:
         for listener in self.suspension_listeners:
             listener(session)
         return deadline
+
+    def _end_grace_period(self, session: SignalingSession, latest: float) -> None:
+        """End a suspended session, unless the cluster was too busy to accept its resume during the last grace period."""
+        deadline = min(latest, self.resumes_delayed_at + self.settings.rooms.grace_ms / 1000)
+        if deadline > self.now():
+            end = partial(self._end_grace_period, session, latest)
+            session.timers.append(self.timers.call_at(deadline, end, session.room_id))
+        else:
+            self.end(session, "timeout")
 
     def _announce_suspension(self, session: SignalingSession) -> None:
         room, participant = session.room, session.participant

@@ -1,4 +1,4 @@
-"""Limit on the part of each turn of the event loop that one room may use."""
+"""Limits on the part of each turn of the event loop that one room, and all rooms together, may use."""
 
 from __future__ import annotations
 
@@ -9,6 +9,12 @@ from typing import Final, TypeVar
 SHARE_SECONDS: Final = 0.025
 """Time after which a room begins no further step in the same turn of the event loop, in seconds. Each turn ends with a
 write to every socket that has events, so a shorter share multiplies the writes of a busy room."""
+BUDGET_SECONDS: Final = 0.075
+"""Time after which no room begins further urgent work in the same turn, in seconds. A heartbeat that crosses a link takes three
+turns, and must return well within the 1.5 s after which clients and members suspect the node."""
+BACKGROUND_SECONDS: Final = 0.025
+"""Time of each turn for the background work of all rooms together, in seconds. Separate from BUDGET_SECONDS, so that neither
+kind of work can starve the other."""
 ITEMS_PER_STEP: Final = 50
 """Number of participants that a bulk operation handles in one step. An operation on a smaller room is never interrupted."""
 
@@ -30,10 +36,13 @@ def in_steps(items: Iterable[T], handle: Callable[[T], object]) -> Steps:
 
 
 class TurnScheduler:
-    """Scheduler that gives each room SHARE_SECONDS of a turn of the event loop. Further work of the room waits, in order.
+    """Scheduler that gives a room SHARE_SECONDS of a turn of the event loop, and all rooms BUDGET_SECONDS.
 
-    Other rooms and the heartbeats of links run in between, so that a busy room neither delays them nor makes the node seem dead.
-    The name None stands for the timers that belong to no room.
+    Further work of a room waits in its queue, in order, and the waiting rooms take turns. Heartbeats of clients and links run in
+    between, so that busy rooms do not make the node seem dead. The name None stands for the timers that belong to no room.
+
+    *Background work* is work that no client waits for, such as the aftermath of a lost node. It has BACKGROUND_SECONDS per turn.
+    Once urgent work is queued for a room, the room's earlier background work is urgent, too.
 
     A *bulk operation* restores, merges or closes a room, or resynchronizes its media. The operation precedes all work that waits
     for the room. Code that does not wait in the room's queue must call `after_operation` or `finish_operation` before it relies
@@ -54,42 +63,74 @@ class TurnScheduler:
         """Waiting work by room. A room has a queue, which may be empty, as long as new work for the room must wait."""
         self.operations: dict[str, _BulkOperation] = {}
         """Unfinished bulk operations by room."""
+        self.is_budget_spent = False
+        """Whether the urgent work of all rooms must wait for the next turn."""
+        self.delay_seconds = 0.0
+        """Longest wait of a room that the latest turn has skipped for lack of budget, in seconds."""
         self._soon = soon
         self._may_run = may_run
+        self._urgent: dict[str | None, float] = {}
+        """Rooms whose queues are urgent, in the order of their turns, with the times since which they wait."""
+        self._background: dict[str | None, None] = {}
+        """All other rooms with a queue, oldest first."""
         self._spent: dict[str | None, float] = {}
         """Time that each room has used in this turn, in seconds."""
+        self._urgent_seconds = self._background_seconds = 0.0
+        self._now = 0.0
+        """Latest reading of `clock`."""
         self._is_scheduled = False
 
-    def charge(self, room: str | None, began: float) -> None:
-        """Count the time since the reading `began` of `clock` against a room's share of this turn."""
-        seconds = self.clock() - began
-        if seconds:
+    @property
+    def background_rooms(self) -> int:
+        """Number of rooms whose background work waits."""
+        return len(self._background)
+
+    def must_wait(self, room: str | None, *, is_urgent: bool = True) -> bool:
+        """Return whether new work for a room has to wait for a later turn."""
+        is_spent = self.is_budget_spent if is_urgent else self._background_seconds >= BACKGROUND_SECONDS
+        return is_spent or room in self.queues
+
+    def charge(self, room: str | None, began: float, is_urgent: bool = True) -> None:
+        """Count the time since the reading `began` of `clock` against a room's share and the budget of this turn."""
+        self._now = self.clock()
+        if seconds := self._now - began:
             spent = self._spent[room] = self._spent.get(room, 0.0) + seconds
+            if is_urgent:
+                self._urgent_seconds += seconds
+                self.is_budget_spent = self._urgent_seconds >= BUDGET_SECONDS
+            else:
+                self._background_seconds += seconds
             if spent >= SHARE_SECONDS:
-                self.queues.setdefault(room, deque())
+                self._queue_of(room, is_urgent)
             if not self._is_scheduled:
                 self._schedule()
 
-    def call(self, room: str | None, work: Callable[[], object]) -> None:
-        """Call `work` now if the room has time left in this turn, and otherwise after the room's waiting work."""
-        if room in self.queues:
-            self.defer(room, in_steps([work], lambda work: work()))
+    def call(self, room: str | None, work: Callable[[], object], *, is_urgent: bool = True) -> None:
+        """Call `work` now if there is time left in this turn, and otherwise after the room's waiting work."""
+        if self.must_wait(room, is_urgent=is_urgent):
+            self.defer(room, in_steps([work], lambda work: work()), is_urgent=is_urgent)
         else:
             began = self.clock()
             work()
-            self.charge(room, began)
+            self.charge(room, began, is_urgent)
 
     def run(self, room: str | None, steps: Steps) -> None:
-        """Run steps as far as the room has time left in this turn, and the rest in later turns."""
-        if room in self.queues:
+        """Run steps as far as there is time left in this turn, and the rest in later turns."""
+        if self.must_wait(room):
             self.defer(room, steps)
         else:
-            self._start(room, steps)
+            self._start(room, steps, is_urgent=True)
 
-    def defer(self, room: str | None, steps: Steps) -> None:
+    def defer(self, room: str | None, steps: Steps, *, is_urgent: bool = True) -> None:
         """Run steps in later turns, after the room's waiting work."""
-        self.queues.setdefault(room, deque()).append(steps)
+        self._queue_of(room, is_urgent).append(steps)
         self.wake()
+
+    def prioritize(self, room: str | None) -> None:
+        """Make the waiting work of a room urgent, because somebody now waits for it."""
+        if room in self._background:
+            del self._background[room]
+            self._urgent[room] = self._now
 
     def wake(self) -> None:
         """Continue the waiting work in the next turn."""
@@ -98,11 +139,15 @@ class TurnScheduler:
 
     # --- bulk operations ---
 
-    def begin_operation(self, room: str, steps: Steps) -> None:
-        """Start a bulk operation. The first step runs at once, even if the room has used up its share."""
+    def begin_operation(self, room: str, steps: Steps, *, is_urgent: bool = True) -> None:
+        """Start a bulk operation. The first step of an urgent one runs at once, even if the room has used up its share."""
         self.finish_operation(room)
         operation = self.operations[room] = _BulkOperation(steps, lambda: self.operations.pop(room, None))
-        self._start(room, operation)
+        if is_urgent or self._background_seconds < BACKGROUND_SECONDS:
+            self._start(room, operation, is_urgent=is_urgent)
+        else:
+            self._queue_of(room, is_urgent).appendleft(operation)
+            self.wake()
 
     def after_operation(self, room: str, callback: Callable[[], object]) -> None:
         """Call `callback` when the room's bulk operation has ended, or now if there is none."""
@@ -118,18 +163,25 @@ class TurnScheduler:
 
     # --- turns ---
 
-    def _start(self, room: str | None, steps: Steps) -> None:
-        if not self._advance(room, steps):
-            self.queues.setdefault(room, deque()).appendleft(steps)
+    def _queue_of(self, room: str | None, is_urgent: bool) -> deque[Steps]:
+        if room not in self.queues:
+            self.queues[room], self._background[room] = deque(), None
+        if is_urgent:
+            self.prioritize(room)
+        return self.queues[room]
+
+    def _start(self, room: str | None, steps: Steps, *, is_urgent: bool) -> None:
+        if not self._advance(room, steps, is_urgent):
+            self._queue_of(room, is_urgent).appendleft(steps)
             self.wake()
 
-    def _advance(self, room: str | None, steps: Steps) -> bool:
+    def _advance(self, room: str | None, steps: Steps, is_urgent: bool) -> bool:
         """Run at least one step, and more until the room's share is used up. Return whether the steps have ended."""
         spent, began = self._spent.get(room, 0.0), self.clock()
         try:
             return all(spent + self.clock() - began < SHARE_SECONDS for _ in steps)
         finally:
-            self.charge(room, began)
+            self.charge(room, began, is_urgent)
 
     def _schedule(self) -> None:
         self._is_scheduled = True
@@ -137,24 +189,37 @@ class TurnScheduler:
 
     def _begin_turn(self) -> None:
         self._spent.clear()
+        self._urgent_seconds = self._background_seconds = self.delay_seconds = 0.0
+        self.is_budget_spent = False
         if not self.queues or not self._may_run():
             self._is_scheduled = False
             return
         try:
-            for room in [*self.queues]:
-                self._drain(room)
+            for room, since in [*self._urgent.items()]:
+                if self.is_budget_spent:
+                    self.delay_seconds = self._now - since
+                    break
+                self._drain(room, is_urgent=True)
+                if self._urgent.pop(room, None) is not None:
+                    self._urgent[room] = self._now
+            for room in [*self._background]:
+                if self._background_seconds >= BACKGROUND_SECONDS:
+                    break
+                self._drain(room, is_urgent=False)
         finally:
             # Scheduled last, so that the writes which this work has scheduled precede the next share.
             self._schedule()
 
-    def _drain(self, room: str | None) -> None:
+    def _drain(self, room: str | None, *, is_urgent: bool) -> None:
         queue = self.queues[room]
         while self._spent.get(room, 0.0) < SHARE_SECONDS:
             if not queue:
                 del self.queues[room]
+                self._urgent.pop(room, None)
+                self._background.pop(room, None)
                 return
             steps = queue.popleft()
-            if not self._advance(room, steps):
+            if not self._advance(room, steps, is_urgent):
                 queue.appendleft(steps)
                 return
 

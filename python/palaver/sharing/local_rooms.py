@@ -49,6 +49,8 @@ class LocalRooms:
         self.takeovers = TakeoverLog(ownership.later)
         self.replicates_to_siblings = True
         """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
+        self._restoring_rooms = self._restoring_sessions = 0
+        """Numbers of the rooms that are being restored from replicas, and of their participants."""
         self._remote_nodes: frozenset[str] = frozenset()
         """Ids of the nodes that are known to run on other machines, which are preferred for replicas. A link can open before
         gossip reports the machine of a node."""
@@ -69,8 +71,8 @@ class LocalRooms:
     def announce_space(self) -> None:
         # Each room that this node has won has a place reserved for the client that asked for it.
         sessions, reserved = self.plane.sessions, self.ownership.unopened_count
-        has_room = len(sessions.rooms) + reserved < sessions.settings.limits.rooms
-        spare = sessions.settings.limits.sessions - len(sessions.sessions) - reserved
+        has_room = len(sessions.rooms) + self._restoring_rooms + reserved < sessions.settings.limits.rooms
+        spare = sessions.settings.limits.sessions - len(sessions.sessions) - self._restoring_sessions - reserved
         self.roster.set_spare_sessions(max(spare, 0) if has_room else 0)
 
     def open_replica(self, replica: Replica) -> None:
@@ -78,23 +80,30 @@ class LocalRooms:
         room = snapshot.room.id
         if reason != "lost":  # The old owner is still running and delivers its events to observers itself.
             snapshot = replace(snapshot, undelivered_events={})
+        self._restoring_rooms += 1
+        self._restoring_sessions += len(replica.participants)
         self.plane.continue_room(
             snapshot,
             replica.clock_offset,
             fell_silent=replica.is_owner_unreachable,
             participants=replica.participant_records(),
             on_open=partial(self.media.hosted_media.release, room),
+            is_urgent=reason == "drain",  # the former owner paces a drain
         )
         self.ownership.opened(room)
-        self.plane.sessions.turns.after_operation(room, partial(self._replicate_restored, room, reason))
+        self.plane.sessions.turns.after_operation(
+            room, partial(self._restored, room, len(replica.participants), reason)
+        )
         self.takeovers.record_takeover(room, len(replica.participants), replica.owner, reason)
 
-    def _replicate_restored(self, room: str, reason: TakeoverReason) -> None:
+    def _restored(self, room: str, participants: int, reason: TakeoverReason) -> None:
+        self._restoring_rooms -= 1
+        self._restoring_sessions -= participants
         if reason == "drain":  # The only replica has just become the room, and a drain must not put rooms at risk.
             self.replica_sender.opened(room)
             self.soon(self.replica_sender.send_changes)
         else:
-            self.ownership.later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.opened, room))
+            self.ownership.later(REPLICATION_DELAY_SECONDS, partial(self.replica_sender.begin_in_background, room))
 
     def _takeover_reason(self, owner: NodeIncarnation) -> TakeoverReason:
         if owner == self.links.me:

@@ -72,6 +72,8 @@ class OwnerRequestForwarder:
             if owner == self.links.me and room in self.turns.operations:
                 send_again = partial(self.send_to_owner, room, request, on_reply, attempts, by_client, is_wanted)
                 self.turns.after_operation(room, send_again)
+                if request:
+                    self.turns.prioritize(room)
             elif owner in (None, NO_OWNER, self.links.me):
                 on_reply(owner, None)
             else:
@@ -107,6 +109,7 @@ class OwnerRequestForwarder:
 
         if message.body and message.room in self.turns.operations:  # an empty request only asks who the owner is
             self.turns.after_operation(message.room, partial(self.handle_request, member, message))
+            self.turns.prioritize(message.room)
         elif message.room and not self.ownership.owns(message.room):
             reply(MISDIRECTED, b"")
         elif message.by_client:

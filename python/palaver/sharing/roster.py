@@ -24,6 +24,8 @@ PROBE_NUMBER: Final = 0
 """Reserved `ReplicationAckRequest.number` for requests that only check whether a member answers."""
 DEFAULT_REGION: Final = "local"
 """Default of `node.region`. It is announced as no region, as by all earlier releases."""
+LOAD_FIGURES: Final = ("load", "scarcest_resource", "media_capacity", "delays_resumes", "is_media_overloaded")
+"""Fields of a node's status that change often, and do not decide about the owners and successors of rooms."""
 
 MembershipCallback = Callable[[frozenset[NodeIncarnation], dict[str, int], bool], None]
 """Callback for a membership change. Arguments: the linked members, the weights of the nodes that may own rooms, and whether
@@ -232,7 +234,7 @@ class NodeRoster:
         """Apply a changed status. Figures of load change often, so they must cause no walk over the rooms."""
         if before.weight and not after.weight:
             self.disconnects_until = self.clock() + DRAIN_SECONDS
-        figures = {name: getattr(after, name) for name in ("load", "scarcest_resource", "media_capacity")}
+        figures = {name: getattr(after, name) for name in LOAD_FIGURES}
         before = replace(before, **figures)
         if before != after:
             self._eligible = None

@@ -186,6 +186,7 @@ class RoomRouter:
         self.check_stall()
         self.roster.settle_if_complete()
         self.proxies.update_slow_clients()
+        self.proxies.caches.set_behind(self._plane.is_behind)
         self.ownership.release_unopened()
         self.ownership.census.tick()
         self.rooms.announce_space()

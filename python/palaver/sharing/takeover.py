@@ -58,7 +58,13 @@ class OrphanedReplicas:
         for room, replica in orphans:
             if self._searches.get(room) is not replica:
                 self._searches[room] = replica
-                self.owner_requests.send_to_owner(room, b"", partial(self._owner_found, room, replica), by_client=True)
+                self.owner_requests.turns.call(room, partial(self._search, room, replica), is_urgent=False)
+
+    def _search(self, room: str, replica: Replica) -> None:
+        if self.replicas.get(room) is replica:
+            self.owner_requests.send_to_owner(room, b"", partial(self._owner_found, room, replica), by_client=True)
+        else:  # a client has caused the takeover meanwhile
+            self._owner_found(room, replica, None, None)
 
     def _owner_found(
         self, room: str, replica: Replica, owner: NodeIncarnation | None, reply: wire.ForwardedApiReply | None

@@ -1,4 +1,4 @@
-"""Admission of clients and requests: states, grants, rate limits, load shedding, and refused joins."""
+"""Admission of clients and requests: states, grants, rate limits, overload, and refused joins."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import math
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Mapping
 from itertools import count
-from typing import Final, NoReturn, get_args
+from typing import Final, Literal, NoReturn, get_args
 
 import msgspec
 from msgspec import Struct
@@ -23,6 +23,7 @@ from palaver.rooms.rights import Claims, Grants, RequiredGrant, is_moderator, to
 from palaver.rooms.session import SignalingSession, State
 from palaver.settings import LimitSettings, LiveSettings
 from palaver.settings.addresses import limit_key
+from palaver.signaling.join_queue import JoinKind, JoinQueue
 from palaver.signaling.message import ClientConnectionState, Message, RateLimitState, RateLimitTable
 from palaver.signaling.ports import Connection
 
@@ -92,6 +93,19 @@ LARGE_BYTES: Final = 4096
 """Size in bytes above which a message also counts against the byte rate limit, not only against the request rate limit."""
 
 
+OverloadCause = Literal["memory", "requests", "offers", "takeover", "media_threads"]
+
+OVERLOAD_LIMITS: Final[dict[OverloadCause, tuple[float, float]]] = {
+    "memory": (0.85, 0.95),  # used fraction of the limit
+    "requests": (0.5, 2.0),  # seconds that requests of running calls wait
+    "offers": (0.5, 2.0),  # seconds that offers wait for media nodes
+    "takeover": (0.5, math.inf),  # seconds since the rooms and clients of a lost node began to wait
+    "media_threads": (1.0, math.inf),  # 1 if all media nodes are overloaded
+}
+"""Measurements from which new rooms wait, and from which joins of open rooms wait, too. Requests of running calls and resumes
+never wait for admission. The delays are long enough to keep the event loop fully used, and far below the clients' timeouts."""
+
+
 class LoadSheddingError(ProtocolError):
     """Error for a low-priority request that an overloaded node refuses. Such refusals do not count as errors of the client."""
 
@@ -144,11 +158,14 @@ class RequestBudget(Struct, frozen=True):
 
 
 class AdmissionController:
-    """Admission of requests by rate, session state and grants.
+    """Admission of requests by rate, session state and grants, and of joins by the work that already waits.
 
     Each connection has the rates and bursts of the settings `limits.*_per_second`. All connections of an identity or an address
     share a multiple of these. Bytes sent to other participants are limited per identity, so that a sender cannot fill the
-    recipients' queues by reconnecting. The caller must report the event loop's lag to `update_overload`.
+    recipients' queues by reconnecting.
+
+    An overloaded node serves running calls first, then resumes, then joins of open rooms, then new rooms. The caller must report
+    the event loop's lag to `update_overload`, and the waiting work to `update_pressure`.
     """
 
     def __init__(self, settings: LiveSettings) -> None:
@@ -157,6 +174,9 @@ class AdmissionController:
         "identity", "newcomer" (before authentication) or "shed" (overload)."""
         self.shedding = 0
         """Load-shedding level: 0 accepts all requests, 1 refuses statistics and traces, 2 also refuses quality reports."""
+        self.overload: tuple[OverloadCause, ...] = ()
+        """Reasons why new rooms must wait right now, in the order of OVERLOAD_LIMITS."""
+        self.joins = JoinQueue()
         self._settings = settings
         self._addresses = RateLimitTable(len(RATE_CLASSES), settings.limits.remembered_callers)
         self._identities = RateLimitTable(_RECEIVED_BYTES + 1, settings.limits.remembered_callers)
@@ -233,6 +253,19 @@ class AdmissionController:
         if level != self.shedding:
             self.shedding = level
             log.warning(SHEDDING[level], extra={"lag_seconds": round(seconds, 3)})
+
+    def update_pressure(self, now: float, measured: Mapping[OverloadCause, float]) -> None:
+        """Decide which joins must wait, from measurements in the units of OVERLOAD_LIMITS. A missing one counts as 0."""
+        self.overload = tuple(cause for cause, (limit, _) in OVERLOAD_LIMITS.items() if measured.get(cause, 0) >= limit)
+        blocked: set[JoinKind] = {"new_room"} if self.overload else set()
+        if any(measured[cause] >= OVERLOAD_LIMITS[cause][1] for cause in self.overload):
+            blocked.add("open_room")
+        self.joins.update(now, frozenset(blocked))
+
+    def admit_join(self, message: Message, room: str, *, is_open: bool, needs_media: bool) -> None:
+        """Admit a new participant. Raise JoinMustWait if the node is busy. `is_open`: the room has participants."""
+        if needs_media or self.overload != ("media_threads",):
+            self.joins.admit(message, room, "open_room" if is_open else "new_room")
 
     def validate(self, message: Message) -> None:
         """Check whether a request is admitted. Raise ProtocolError rate_limited, unauthenticated, wrong_state or forbidden."""

@@ -8,15 +8,15 @@ import hmac
 import logging
 import math
 import re
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
-from itertools import chain
+from itertools import chain, islice
 from typing import Final, Protocol, TypeVar
 
 from palaver.native import first_bad_sdp_line
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import NodeBusyError, ProtocolError
 from palaver.protocol.events import ConsumerLayers
 from palaver.protocol.methods.producer import CreateProducer, CreateProducerResult, OwnProducerInfo, description_of
 from palaver.protocol.methods.session import JoinOffer
@@ -407,6 +407,11 @@ class TimeLimitedAwait(Protocol):
     def __call__(self, request: Awaitable[T], /) -> Awaitable[T]: ...
 
 
+SLOW_REQUESTS: Final = 8
+"""Number of requests to media nodes that may take long without indicating a queue, for example while they gather candidates."""
+BUSY_RETRY_MS: Final = 1000
+
+
 @dataclass(eq=False, repr=False)
 class MediaNegotiator:
     """Validation of SDP, and offer/answer requests to media nodes, with a timeout and errors in the protocol's form."""
@@ -414,6 +419,15 @@ class MediaNegotiator:
     streams: StreamRouter
     settings: LiveSettings
     with_timeout: TimeLimitedAwait
+
+    def __post_init__(self) -> None:
+        self._waiting: OrderedDict[object, float] = OrderedDict()
+        """Times at which the unanswered requests to media nodes began, oldest first."""
+        self._answered = 0
+
+    def delay_seconds(self, now: float) -> float:
+        """Return for how long requests wait for media nodes. The oldest few do not count, because they may be slow by nature."""
+        return now - next(islice(self._waiting.values(), SLOW_REQUESTS, None), now)
 
     def check(self, sdp: str, *, for_peer: bool = True, transport: str = "") -> None:
         """Validate an SDP. Raise ProtocolError too_large or bad_sdp.
@@ -429,13 +443,25 @@ class MediaNegotiator:
         check_sdp(sdp, max_bytes)
 
     async def ask(self, request: Awaitable[T]) -> T:
-        """Await a request to a media node. Raise ProtocolError bad_sdp, codec_unsupported, media_unavailable or timeout."""
+        """Await a request to a media node.
+
+        Raise ProtocolError bad_sdp, codec_unsupported or media_unavailable. A request that takes too long fails with
+        NodeBusyError if it has queued behind others, and otherwise with `timeout`, after which clients reconnect.
+        """
+        key, answered = object(), self._answered
+        self._waiting[key] = self.streams.sessions.now()
         try:
-            return await self.with_timeout(request)
+            result = await self.with_timeout(request)
         except TimeoutError:
+            if self._answered > answered and len(self._waiting) > SLOW_REQUESTS:
+                raise NodeBusyError(BUSY_RETRY_MS) from None
             raise ProtocolError("timeout", "the media node does not answer") from None
         except (BadSdp, MediaUnavailable) as error:
             raise to_protocol_error(error) from None
+        finally:
+            del self._waiting[key]
+        self._answered += 1
+        return result
 
     def store_result(
         self, participant: Participant, transport: WebRtcTransport, generation: int, answer: SdpWithConsumerMids

@@ -10,12 +10,13 @@ from weakref import WeakValueDictionary
 
 from msgspec import UNSET, Raw, Struct, UnsetType
 
-from palaver.protocol.codec import Codec
+from palaver.protocol.codec import JSON, MSGPACK, Codec
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.room_admin import LockRoom, RoomVersionResult, UnlockRoom
-from palaver.protocol.methods.session import MAX_NODES
+from palaver.protocol.methods.session import MAX_NODES, Heartbeat, HeartbeatResult
 from palaver.protocol.methods.table import METHODS
+from palaver.protocol.request import Request
 from palaver.rooms.participant import Participant, request_key
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
@@ -99,18 +100,44 @@ MAX_BACKLOG_BYTES: Final = 4 << 20
 pause, such as one at another node, can reach the limit."""
 MESSAGE_OVERHEAD_BYTES: Final = 64
 """Memory that a waiting message needs besides its content, in bytes."""
+PAUSE_BACKLOG_BYTES: Final = 16 << 10
+"""Size of one client's waiting messages above which its socket is not read, in bytes. Exceeds a browser's offer."""
+MAX_HEARTBEAT_BYTES: Final = 256
+"""Size of the longest message that is examined for being a heartbeat while other messages wait, in bytes."""
+
+
+def as_heartbeat(connection: Connection, message: bytes) -> Request | None:
+    """Return the decoded request if a client's message is a single heartbeat, and otherwise None."""
+    if len(message) > MAX_HEARTBEAT_BYTES or b"heartbeat" not in message:
+        return None
+    request = (MSGPACK if connection.binary else JSON).request(message)
+    return request if request is not None and type(request.params) is Heartbeat else None
+
+
+def answer_heartbeat(connection: Connection, heartbeat: Request, last_seq: int, wall: float) -> None:
+    """Answer a heartbeat without the client's room, which is not available yet. The next heartbeat repeats the acknowledgment."""
+    if heartbeat.id is not UNSET:
+        result = HeartbeatResult(heartbeat.params.t, int(wall * 1000), last_seq)
+        connection.send((MSGPACK if connection.binary else JSON).reply(heartbeat.id, result))
 
 
 class ClientBacklog:
-    """Input of one client that waits because the client's room has used up its share of a turn of the event loop."""
+    """Input of one client that waits because the current turn of the event loop has no time left for the client's room."""
 
-    __slots__ = ("_size", "close_code", "messages")
+    __slots__ = ("_size", "close_code", "last_seq", "messages", "room")
 
-    def __init__(self) -> None:
+    def __init__(self, room: str, last_seq: int | None = None) -> None:
+        self.room = room
+        self.last_seq = last_seq
+        """Last event that the client has received, if the client must first be attached to its session from another node."""
         self.messages: deque[bytes] = deque()
         self.close_code: int | None = None
         """Close code, if the connection has ended after the messages."""
         self._size = 0
+
+    @property
+    def is_long(self) -> bool:
+        return self._size > PAUSE_BACKLOG_BYTES
 
     def add(self, messages: list[bytes]) -> bool:
         """Append messages. Drop all messages and return False if they exceed MAX_BACKLOG_BYTES."""
@@ -160,6 +187,8 @@ class ClientConnectionState:
     """Requests that wait for a media node or another node, with their batches."""
     wanted_room: str = NO_ROOM
     """Room that the client has last asked to join. The client's requests use this room's share of a turn before the join, too."""
+    was_held: bool = False
+    """Whether a join of this connection has had to wait because the node was busy."""
     backlog: ClientBacklog | None = None
     """Input that waits for a later turn of the event loop, or None."""
 

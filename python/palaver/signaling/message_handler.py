@@ -18,7 +18,7 @@ from palaver.observe.histogram import JOIN_SECONDS, REQUEST_SECONDS
 from palaver.observe.logs import trace_context
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import JSON, MSGPACK, Codec
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import NodeBusyError, ProtocolError
 from palaver.protocol.methods.conversation import SendMessage
 from palaver.protocol.methods.session import Join
 from palaver.protocol.methods.table import METHODS
@@ -31,7 +31,15 @@ from palaver.rooms.turns import NO_ROOM, Steps
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, RELAYED, AdmissionController, ClientErrorLimiter, RefusedJoins
 from palaver.signaling.handlers.auth import AuthHandler
-from palaver.signaling.message import BatchReplies, ClientBacklog, ClientConnectionState, Message
+from palaver.signaling.join_queue import JoinMustWait
+from palaver.signaling.message import (
+    BatchReplies,
+    ClientBacklog,
+    ClientConnectionState,
+    Message,
+    answer_heartbeat,
+    as_heartbeat,
+)
 from palaver.signaling.ports import (
     GOING_AWAY,
     GOING_AWAY_SECONDS,
@@ -52,6 +60,8 @@ log = logging.getLogger(__name__)
 
 FAST_PATH_METHODS: Final = RELAYED | {"heartbeat"}
 """Methods that the native fast path can handle. A connection gets the fast path once one of these has succeeded in Python."""
+WAITING_JOINS: Final = "\0joins"
+"""Name of the share of a turn for the joins that have waited for admission. No room has such a name."""
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -61,7 +71,8 @@ class SignalingMessageHandler:
     The gateway calls `connected`, `received` and `disconnected` on one event loop. `spawn` runs coroutines that wait
     for a media node; `clock` returns monotonic seconds, `wall` seconds since the Unix epoch.
 
-    Input for a room that has used up its share of this turn of the event loop waits in the client's backlog (`TurnScheduler`).
+    Input for which this turn of the event loop has no time left waits in the client's backlog (`TurnScheduler`). Heartbeats do
+    not wait, so that clients can tell a busy node from a dead one.
     """
 
     router: SignalingRouter
@@ -114,10 +125,10 @@ class SignalingMessageHandler:
         self._callers[connection.id] = caller
         if last_seq is not None:
             caller.wanted_room = room
-            if room in self._turns.queues:
+            if self._turns.must_wait(room, is_urgent=False):
                 self._start_backlog(caller, room, last_seq)
             else:
-                self._turns.call(room, partial(self._attach_to_moved_session, caller, last_seq))
+                self._turns.call(room, partial(self._attach_to_moved_session, caller, last_seq), is_urgent=False)
         elif connection.bearer is not None:
             self.auth.authenticate_handshake(caller, connection.bearer)
 
@@ -138,11 +149,12 @@ class SignalingMessageHandler:
             return
         turns = self._turns
         for index, message in enumerate(messages):
-            if turns.queues and caller.backlog is None and (room := _room_of(caller, message)) in turns.queues:
-                self._start_backlog(caller, room)
-            if caller.backlog is not None:
-                self._add_to_backlog(connection, caller.backlog, messages[index:])
-                return
+            if turns.queues or turns.is_budget_spent:
+                room = _room_of(caller, message)
+                if caller.backlog is not None or turns.must_wait(room):
+                    if len(messages) > 1 or not self._answer_heartbeat(caller, message):
+                        self._add_to_backlog(caller, room, messages[index:])
+                    return
             joined_room, began = caller.session.room, turns.clock()
             try:
                 self._handle_message(caller, message)
@@ -198,7 +210,7 @@ class SignalingMessageHandler:
             if (room := caller.session.room) is None:
                 self._release_session(caller, code)
             elif caller.session.sink is connection:
-                self._turns.call(room.id, partial(self._release_session, caller, code))
+                self._turns.call(room.id, partial(self._release_session, caller, code), is_urgent=False)
 
     def _release_session(self, caller: ClientConnectionState, code: int) -> None:
         """Suspend or end the session of a connection that has closed with this code."""
@@ -252,24 +264,42 @@ class SignalingMessageHandler:
 
     # --- input that waits for a later turn ---
 
-    def _start_backlog(self, caller: ClientConnectionState, room: str, last_seq: int | None = None) -> None:
-        """Make all further input of a client wait for the room. With `last_seq`, attach the client to its moved session first."""
-        backlog = caller.backlog = ClientBacklog()
-        caller.connection.fast_path = None  # later messages must not overtake the backlog
-        self._turns.defer(room, self._handle_backlog(caller, backlog, last_seq))
+    def _answer_heartbeat(self, caller: ClientConnectionState, message: bytes) -> bool:
+        """Answer a heartbeat ahead of the work that waits for its room. Return False for any other message."""
+        session, connection = caller.session, caller.connection
+        if (heartbeat := as_heartbeat(connection, message)) is None:
+            return False
+        if session.room is not None and session.room.id not in self._turns.operations:
+            self._handle_message(caller, message)
+        elif session.room is not None:
+            answer_heartbeat(connection, heartbeat, session.last_seq, self.wall())
+        elif caller.backlog is not None and caller.backlog.last_seq is not None:
+            answer_heartbeat(connection, heartbeat, caller.backlog.last_seq, self.wall())
+        else:
+            return False
+        return True
 
-    def _add_to_backlog(self, connection: Connection, backlog: ClientBacklog, messages: list[bytes]) -> None:
+    def _start_backlog(self, caller: ClientConnectionState, room: str, last_seq: int | None = None) -> ClientBacklog:
+        """Make all further input of a client wait for the room. With `last_seq`, attach the client to its moved session first."""
+        backlog = caller.backlog = ClientBacklog(room, last_seq)
+        caller.connection.fast_path = None  # later messages must not overtake the backlog
+        self._turns.defer(room, self._handle_backlog(caller, backlog), is_urgent=False)
+        return backlog
+
+    def _add_to_backlog(self, caller: ClientConnectionState, room: str, messages: list[bytes]) -> None:
+        connection, backlog = caller.connection, caller.backlog or self._start_backlog(caller, room)
+        self._turns.prioritize(backlog.room)
         if not backlog.add(messages):
             connection.close(CloseCode.RATE_LIMITED, "the client sends faster than its room can receive")
-        elif is_pausable(connection):
-            connection.pause_reading()
+        elif is_pausable(connection) and (backlog.is_long or not connection.authenticated):
+            connection.pause_reading()  # not sooner, because the client's heartbeats would wait, too
 
-    def _handle_backlog(self, caller: ClientConnectionState, backlog: ClientBacklog, last_seq: int | None) -> Steps:
+    def _handle_backlog(self, caller: ClientConnectionState, backlog: ClientBacklog) -> Steps:
         """Handle a client's waiting messages, including those sent just before the connection ended, and then that end."""
         connection = caller.connection
         try:
-            if last_seq is not None:
-                self._attach_to_moved_session(caller, last_seq)
+            if backlog.last_seq is not None:
+                self._attach_to_moved_session(caller, backlog.last_seq)
             while backlog.messages:
                 message, was_open = backlog.take(), connection.is_open
                 try:
@@ -382,6 +412,11 @@ class SignalingMessageHandler:
                 return
             error.span, error.token = message.span, message.params.token
             raise  # `received_together` forwards the connection with the whole message.
+        except JoinMustWait as wait:
+            message.caller.pending[message] = batch
+            message.session.is_joining = True
+            self.admission.joins.add(message, wait, partial(self._finish_waiting_join, message, message.session, batch))
+            return
         except QueryNeedsOwnerError as query:
             message.caller.pending[message] = batch
             self._ask_owner(query.room, message, batch)
@@ -410,16 +445,53 @@ class SignalingMessageHandler:
             result = await outcome
         except QueryNeedsOwnerError as query:
             self._ask_owner(query.room, message, batch)
-        except (RoomOwnedByOtherNode, KeyRefreshPending) as error:
-            if not (isinstance(error, RoomOwnedByOtherNode) and batch is None and self._forward_join(message, error)):
-                self._complete(message, ProtocolError("unavailable", "ask again", after_ms=100), batch)
         except Exception as error:
-            self._complete(message, error, batch)
+            self._fail_after_wait(message, error, batch)
         else:
-            if self.forwarding is not None and _needs_replication_first(message):
-                self._reply_after_replication(message, result, batch, self.forwarding)
-            else:
-                self._complete(message, result, batch)
+            self._succeed_after_wait(message, result, batch)
+
+    def _succeed_after_wait(self, message: Message, result: Any, batch: BatchReplies | None) -> None:
+        if self.forwarding is not None and _needs_replication_first(message):
+            self._reply_after_replication(message, result, batch, self.forwarding)
+        else:
+            self._complete(message, result, batch)
+
+    def _fail_after_wait(self, message: Message, error: Exception, batch: BatchReplies | None) -> None:
+        if isinstance(error, RoomOwnedByOtherNode) and batch is None and self._forward_join(message, error):
+            return
+        if isinstance(error, RoomOwnedByOtherNode | KeyRefreshPending):
+            error = ProtocolError("unavailable", "ask again", after_ms=100)
+        self._complete(message, error, batch)
+
+    def finish_waiting_joins(self) -> None:
+        """Handle the waiting joins that are admitted now, and refuse the overdue ones. Must be called regularly."""
+
+        def steps() -> Steps:
+            while self.admission.joins.finish_next(self.clock()):
+                yield
+
+        if self.admission.joins and WAITING_JOINS not in self._turns.queues:
+            self._turns.run(WAITING_JOINS, steps())
+
+    def _finish_waiting_join(
+        self, message: Message, session: SignalingSession, batch: BatchReplies | None, refusal: NodeBusyError | None
+    ) -> None:
+        session.is_joining = False
+        if not message.caller.connection.is_open:
+            message.caller.pending.pop(message, None)
+            return
+        try:
+            if refusal is not None:
+                raise refusal
+            outcome = self.router.call_handler(message)
+        except Exception as error:
+            self._fail_after_wait(message, error, batch)
+            return
+        self.admission.charge_work(message)
+        if type(outcome) is CoroutineType:
+            self.spawn(self._await_outcome(message, outcome, batch))
+        else:
+            self._succeed_after_wait(message, outcome, batch)
 
     def _forward_join(self, message: Message, error: RoomOwnedByOtherNode) -> bool:
         """Forward a join whose room has moved while the join waited. Return False if the client has other input waiting."""

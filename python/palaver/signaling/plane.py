@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, Final
+
+from msgspec import Struct
 
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.merge import merge_rooms
@@ -17,7 +19,7 @@ from palaver.rooms.turns import Steps, TurnScheduler, in_steps
 from palaver.settings import LiveSettings, Settings
 from palaver.settings.groups import SILENT_PINGS
 from palaver.signaling.administration import ModerationService, RecordingController
-from palaver.signaling.admission import AdmissionController, RefusedJoins
+from palaver.signaling.admission import AdmissionController, OverloadCause, RefusedJoins
 from palaver.signaling.bans import BanStore
 from palaver.signaling.handlers.agent import AgentHandler
 from palaver.signaling.handlers.auth import AuthHandler, RefetchKeys
@@ -59,6 +61,25 @@ from palaver.signaling.router import RoomQueryHandler, SignalingRouter
 from palaver.signaling.saved_rooms import SavedRooms
 from palaver.signaling.tokens import TokenVerifier
 from palaver.signaling.write_queue import DiskWriter, WriteQueue
+
+RESUME_DELAY_SECONDS: Final = 1.0
+"""Time for which a node must be behind without a break before grace periods are prolonged, in seconds."""
+
+
+class NodePressure(Struct, frozen=True, kw_only=True):
+    """Measurements from outside signaling that decide about admission and grace periods."""
+
+    is_late: bool = False
+    """Whether the latest turn of the event loop was long."""
+    has_waiting_connections: bool = False
+    """Whether new connections wait because the gateway accepts them more slowly than they arrive."""
+    has_lost_node: bool = False
+    """Whether a member has recently failed or begun to drain, so that waiting connections are probably resumes."""
+    does_member_delay_resumes: bool = False
+    is_media_overloaded: bool = False
+    """Whether every media node that could serve a new room is overloaded."""
+    memory: float = 0.0
+    """Used fraction of the node's memory."""
 
 
 async def _without_timeout(work: Awaitable[T]) -> T:
@@ -104,6 +125,12 @@ class SignalingPlane:
         record now, or an empty string. Without `turns`, all work runs at once, however long it takes. Without `disk_writer`,
         so do the writes to the ledger.
         """
+        self.is_behind = False
+        """Whether work waits at this node or at a member, so that heartbeats should cause none."""
+        self.delays_resumes = False
+        """Whether this node has been behind for so long that clients may not get through to resume."""
+        self._recovered_at = self._kept_up_at = clock()
+        """Latest times at which no takeover waited, and at which no work at all waited."""
         self.wall = wall
         self.spawn = spawn
         self.within = within
@@ -125,7 +152,7 @@ class SignalingPlane:
         self.streams = StreamRouter(self.sessions, media, live, wall, place, expects_media=expects_media)
         self.verifier = TokenVerifier(settings.auth, wall)
         publishing = ProducerManager(self.sessions, self.streams, live)
-        negotiation = MediaNegotiator(self.streams, live, within)
+        negotiation = self._negotiation = MediaNegotiator(self.streams, live, within)
         server = self.server = {"node": node, "region": settings.node.region, "version": version}
         self.admission = AdmissionController(live)
         self.writes = WriteQueue(disk_writer)
@@ -165,7 +192,7 @@ class SignalingPlane:
             settings=live,
             wall=wall,
             auth=auth,
-            charge_join=self.admission.charge_join,
+            admission=self.admission,
             directory=directory,
             is_here=self.room_queries.is_here,
             join_policy=join_policy,
@@ -227,6 +254,29 @@ class SignalingPlane:
         self.media_reports = MediaEventHandler(self.sessions, self.streams, self.messages.received_lossy)
         auth.token_expiry.set_media_blocked = self.media_reports.set_blocked
 
+    def update_pressure(self, pressure: NodePressure) -> None:
+        """Decide from the waiting work whom to admit, and whether grace periods go on. Must precede each `sessions.advance`."""
+        sessions, now = self.sessions, self.sessions.now()
+        turns = sessions.turns
+        has_backlog = pressure.has_waiting_connections
+        if not (turns.background_rooms > 1 or (has_backlog and pressure.has_lost_node)):
+            self._recovered_at = now
+        if not (turns.background_rooms > 1 or has_backlog or turns.delay_seconds or pressure.is_late):
+            self._kept_up_at = now
+        self.is_behind = self._kept_up_at < now or pressure.does_member_delay_resumes
+        self.messages.fast_paths.set_behind(self.is_behind)
+        self.delays_resumes = now - self._kept_up_at >= RESUME_DELAY_SECONDS
+        if self.delays_resumes or pressure.does_member_delay_resumes:
+            sessions.resumes_delayed_at = now
+        measured: dict[OverloadCause, float] = {
+            "memory": pressure.memory,
+            "requests": turns.delay_seconds,
+            "offers": self._negotiation.delay_seconds(now),
+            "takeover": now - self._recovered_at,
+            "media_threads": float(pressure.is_media_overloaded),
+        }
+        self.admission.update_pressure(now, measured)
+
     def _set_up_room(self, room: Room) -> None:
         self.prepared.apply_to_new_room(room)
         self.saved_rooms.restore(room)
@@ -269,11 +319,13 @@ class SignalingPlane:
         fell_silent: bool = False,
         participants: Iterable[ParticipantRecord] | None = None,
         on_open: Callable[[], None] = lambda: None,
+        is_urgent: bool = True,
     ) -> None:
         """Take over a room from its replicated snapshot. For `clock_offset` and `fell_silent`, see `restore_in_steps`.
 
         A large room is restored over several turns of the event loop. `participants` replaces the snapshot's list, so that the
         records can be decoded in these turns, too. `on_open` is called when the room is open, before its media are resumed.
+        Unless `is_urgent`, the restoration is background work until somebody waits for the room.
 
         If one of the room's media nodes is gone, too, its transports count as failed. Clients learn this when they
         resume, and negotiate new ones.
@@ -285,7 +337,7 @@ class SignalingPlane:
             on_open()
             yield from self._resume_room(room)
 
-        self.sessions.turns.begin_operation(snapshot.room.id, steps())
+        self.sessions.turns.begin_operation(snapshot.room.id, steps(), is_urgent=is_urgent)
 
     def _resume_room(self, room: Room) -> Steps:
         """Resume the media of a restored room, start the timers of its sessions, and apply the rules that this node knows."""

@@ -122,6 +122,10 @@ class FastPathFactory:
             rate=rate_of("heartbeat"), wall=self._wall, seconds=self._heartbeats, has_news=self._has_outdated_nodes
         )
 
+    def set_behind(self, is_behind: bool) -> None:
+        """Set whether heartbeats stay on the fast path. Their acknowledgments and lists of nodes then wait for a later one."""
+        self._shared.set_behind(is_behind)
+
     def enable(self, caller: ClientConnectionState) -> None:
         """Let native code handle a connection's SDP, ICE candidates and heartbeats, if it is open and its client is in a room."""
         connection, session = caller.connection, caller.session

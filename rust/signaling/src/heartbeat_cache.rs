@@ -28,10 +28,16 @@ impl HeartbeatReplyCache {
         Self { intervals, owner_state: None, last_forwarded: never, last_heartbeat: never }
     }
 
+    /// Return whether a heartbeat at `now` follows the previous one so closely that the owner's rate limit must apply.
+    pub fn is_early(&self, now: f64) -> bool {
+        now - self.last_heartbeat < self.intervals.min_interval
+    }
+
     /// Record a heartbeat, and return whether this node may answer it. If not, forward it to the room's owner and call
     /// [`record_forwarded`](Self::record_forwarded). `seq_seen` is the last event acknowledged by the client, `last_seq` the last one sent.
     pub fn may_answer(&mut self, now: f64, seq_seen: Option<u64>, last_seq: u64) -> bool {
-        let is_early = now - std::mem::replace(&mut self.last_heartbeat, now) < self.intervals.min_interval;
+        let is_early = self.is_early(now);
+        self.last_heartbeat = now;
         !is_early
             && now - self.last_forwarded < self.intervals.max_interval
             && self.owner_state == Some((seq_seen, last_seq))

@@ -6,6 +6,7 @@ The simulated nodes count work instead of measuring it: each message, timer or s
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from itertools import pairwise
 from typing import Any
 
@@ -125,7 +126,8 @@ def test_fast_path_requests_do_not_overtake_requests_queued_in_a_busy_room(crowd
     crowd.occupy()
     requests = []
     for _ in range(10):
-        requests += sender.request("heartbeat", t=0), sender.request("roomInfo"), sender.request("heartbeat", t=0)
+        relay = partial(sender.request, "iceCandidate", to=receiver.peer, transport="t", generation=1, candidates=[])
+        requests += relay(), sender.request("roomInfo"), relay()
         crowd.cluster.advance(TURN)
     crowd.cluster.advance(0.1)
     assert [*sender.replies][1:] == requests

@@ -38,7 +38,7 @@ def without_a_way() -> tuple[Cluster, ClusterClient]:
 
 def test_requests_to_a_room_without_owner_fail_as_unavailable_after_three_seconds() -> None:
     cluster, client = without_a_way()
-    request = client.request("heartbeat", t=1)
+    request = client.request("roomInfo")
     cluster.advance(1.6 + 2.8)  # the link is silent, then the owner is looked for
     assert client.replies == {}
     cluster.advance(1.0)

@@ -88,9 +88,9 @@ def test_new_successor_node_counts_as_replica_holder_only_once_the_replica_is_se
     sender = cluster.nodes[call.first_owner].router.replica_sender
     members = cluster.nodes[call.first_owner].router.roster.members
     (other,) = members - {sender.holder("room")}
-    sender.set_members(members, {other.node: 1})
+    sender.begin(call.room, other)
     assert (sender.successor("room"), sender.holder("room")) == (other, None)
-    cluster.pump()
+    sender.send_changes()
     assert sender.holder("room") == other
 
 

@@ -23,6 +23,7 @@ from palaver.sharing import wire
 from palaver.sharing.client_links import ClientTrafficLinks
 from palaver.sharing.clients.resume_point import ResumePoint, tracked_frames
 from palaver.sharing.ownership import Ownership
+from palaver.signaling.message import answer_heartbeat, as_heartbeat
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.ports import Connection, ForwardedClient
 
@@ -189,7 +190,9 @@ class ClientProxies:
         if proxy is None:
             return
         if proxy.owner is None:
-            proxy.buffered.add(connection, messages)
+            if len(messages) > 1 or not self._answer_heartbeat(proxy, messages[0]):
+                proxy.buffered.add(connection, messages)
+                self.signaling.sessions.turns.prioritize(proxy.room)
             return
         if len(messages) == 1 and (reply := proxy.heartbeats.answer(messages[0])) is not None:
             connection.send_frame(reply)
@@ -197,6 +200,14 @@ class ClientProxies:
         for message in messages:
             proxy.resume_point.record_request(message)
         wire.send(self.links, proxy.owner, wire.MessagesFromClient(connection.id, messages))
+
+    def _answer_heartbeat(self, proxy: _ProxiedClient, message: bytes) -> bool:
+        """Answer the heartbeat of a participant whose room has no known owner right now. Return False for any other message."""
+        last_seq = proxy.resume_point.last_seq
+        if last_seq is None or (heartbeat := as_heartbeat(proxy.connection, message)) is None:
+            return False
+        answer_heartbeat(proxy.connection, heartbeat, last_seq, self.signaling.wall())
+        return True
 
     def disconnected(self, connection: Connection, code: int) -> None:
         proxy = self._proxies.get(connection.id)
@@ -256,19 +267,24 @@ class ClientProxies:
         """Find the current owner of a client's room, and repeat unanswered requests there."""
         self._close_fast_path(proxy)
         proxy.owner = None
-        proxy.buffered = BufferedMessages(proxy.resume_point.take_unanswered())
+        unanswered = proxy.resume_point.take_unanswered()
+        proxy.buffered = BufferedMessages(each for each in unanswered if not self._answer_heartbeat(proxy, each))
         proxy.token = proxy.last_token
         proxy.heartbeats = HeartbeatReplyCache(self.caches, proxy.resume_point, proxy.connection.binary)
         proxy.room = proxy.resume_point.room or proxy.room  # the client may have asked for another room first
-        self.ownership.find(proxy.room, partial(self._new_owner_found, proxy))
+        self._take_turn(proxy, partial(self.ownership.find, proxy.room, partial(self._new_owner_found, proxy)))
 
     def _new_owner_found(self, proxy: _ProxiedClient, owner: NodeIncarnation | None) -> None:
-        """Continue at the new owner within the room's share of a turn, because thousands of clients may move together."""
         turns = self.signaling.sessions.turns
-        if owner is not None and proxy.room in turns.queues:  # the owner may change again while the client waits
-            turns.call(proxy.room, partial(self.ownership.find, proxy.room, partial(self._owner_found, proxy)))
+        if owner is not None and turns.must_wait(proxy.room, is_urgent=bool(proxy.buffered)):
+            # The owner may change again while the client waits.
+            self._take_turn(proxy, partial(self.ownership.find, proxy.room, partial(self._owner_found, proxy)))
         else:
-            turns.call(proxy.room, partial(self._owner_found, proxy, owner))
+            self._take_turn(proxy, partial(self._owner_found, proxy, owner))
+
+    def _take_turn(self, proxy: _ProxiedClient, work: Callable[[], None]) -> None:
+        """Schedule a step of a client's move to a new owner. Thousands may move together, so those with requests go first."""
+        self.signaling.sessions.turns.call(proxy.room, work, is_urgent=bool(proxy.buffered))
 
     def update_slow_clients(self) -> None:
         """Notify the room owners of clients that have caught up with their send queue. Must be called regularly."""

@@ -189,14 +189,14 @@ class ReplicaSender:
         self._soon = soon
         self._term_of = term_of
         self._is_sibling = is_sibling
-        self.confirmations = PendingReplicationAcks(links, lambda: soon(self.send_changes))
+        self.confirmations = PendingReplicationAcks(links, self._send_soon)
         self._members: frozenset[NodeIncarnation] = frozenset()
         self._candidates: placement.Candidates = {}
         self._members_by_node: dict[str, NodeIncarnation] = {}
         self._changed: list[str] = []
         self._states: dict[str, _ReplicationState] = {}
         self._transfers: dict[str, _Transfer] = {}
-        self._is_slice_scheduled = False
+        self._is_slice_scheduled = self._is_send_scheduled = False
         self._relays: dict[NodeIncarnation, RelayReplicationQueue] = {}
         """Native buffers of relayed offers, answers and candidates that still have to be replicated, by successor."""
         self._unflushed: set[NodeIncarnation] = set()
@@ -216,11 +216,50 @@ class ReplicaSender:
         self.blocked &= members
         self._relays = {member: relays for member, relays in self._relays.items() if member in members}
         self.confirmations.set_members(members)
-        for room in self._sessions.rooms.values():
-            self.begin(room)
+        awaited = {room for room, _ in (*self.confirmations.waiting, *self.confirmations.unwritten)}
+        for room in [*self._sessions.rooms.values()]:
+            state = self._states.get(room.id)
+            if room.id in awaited or room.id in self._transfers or (state is not None and state.former_successors):
+                self.begin(room)
+                continue
+            if state is not None and state.successor not in members:
+                self._stop_following(room)
+            if self.next_successor(room.id) != self.successor(room.id):
+                self.begin_in_background(room.id)
         self._schedule_slice()
         if self._changed:  # not at the next tick, because a room without a replica is lost if this node fails
-            self._soon(self.send_changes)
+            self._send_soon()
+
+    def begin_in_background(self, name: str) -> None:
+        """Replicate a room to its `next_successor` when the node has time, but before the room handles its next request.
+
+        After the loss of a member, thousands of rooms may need a complete replica.
+        """
+
+        def replicate() -> None:
+            if (room := self._sessions.rooms.get(name)) is None:
+                return
+            self.begin(room)
+            state = self._states.get(name)
+            if state is not None and not state.room:  # now, so that the scheduler counts the time
+                self._try_replicate(room, state)
+                self._send_soon()
+
+        self._sessions.turns.call(name, replicate, is_urgent=False)
+
+    def _send_soon(self) -> None:
+        if not self._is_send_scheduled:
+            self._is_send_scheduled = True
+            self._soon(self._send_scheduled)
+
+    def _send_scheduled(self) -> None:
+        self._is_send_scheduled = False
+        self.send_changes()
+
+    def _stop_following(self, room: Room) -> None:
+        room.track_changes(None)
+        room.log.follow(None, room.id)
+        self.drop_replicas(room.id)
 
     def begin(self, room: Room, successor: NodeIncarnation | None = None) -> None:
         """Start to replicate a room, by default to its `next_successor`. A changed successor gets a complete replica."""
@@ -235,9 +274,7 @@ class ReplicaSender:
             return
         self._cancel_transfer(room.id)
         if successor is None:
-            room.track_changes(None)
-            room.log.follow(None, room.id)
-            self.drop_replicas(room.id)
+            self._stop_following(room)
         elif successor == state.successor:  # the target of the transfer has left
             if not state.is_accepted:
                 self.send_complete(room)
@@ -410,7 +447,7 @@ class ReplicaSender:
             self.confirmations.unwritten.append((room, confirmed))
         else:
             self.confirmations.wait(room, confirmed)
-            self._soon(self.send_changes)
+            self._send_soon()
 
     def _confirm_written(self) -> None:
         # A long send queue is written without `may_write`, so the reply must not be queued before the link is written.

@@ -35,7 +35,7 @@ from palaver.protocol.methods.session import (
     SessionInfo,
 )
 from palaver.rooms.capacity import NodeFullError
-from palaver.rooms.jobs import Job, find_agent, has_agent, list_missed_messages
+from palaver.rooms.jobs import REGISTRY, Job, find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import ClaimOverrides, Claims, check_kind_unchanged, combine_grants, is_moderator
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock, is_node_recorder
@@ -44,6 +44,7 @@ from palaver.rooms.session_manager import JoinRequest, SessionManager
 from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import (
+    AdmissionController,
     attributes_size,
     check_attributes,
     may_update_itself,
@@ -51,6 +52,7 @@ from palaver.signaling.admission import (
     require_moderator,
 )
 from palaver.signaling.invitations import Invitations
+from palaver.signaling.join_queue import JoinMustWait
 from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, retry_at_media_nodes
 from palaver.signaling.message import NO_NODES, ClientConnectionState, Message
 from palaver.signaling.ports import (
@@ -102,9 +104,7 @@ class SessionHandler:
     settings: LiveSettings
     wall: Callable[[], float]
     auth: JoinAuthenticator
-    charge_join: Callable[[str, int, float], None]
-    """Function (identity, bytes, now) that counts what a join broadcasts against the identity's byte rate limit. Raises
-    ProtocolError rate_limited."""
+    admission: AdmissionController
     directory: RoomDirectory
     is_here: Callable[[str], bool]
     join_policy: JoinPolicy | None
@@ -236,13 +236,26 @@ class SessionHandler:
         joining = self._joining.get(claims.identity, 0)
         if session.is_joining or (has_to_wait and joining >= JOINS_IN_FLIGHT):
             raise ProtocolError("unavailable", "a join of this client is already in progress", after_ms=100)
+        if not is_preapproved:
+            self._admit(message, request, open_room)
         broadcast_bytes = message.size - len(params.token or "") + attributes_size(claims.attributes)
-        self.charge_join(claims.identity, broadcast_bytes, message.now)
+        self.admission.charge_join(claims.identity, broadcast_bytes, message.now)
         if has_to_wait:
             session.is_joining = True
             self._joining[claims.identity] += 1
             return self._join_async(message, request, params, join_policy)
         return self._add_participant(message, request, params)
+
+    def _admit(self, message: Message, request: JoinRequest, room: Room | None) -> None:
+        """Raise JoinMustWait if the node is too busy for a newcomer. Those who have a seat, and agent workers, always pass."""
+        if request.room.startswith(REGISTRY) or (room is not None and request.claims.identity in room.peer_of):
+            return
+        is_open, call = room is not None and bool(room.participants), request.call if room is None else room.call
+        try:
+            self.admission.admit_join(message, request.room, is_open=is_open, needs_media=call == "node")
+        except JoinMustWait:
+            self._authenticate_while_waiting(message, request.token_claims)
+            raise
 
     def check_entry(self, claims: Claims, room: str) -> None:
         """Raise the ProtocolError with which the state of a room of this node would refuse a join now. Change nothing.
@@ -386,7 +399,7 @@ class SessionHandler:
         return KNOCK_LOCK if has_to_knock else None
 
     def _authenticate_while_waiting(self, message: Message, claims: Claims) -> None:
-        """Authenticate a client that waits for approval, so that its connection stays open."""
+        """Authenticate a client that waits for approval or admission, so that its connection stays open."""
         if message.session.state == "new":
             self.auth.assign_claims(message.caller, claims)
             message.caller.token = message.params.token

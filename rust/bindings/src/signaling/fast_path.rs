@@ -41,6 +41,8 @@ pub(crate) struct FastPathContext {
     unless: Vec<Py<PyList>>,
     limits: Option<RelayLimits>,
     heartbeats: Option<HeartbeatContext>,
+    /// Whether heartbeats are answered even if they acknowledge events, or if the client's list of nodes is outdated.
+    is_behind: bool,
 }
 
 struct RelayLimits {
@@ -67,7 +69,11 @@ impl FastPathContext {
             Ok(seconds.get_item(name_of(seconds.py(), method))?.cast_into()?.unbind())
         };
         let seconds = [of(RelayMethod::Offer)?, of(RelayMethod::Answer)?, of(RelayMethod::Candidates)?];
-        Ok(Self { clock, calls, seconds, unless, limits: None, heartbeats: None })
+        Ok(Self { clock, calls, seconds, unless, limits: None, heartbeats: None, is_behind: false })
+    }
+
+    const fn set_behind(&mut self, is_behind: bool) {
+        self.is_behind = is_behind;
     }
 
     #[pyo3(signature = (*, sdp_bytes, offers, answers, candidates, large_bytes, large))]
@@ -286,8 +292,9 @@ impl FastPath {
     ) -> PyResult<FastPathOutcome> {
         let RoomEventListener { last_seq, corked, .. } = *self.sender.borrow(py);
         if corked
-            || !self.is_acknowledged(py, heartbeat.seq_seen, last_seq)?
-            || context.has_news.call1(py, (&self.sink,))?.is_truthy(py)?
+            || !shared.is_behind
+                && (!self.is_acknowledged(py, heartbeat.seq_seen, last_seq)?
+                    || context.has_news.call1(py, (&self.sink,))?.is_truthy(py)?)
         {
             return SLOW_PATH;
         }

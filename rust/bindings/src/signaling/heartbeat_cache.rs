@@ -1,5 +1,7 @@
 //! Python classes that answer a client's heartbeats locally when another node owns the client's room.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use palaver_signaling as signaling;
 use palaver_signaling::{Encoding, Heartbeat, HeartbeatIntervals, RequestId};
 use pyo3::PyTraverseError;
@@ -18,6 +20,7 @@ pub(crate) struct HeartbeatReplyContext {
     wall: Py<PyAny>,
     calls: Py<PyDict>,
     intervals: HeartbeatIntervals,
+    is_behind: AtomicBool,
 }
 
 #[pymethods]
@@ -32,7 +35,11 @@ impl HeartbeatReplyContext {
         at_most: f64,
     ) -> Self {
         let intervals = HeartbeatIntervals { max_interval: owner_hears, min_interval: at_most };
-        Self { node_urls: doors, clock, wall, calls, intervals }
+        Self { node_urls: doors, clock, wall, calls, intervals, is_behind: AtomicBool::new(false) }
+    }
+
+    fn set_behind(&self, is_behind: bool) {
+        self.is_behind.store(is_behind, Ordering::Relaxed);
     }
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
@@ -72,11 +79,15 @@ impl HeartbeatReplyCache {
         let Some(id) = heartbeat.id else { return Ok(None) };
         let now: f64 = context.clock.call0(py)?.extract(py)?;
         let node_urls = context.node_urls.call0(py)?;
-        if self.cache.may_answer(now, heartbeat.seq_seen, last_seq)
-            && let Some((forwarded, urls_before)) = &self.forwarded
-            && urls_before.bind(py).eq(&node_urls)?
-            && !requests.unanswered.bind(py).contains(forwarded)?
-        {
+        let is_early = self.cache.is_early(now);
+        let is_owner_current = self.cache.may_answer(now, heartbeat.seq_seen, last_seq)
+            && match &self.forwarded {
+                Some((forwarded, urls_before)) => {
+                    urls_before.bind(py).eq(&node_urls)? && !requests.unanswered.bind(py).contains(forwarded)?
+                }
+                None => false,
+            };
+        if is_owner_current || (!is_early && context.is_behind.load(Ordering::Relaxed)) {
             let calls = context.calls.bind(py);
             calls.set_item("heartbeat", calls.as_any().get_item("heartbeat")?.add(1)?)?;
             let reply = heartbeat.reply(unix_millis(py, &context.wall)?, last_seq);

@@ -1,0 +1,172 @@
+"""Queue of the joins that a busy node cannot admit yet, and the pace at which it admits them."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, OrderedDict
+from collections.abc import Callable
+from typing import Final, Literal
+
+from msgspec import Struct
+
+from palaver.protocol.errors import NodeBusyError
+from palaver.signaling.message import Message
+
+JoinKind = Literal["open_room", "new_room"]
+
+HOLD_SECONDS: Final = 4.0
+"""Maximum time that a join waits before it is refused, in seconds. Some LiveKit SDKs give up a join after 5 s."""
+MAX_WAITING: Final = 2000
+"""Maximum number of waiting joins. Further ones are refused at once."""
+FAIR_SECONDS: Final = 2.0
+"""Wait of the oldest join up to which new rooms are admitted in order of arrival, in seconds. Beyond that the newest go first:
+in a lasting overload, the oldest are about to give up, and the work for their calls would be wasted."""
+MIN_RETRY_SECONDS: Final = 1.0
+MAX_RETRY_SECONDS: Final = 10.0
+
+MIN_JOINS_PER_SECOND: Final = 20.0
+"""Lowest pace of admissions while the node is not overloaded."""
+AVERAGED_SECONDS: Final = 3.0
+"""Time constant of the average rate of admissions, in seconds. Covers the setup of a call."""
+DOUBLING_SECONDS: Final = 1.0
+"""Time in which the pace of admissions doubles while the node keeps up, in seconds. A client's offers follow its join by up to
+this long, so a faster increase would admit too many before their work shows."""
+CALM_SECONDS: Final = 5.0
+"""Time without overload and waiting joins after which admissions are no longer paced, in seconds."""
+
+
+class JoinMustWait(NodeBusyError):
+    """Signal that a join must wait in the JoinQueue. A caller that cannot wait passes it on as a refusal."""
+
+    def __init__(self, room: str, kind: JoinKind, after_ms: int) -> None:
+        super().__init__(after_ms)
+        self.room = room
+        self.kind = kind
+
+
+class _WaitingJoin(Struct):
+    room: str
+    kind: JoinKind
+    since: float
+    finish: Callable[[NodeBusyError | None], None]
+
+
+class JoinQueue:
+    """Joins that wait on their open sockets: those of open rooms first, then those that would open a room.
+
+    A join is cheap, but the offers that follow it are not. After an overload, joins are therefore admitted at the rate that the
+    node has recently managed, and this pace grows until the queue is empty or the node is overloaded again.
+
+    The caller must call `update` about twenty times a second.
+    """
+
+    def __init__(self) -> None:
+        self.held: Counter[JoinKind] = Counter()
+        """Number of joins that had to wait, for metrics."""
+        self.refused: Counter[JoinKind] = Counter()
+        """Number of joins that were refused because they had waited for HOLD_SECONDS, or the queue was full."""
+        self._waiting: OrderedDict[Message, _WaitingJoin] = OrderedDict()
+        """All waiting joins, oldest first."""
+        self._order: dict[JoinKind, OrderedDict[Message, None]] = {
+            "open_room": OrderedDict(),
+            "new_room": OrderedDict(),
+        }
+        self._by_new_room: dict[str, dict[Message, None]] = {}
+        self._blocked: frozenset[JoinKind] = frozenset()
+        self._pace = math.inf
+        """Joins per second that may be admitted."""
+        self._credit = math.inf
+        """Number of joins that may be admitted now. Joins of open rooms may overdraw it by one second of the pace."""
+        self._admitted = 0
+        """Number of joins admitted since the last `update`."""
+        self._average_rate = 0.0
+        self._updated_at = self._needed_at = -math.inf
+        self._released: Message | None = None
+        """Join that is being handled again after its wait."""
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def admit(self, message: Message, room: str, kind: JoinKind) -> None:
+        """Count a join as admitted. Raise JoinMustWait if it must first be passed to `add`."""
+        if message is not self._released and (self._order[kind] or not self._may_admit(kind)):
+            raise JoinMustWait(room, kind, self._retry_ms(message))
+        self._admitted += 1
+        self._credit -= 1
+        if kind == "new_room":
+            for companion in self._by_new_room.pop(room, ()):
+                del self._order[kind][companion]
+                self._order["open_room"][companion] = None
+                self._waiting[companion].kind = "open_room"
+
+    def add(self, message: Message, wait: JoinMustWait, finish: Callable[[NodeBusyError | None], None]) -> None:
+        """Let a join wait. `finish` gets None when the join must be handled again, or the error with which it is refused."""
+        if len(self._waiting) >= MAX_WAITING:
+            self.refused[wait.kind] += 1
+            finish(wait)
+            return
+        self.held[wait.kind] += 1
+        self._waiting[message] = _WaitingJoin(wait.room, wait.kind, message.now, finish)
+        self._order[wait.kind][message] = None
+        if wait.kind == "new_room":
+            self._by_new_room.setdefault(wait.room, {})[message] = None
+            if message.caller.was_held:  # a repeated join is not among the newest
+                self._order[wait.kind].move_to_end(message, last=False)
+        message.caller.was_held = True
+
+    def update(self, now: float, blocked: frozenset[JoinKind]) -> None:
+        """Adapt the pace of admissions. Joins of the `blocked` kinds wait until the next call."""
+        seconds, self._updated_at = min(now - self._updated_at, AVERAGED_SECONDS), now
+        self._average_rate = (
+            self._average_rate * math.exp(-seconds / AVERAGED_SECONDS) + self._admitted / AVERAGED_SECONDS
+        )
+        self._admitted, self._blocked = 0, blocked
+        if blocked or self._waiting:
+            self._needed_at = now
+        if blocked:
+            self._pace = max(MIN_JOINS_PER_SECOND, self._average_rate)
+        elif now - self._needed_at >= CALM_SECONDS:
+            self._pace = self._credit = math.inf
+            return
+        else:
+            self._pace *= 2 ** (seconds / DOUBLING_SECONDS)
+        self._credit = min(self._credit + self._pace * seconds, 0.0 if blocked else self._pace * DOUBLING_SECONDS / 4)
+
+    def finish_next(self, now: float) -> bool:
+        """Admit or refuse one waiting join whose time has come. Return False if there is none."""
+        if not self._waiting:
+            return False
+        oldest = next(iter(self._waiting))
+        waited = now - self._waiting[oldest].since
+        for kind, order in self._order.items():
+            if order and self._may_admit(kind):
+                message = next(reversed(order) if kind == "new_room" and waited > FAIR_SECONDS else iter(order))
+                self._released = message
+                self._remove(message).finish(None)
+                self._released = None
+                return True
+        if waited < HOLD_SECONDS:
+            return False
+        join = self._remove(oldest)
+        self.refused[join.kind] += 1
+        join.finish(NodeBusyError(self._retry_ms(oldest)))
+        return True
+
+    def _may_admit(self, kind: JoinKind) -> bool:
+        if kind in self._blocked:
+            return False
+        return self._credit > -self._pace if kind == "open_room" else self._credit >= 1
+
+    def _remove(self, message: Message) -> _WaitingJoin:
+        join = self._waiting.pop(message)
+        del self._order[join.kind][message]
+        if join.kind == "new_room":
+            del self._by_new_room[join.room][message]
+            if not self._by_new_room[join.room]:
+                del self._by_new_room[join.room]
+        return join
+
+    def _retry_ms(self, message: Message) -> int:
+        """Return a retry delay that grows with the queue. The golden ratio spreads the delays of different connections."""
+        seconds = min(MIN_RETRY_SECONDS + 2 * len(self._waiting) / self._pace, MAX_RETRY_SECONDS)
+        return int(1000 * seconds * (0.5 + message.caller.connection.id * 0.618034 % 0.5))

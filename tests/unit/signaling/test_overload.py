@@ -1,0 +1,233 @@
+"""An overloaded node serves running calls, then resumes, then joins of open rooms, and then new rooms."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import pytest
+
+from harness.plane import Client, Refusal, Stage
+from palaver.protocol.errors import ProtocolError
+from palaver.rooms.session_manager import MAX_GRACE_EXTENSION_SECONDS
+from palaver.signaling import join_queue
+from palaver.signaling.media import SLOW_REQUESTS, MediaNegotiator
+from palaver.signaling.plane import NodePressure
+
+TICK = 0.05
+IDLE = NodePressure()
+NO_NEW_ROOMS = NodePressure(memory=0.9)
+NO_JOINS = NodePressure(memory=0.99)
+
+
+class BusyStage(Stage):
+    def run(self, seconds: float, pressure: NodePressure) -> None:
+        for _ in range(round(seconds / TICK)):
+            self.now += TICK
+            self.plane.update_pressure(pressure)
+            self.plane.sessions.advance(self.now)
+            self.plane.messages.finish_waiting_joins()
+
+    def ask(self, identity: str, room: str, **params) -> Client:
+        """Return a new client that has sent its join as request 1."""
+        client = self.connect()
+        client.request("join", room=room, token=self.token(identity), **params)
+        return client
+
+    @property
+    def seated(self) -> list[str]:
+        return [session.client_id for session in self.plane.sessions.sessions.values()]
+
+
+@pytest.fixture
+def stage() -> BusyStage:
+    return BusyStage()
+
+
+def test_new_room_waits_on_its_socket_while_an_open_room_admits_people(stage):
+    stage.enter("alice")
+    stage.run(TICK, NO_NEW_ROOMS)
+    newcomer, _ = stage.ask("carol", "new"), stage.ask("bob", "room")
+    stage.run(1, NO_NEW_ROOMS)
+    assert (stage.seated, newcomer.replies, newcomer.authenticated) == (["alice", "bob"], {}, True)
+    stage.run(0.2, IDLE)
+    assert newcomer.result(1)["room"]["id"] == "new"
+
+
+def test_running_calls_and_those_who_have_a_seat_are_served_while_all_joins_wait(stage):
+    alice, bob = stage.enter("alice"), stage.enter("bob")
+    stage.run(TICK, NO_JOINS)
+    carol = stage.ask("carol", "room")
+    alice.call("sendMessage", topic="chat", data="hello")
+    bob.lose()
+    assert stage.connect(bearer=stage.token("bob")).resume(bob)["resumed"]
+    assert stage.ask("alice", "room").result(1)["you"]["identity"] == "alice"  # a reloaded page
+    assert carol.replies == {}
+
+
+def test_join_that_has_waited_too_long_is_refused_and_can_be_repeated_on_the_same_socket(stage):
+    stage.run(TICK, NO_JOINS)
+    client = stage.ask("alice", "room")
+    stage.run(join_queue.HOLD_SECONDS + TICK, NO_JOINS)
+    with pytest.raises(Refusal, match="unavailable") as refused:
+        client.result(1)
+    data = refused.value.data
+    assert (data["busy"], data["retry"]) == (True, "same")
+    assert 500 <= data["afterMs"] <= 10_000
+    stage.run(1, IDLE)
+    assert client.join()["you"]["identity"] == "alice"
+
+
+def test_join_is_refused_at_once_when_the_queue_is_full(stage, monkeypatch):
+    monkeypatch.setattr(join_queue, "MAX_WAITING", 3)
+    stage.run(TICK, NO_JOINS)
+    clients = [stage.ask(f"person {number}", "room") for number in range(5)]
+    assert [bool(client.replies) for client in clients] == [False, False, False, True, True]
+    assert stage.plane.admission.joins.refused == {"new_room": 2}
+
+
+def test_join_that_would_fail_anyway_is_refused_without_waiting(stage):
+    stage.enter("host", role="moderator").call("lockRoom")
+    stage.run(TICK, NO_JOINS)
+    with pytest.raises(Refusal, match="room_locked"):
+        stage.ask("bob", "room").result(1)
+
+
+def test_waiting_join_is_checked_again_when_it_is_admitted(stage):
+    host = stage.enter("host", role="moderator")
+    stage.run(TICK, NO_JOINS)
+    bob = stage.ask("bob", "room")
+    host.call("lockRoom")
+    stage.run(0.2, IDLE)
+    with pytest.raises(Refusal, match="room_locked"):
+        bob.result(1)
+
+
+def test_waiting_join_of_a_client_that_has_gone_takes_no_seat(stage):
+    stage.run(TICK, NO_JOINS)
+    stage.ask("alice", "first").lose()
+    stage.ask("bob", "second")
+    stage.run(0.2, IDLE)
+    assert (stage.seated, [*stage.plane.sessions.rooms]) == (["bob"], ["second"])
+
+
+def test_second_join_of_a_waiting_client_is_refused_and_a_batch_waits_for_its_join(stage):
+    stage.run(TICK, NO_JOINS)
+    client = stage.connect()
+    params = {"room": "room", "token": stage.token("alice")}
+    client.receive(
+        json.dumps([{"jsonrpc": "2.0", "id": id, "method": "join", "params": params} for id in "ab"]).encode()
+    )
+    assert len(stage.plane.admission.joins) == 1
+    stage.run(0.2, IDLE)
+    assert client.replies["a"]["result"]["you"]["identity"] == "alice"
+    assert "already in progress" in client.replies["b"]["error"]["message"]
+
+
+def test_people_of_an_admitted_room_go_before_other_new_rooms(stage):
+    stage.run(TICK, NO_JOINS)
+    for person in range(3):
+        for room in "abc":
+            stage.ask(f"{room}{person}", room)
+    stage.run(1, IDLE)
+    assert stage.seated == [f"{room}{person}" for room in "abc" for person in range(3)]
+
+
+def test_newest_rooms_go_first_once_the_oldest_have_waited_long(stage):
+    stage.run(TICK, NO_JOINS)
+    stage.ask("early", "a")
+    stage.run(join_queue.FAIR_SECONDS + 0.5, NO_JOINS)
+    stage.ask("late", "b")
+    stage.run(0.5, IDLE)
+    assert stage.seated == ["late", "early"]
+
+
+def test_waiting_crowd_is_admitted_at_a_growing_pace_and_pacing_ends_afterwards(stage):
+    stage.run(TICK, NO_JOINS)
+    for number in range(200):
+        stage.ask(f"person {number}", f"room {number}")
+    counts = []
+    for _ in range(3):
+        stage.run(1, IDLE)
+        counts.append(len(stage.seated))
+    assert 20 <= counts[0] <= 40
+    assert 2 * counts[0] < counts[1] < counts[2] == 200
+    stage.run(join_queue.CALM_SECONDS + 0.5, IDLE)
+    assert all(stage.ask(f"later {number}", f"later {number}").replies for number in range(200))
+
+
+def test_overloaded_media_nodes_delay_only_new_rooms_that_would_use_them(stage):
+    stage.plane.streams.expects_media = True
+    stage.enter("alice")
+    stage.run(TICK, NodePressure(is_media_overloaded=True))
+    for identity, room, call in ("bob", "room", "node"), ("carol", "sfu", "node"), ("dave", "direct", "p2p"):
+        stage.ask(identity, room, call=call)
+    assert stage.seated == ["alice", "bob", "dave"]
+
+
+def test_new_rooms_wait_for_resumes_only_after_the_loss_of_a_node(stage):
+    stage.run(1, NodePressure(has_waiting_connections=True))
+    assert stage.ask("alice", "a").replies
+    stage.run(1, NodePressure(has_waiting_connections=True, has_lost_node=True))
+    assert not stage.ask("bob", "b").replies
+    assert stage.plane.admission.overload == ("takeover",)
+
+
+# --- grace periods ---
+
+
+@pytest.mark.parametrize(
+    "pressure",
+    [
+        NodePressure(has_waiting_connections=True),
+        NodePressure(is_late=True),
+        NodePressure(does_member_delay_resumes=True),
+    ],
+    ids=["connections wait", "long turns", "another node is behind"],
+)
+def test_grace_period_starts_again_when_resumes_get_through(stage, pressure):
+    grace = stage.settings.rooms.grace_ms / 1000
+    stage.enter("alice").lose()
+    stage.run(2 * grace, pressure)
+    stage.run(grace - 0.5, IDLE)
+    assert stage.seated == ["alice"]
+    stage.run(1, IDLE)
+    assert stage.seated == []
+
+
+def test_short_bursts_do_not_prolong_a_grace_period_and_a_lasting_overload_only_up_to_a_limit(stage):
+    grace, behind = stage.settings.rooms.grace_ms / 1000, NodePressure(has_waiting_connections=True)
+    stage.enter("alice").lose()
+    for _ in range(int(grace) + 1):
+        stage.run(0.5, behind)
+        stage.run(0.5, IDLE)
+    assert stage.seated == []
+    stage.enter("bob").lose()
+    stage.run(grace + MAX_GRACE_EXTENSION_SECONDS - 1, behind)
+    assert stage.seated == ["bob"]
+    stage.run(2, behind)
+    assert stage.seated == []
+
+
+# --- offers ---
+
+
+@pytest.mark.parametrize(("is_answering", "reason"), [(True, "unavailable"), (False, "timeout")])
+async def test_offer_that_times_out_in_a_moving_queue_is_refused_as_busy(stage, is_answering, reason):
+    negotiator = MediaNegotiator(stage.plane.streams, stage.plane.sessions.settings, lambda work: work)
+    answers = [asyncio.get_running_loop().create_future() for _ in range(SLOW_REQUESTS + 3)]
+    asked = [asyncio.create_task(negotiator.ask(answer)) for answer in answers]
+    await asyncio.sleep(0)
+    assert negotiator.delay_seconds(stage.now + 3) == 3
+    if is_answering:
+        answers[0].set_result("sdp")
+    answers[1].set_exception(TimeoutError())
+    with pytest.raises(ProtocolError) as refused:
+        await asked[1]
+    assert refused.value.reason == reason
+    for task in asked[SLOW_REQUESTS:]:
+        task.cancel()
+    await asyncio.wait(asked[SLOW_REQUESTS:])
+    assert negotiator.delay_seconds(stage.now + 3) == 0, "a few slow requests are no queue"
+    for task in asked:
+        task.cancel()

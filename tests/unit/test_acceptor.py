@@ -1,0 +1,60 @@
+"""The acceptor takes a burst of connections at the pace that the event loop can afford."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from contextlib import ExitStack
+from itertools import groupby
+from types import SimpleNamespace
+
+import pytest
+
+from palaver.net import acceptor
+from palaver.net.platform import has_peer_closed
+
+BURST = 200
+
+
+async def accept_burst(monkeypatch, seconds_each, abandoned=0):
+    """Return the number of connections accepted in each turn, if each handshake takes `seconds_each`."""
+    clock, times, done = SimpleNamespace(now=0.0, readings=0), [], asyncio.Event()
+
+    def monotonic():
+        clock.readings += 1
+        return clock.now
+
+    def on_accept(client, address):
+        is_last = not has_peer_closed(client.fileno()) and address == last.getsockname()
+        client.close()
+        clock.now += seconds_each
+        times.append(clock.readings)
+        if is_last:
+            done.set()
+
+    monkeypatch.setattr(acceptor, "time", SimpleNamespace(monotonic=monotonic))
+    listener = acceptor.Acceptor(on_accept, lambda client: has_peer_closed(client.fileno()))
+    address = await listener.listen("127.0.0.1", 0)
+    with ExitStack() as stack:
+        stack.callback(listener.close)
+        *clients, last = [stack.enter_context(socket.create_connection(address)) for _ in range(BURST)]
+        for client in clients[:abandoned]:
+            client.close()
+        await done.wait()
+    return [len([*turn]) for _, turn in groupby(times)]
+
+
+@pytest.mark.parametrize("seconds_each", [0.01, 0.03])
+async def test_turns_stay_short_however_slow_the_handshakes_are(monkeypatch, seconds_each):
+    per_turn = await accept_burst(monkeypatch, seconds_each)
+    assert sum(per_turn) == BURST
+    assert max(per_turn[1:]) * seconds_each < 1.5 * acceptor.TURN_SECONDS
+
+
+async def test_fast_node_accepts_more_connections_in_each_turn(monkeypatch):
+    assert max(await accept_burst(monkeypatch, 0.0001)) > 4 * acceptor.FIRST_ACCEPTS_PER_TURN
+
+
+async def test_connections_that_their_clients_have_given_up_while_waiting_get_no_handshake(monkeypatch):
+    per_turn = await accept_burst(monkeypatch, 0.01, abandoned=150)
+    assert sum(per_turn) == acceptor.FIRST_ACCEPTS_PER_TURN + BURST - 150
