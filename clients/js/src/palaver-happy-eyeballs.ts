@@ -4,7 +4,8 @@ import { deadline } from "./palaver-deadline.js";
 import { ConnectionLost, PalaverError } from "./palaver-errors.js";
 import { withRoomHint } from "./palaver-route.js";
 
-const SUBPROTOCOL = "palaver.v1";
+/** The protocol, and the offer to resume on the open socket after the notification `socketReset`, which older nodes ignore. */
+const SUBPROTOCOLS = ["palaver.v1", "palaver.reset"];
 const CONNECT_MS = 10_000;
 /** Timeout of a repeated connection attempt, in ms. Starting again would put the client at the end of a busy node's queue. */
 export const RECONNECT_MS = 20_000;
@@ -36,7 +37,7 @@ export interface OpenSocket {
 /** Create a WebSocket. Throw PalaverError for an invalid or forbidden address, such as `ws:` on a page from `https:`. */
 function createSocket(url: string, Socket: SocketClass, room?: string): Socket {
   try {
-    return new Socket(withRoomHint(url, room), [SUBPROTOCOL]);
+    return new Socket(withRoomHint(url, room), SUBPROTOCOLS);
   } catch (error: any) {
     throw new PalaverError(`${url} cannot be opened: ${error.message}`, "invalid_params");
   }

@@ -415,6 +415,11 @@ export class Palaver extends Emitter<ClientEvents> {
     socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket);
   }
 
+  /** Whether a `join` awaits its reply. */
+  get #isJoining(): boolean {
+    return this.#requests.messages.some(({ method }) => method === "join");
+  }
+
   #isInUse(socket: Socket): boolean {
     return socket === this.#socket || socket === this.#silent?.socket;
   }
@@ -437,6 +442,16 @@ export class Palaver extends Emitter<ClientEvents> {
     else if (silent) this.#announceSilence(silent);
     else if (hadSession) void this.#reconnect(error);
     else if (error.reason !== "timeout") this.#reconnector?.wake(); // a pending join handles the error; a pause is for this node only
+  }
+
+  /** Resume on a socket whose session the node has detached. The node ignores all requests before the next `join`. */
+  #onReset(socket: Socket, reason: string): void {
+    if (this.state !== "joined" || this.#silent || this.#isJoining) return this.#dropSocket(4010, reason, socket);
+    const error = new ConnectionLost(4010, reason);
+    this.#heartbeat.stop();
+    this.#requests.fail(error, (method) => method === "heartbeat");
+    void this.#reconnect(error);
+    this.#setState("reconnecting", { attempt: 0, waitMs: 0, error, url: this.url });
   }
 
   /** Look for another socket after a missed heartbeat, and keep the current one. After a change of network, the node is not to blame. */
@@ -542,14 +557,15 @@ export class Palaver extends Emitter<ClientEvents> {
     if (!this.#isInUse(socket)) return;
     if (socket === this.#silent?.socket) {
       this.#silent.hasAnswered = true;
-      if (!this.#requests.messages.some(({ method }) => method === "join")) this.#returnToSilent();
+      if (!this.#isJoining) this.#returnToSilent();
     }
     if (socket !== this.#socket || !this.#silent) this.#heartbeat.onMessage();
     try {
       const parsed = JSON.parse(data);
       for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
         if (!this.#isInUse(socket)) return; // the previous message has closed the socket
-        if (message.method !== undefined) this.#onEvent(message.method, message.params ?? {});
+        if (message.method === "socketReset") this.#onReset(socket, message.params.reason);
+        else if (message.method !== undefined) this.#onEvent(message.method, message.params ?? {});
         else this.#requests.settle(message);
       }
     } catch (error) {

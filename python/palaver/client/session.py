@@ -27,7 +27,7 @@ from palaver.client.pending_requests import SOCKET_BOUND_METHODS, PendingRequest
 from palaver.client.reconnector import UNAUTHENTICATED, Reconnector, join_retry_seconds
 from palaver.client.room import Room
 from palaver.client.websocket import SessionSocket
-from palaver.protocol.close_codes import CloseCode
+from palaver.protocol.close_codes import RESET_METHOD, CloseCode
 
 if TYPE_CHECKING:
     from aiortc import RTCDataChannel, RTCPeerConnection
@@ -424,6 +424,11 @@ class Session:
             self._socket.socket.send(request.message, self._codec.binary)
 
     @property
+    def _is_joining(self) -> bool:
+        """Whether a `join` awaits its reply."""
+        return any(request.method == "join" for request in self._requests)
+
+    @property
     def _session_socket(self) -> SessionSocket | None:
         return self._socket if self._silent is None else self._silent.connection
 
@@ -432,13 +437,16 @@ class Session:
             self._last_message_at = time.monotonic()
             if self._silent is not None:
                 self._silent.has_answered = True
-                if all(request.method != "join" for request in self._requests):
+                if not self._is_joining:
                     self._return_to_silent()
         try:
             for message in self._codec.decode(data):
                 if connection not in (self._socket, self._session_socket):
                     return
-                self._handle_message(message)
+                if message.method == RESET_METHOD:
+                    self._on_reset(connection, ConnectionLost(CloseCode.STATE_GAP, (message.params or {})["reason"]))
+                else:
+                    self._handle_message(message)
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             _log.warning("%s sent a message that breaks the protocol: %r", self.url, error)
             connection.socket.close(CloseCode.PROTOCOL_ERROR, "not a message of this protocol")
@@ -522,12 +530,25 @@ class Session:
         if not (is_move or error is self._replacement or (error.reconnect and self._may_reconnect)):
             self.end(error)
         elif silent is None:
-            self.state = "reconnecting"
-            self._requests.fail(error, only=SOCKET_BOUND_METHODS)
-            self._start_task("reconnecting", self._reconnect(error))
+            self._start_reconnecting(error)
         else:
             self._requests.fail(error, only=SOCKET_BOUND_METHODS - {"join"})
             self._announce_silence(silent)
+
+    def _on_reset(self, connection: SessionSocket, error: ConnectionLost) -> None:
+        """Resume on a socket whose session the node has detached. The node ignores all requests before the next `join`."""
+        if self.state != "joined" or self._silent is not None or self._is_joining or not self._may_reconnect:
+            connection.socket.close(error.code, error.reason)
+            self._on_connection_lost(connection, error)
+            return
+        self._stop_task("heartbeats")
+        self._start_reconnecting(error)
+        self._emit(Event("reconnecting", {"attempt": 1, "waitSeconds": 0.0, "reason": str(error), "url": self.url}))
+
+    def _start_reconnecting(self, error: ConnectionLost) -> None:
+        self.state = "reconnecting"
+        self._requests.fail(error, only=SOCKET_BOUND_METHODS)
+        self._start_task("reconnecting", self._reconnect(error))
 
     def _on_silence(self) -> None:
         """Look for another socket after a missed heartbeat, and keep the current one."""

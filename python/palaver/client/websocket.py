@@ -24,7 +24,7 @@ from python_socks import ProxyError
 from palaver.client.errors import ConnectionLost
 from palaver.client.node_selector import with_room_hint
 from palaver.net.outgoing import explain_failure, proxy_for, through
-from palaver.protocol.close_codes import CloseCode
+from palaver.protocol.close_codes import RESET_SUBPROTOCOL, CloseCode
 from palaver.settings.addresses import can_bind
 
 MAX_MESSAGE_BYTES = 64 * 1024 * 1024
@@ -132,7 +132,7 @@ class WebSocket(WSListener):
                     max_frame_size=MAX_MESSAGE_BYTES,
                     max_redirects=0,
                     logger_name=_picows_log,
-                    extra_headers={"Sec-WebSocket-Protocol": SUBPROTOCOL, **(headers or {})},
+                    extra_headers={"Sec-WebSocket-Protocol": f"{SUBPROTOCOL}, {RESET_SUBPROTOCOL}", **(headers or {})},
                 )
         except WSHandshakeError as error:
             refusal = ConnectionLost(1006, _explain_refusal(url, error.response))

@@ -436,7 +436,4 @@ class ClientGateway:
         PendingUpgrade(self.table, policy, self._connected, address[0]).open(client, None)
 
     def _connected(self, connection: WebSocketConnection) -> None:
-        try:
-            self.table.handler.connected(connection)
-        except Exception:
-            self.table.handler_failed(connection)
+        self.table.report_start(connection)

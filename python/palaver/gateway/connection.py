@@ -7,6 +7,8 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Final, Self
 
+import msgspec
+
 from palaver.core import FrameError, MessageSizeError
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.discard_protocol import DiscardProtocol
@@ -28,8 +30,9 @@ from palaver.gateway.keepalive import KeepaliveAction, keepalive_action
 from palaver.gateway.refusal import FIRST_MESSAGE
 from palaver.gateway.tls import TlsTransport
 from palaver.native import FrameParser, Outbox, SocketReader
-from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.codec import BINARY, TEXT, data_frame
+from palaver.protocol.close_codes import RESET_METHOD, CloseCode
+from palaver.protocol.codec import BINARY, JSON, MSGPACK, TEXT, data_frame
+from palaver.protocol.request import Envelope
 from palaver.signaling.message import RateLimiter
 from palaver.signaling.ports import FastPathHandler
 
@@ -42,7 +45,7 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
     All sockets share one read buffer. A connection allocates memory only while it has an incomplete frame or message.
     """
 
-    __slots__ = ("_control_frames", "_is_binary_known", "awaits_pong")
+    __slots__ = ("_awaits_join", "_control_frames", "_is_binary_known", "awaits_pong")
 
     _connection: WebSocketConnection
     _table: ConnectionTable
@@ -50,6 +53,9 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
     def __init__(self, connection: WebSocketConnection, table: ConnectionTable) -> None:
         self._is_binary_known = False  # `connection.binary` is set with the first message
         self._control_frames: RateLimiter | None = None
+        self._awaits_join = (
+            False  # after a reset: the messages before the next join were meant for the previous connection
+        )
         self.awaits_pong = False
 
     # --- what the transport calls ---
@@ -90,6 +96,12 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
         self._parser = FrameParser(binary)
         self._connection.binary = binary
 
+    def continue_after(self, previous: FrameReader) -> None:
+        """Continue reading where the reader of a reset connection has stopped, which may be within a frame."""
+        self._parser, self._is_binary_known = previous._parser, previous._is_binary_known
+        self._control_frames, self.awaits_pong = previous._control_frames, previous.awaits_pong
+        self._awaits_join = True
+
     def record_activity(self) -> None:
         """Count the client as alive for the next keepalive check, although no data has arrived."""
         self._has_activity = True
@@ -101,7 +113,7 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
 
     def max_message_bytes(self) -> int:
         settings = self._table.settings
-        if self._connection.authenticated:
+        if self._connection.authenticated or self._awaits_join:
             return settings.max_message_bytes * self._connection.message_size_factor
         return settings.max_message_bytes_before_auth
 
@@ -129,6 +141,8 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
                 return connection.reject_oversized()
             except FrameError as error:
                 return connection.fail(CloseCode(error.close_code), str(error))
+            if self._awaits_join:
+                messages = self._skip_to_join(messages)
             if messages and connection.is_open:
                 if not self._is_binary_known:
                     self._is_binary_known = True
@@ -143,6 +157,16 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
                     return self._handle_close(data)  # data after a CLOSE frame is ignored (§ 5.5.1)
                 if connection.is_open:
                     self._handle_ping_or_pong(opcode, data)
+
+    def _skip_to_join(self, messages: list[bytes]) -> list[bytes]:
+        """Return the messages from the first `join` on. The client repeats its earlier requests after the resume."""
+        codec = MSGPACK if self._connection.binary else JSON
+        for index, message in enumerate(messages):
+            requests, is_batch = codec.requests(message) if b"join" in message else ([], False)
+            if not is_batch and any(isinstance(request, Envelope) and request.method == "join" for request in requests):
+                self._awaits_join = False
+                return messages[index:]
+        return []
 
     def _handle_close(self, payload: bytes) -> None:
         """Handle a CLOSE frame, either the peer's first or its answer to ours."""
@@ -182,12 +206,14 @@ class ConnectionState(Enum):
     """Messages are sent and received. The only state in which reading may be paused."""
     CLOSING = auto()
     """Our CLOSE frame is queued or sent, and the peer's is awaited. Messages from the peer are discarded."""
+    RESETTING = auto()
+    """State until the next turn of the event loop, in which a new connection takes the socket over. Messages are discarded."""
     FLUSHING = auto()
     """State in which incoming data is discarded and the rest of the send queue is still being written."""
     LINGERING = auto()
     """State after everything was sent, in which the peer must close its half of the TCP connection within `linger_seconds`."""
     CLOSED = auto()
-    """The socket is lost, or belongs to another process."""
+    """The socket is lost, or belongs to another process or connection."""
 
 
 class ConnectionEvent(Enum):
@@ -197,6 +223,8 @@ class ConnectionEvent(Enum):
 
     CLOSE = auto()
     """This node closes the connection."""
+    RESET = auto()
+    """This node ends the connection, but keeps its socket for the client's resume."""
     PEER_CLOSE = auto()
     """The peer's CLOSE frame was received."""
     FAILURE = auto()
@@ -204,7 +232,7 @@ class ConnectionEvent(Enum):
     ALL_SENT = auto()
     """The send queue and the transport's buffer are empty."""
     HANDOVER = auto()
-    """Another process has taken over the socket."""
+    """Another process or connection has taken over the socket."""
     LOSS = auto()
     """The transport has closed the socket: after an error, a timeout or the closing handshake."""
 
@@ -214,12 +242,19 @@ TRANSITIONS: Final = {
         ConnectionEvent.CLOSE: ConnectionState.CLOSING,  # § 7.1.2: the closing handshake starts with our CLOSE frame
         ConnectionEvent.PEER_CLOSE: ConnectionState.FLUSHING,  # § 5.5.1: reply with a CLOSE frame
         ConnectionEvent.FAILURE: ConnectionState.FLUSHING,  # § 7.1.7: send a CLOSE frame and process no further data
+        ConnectionEvent.RESET: ConnectionState.RESETTING,
         ConnectionEvent.HANDOVER: ConnectionState.CLOSED,
         ConnectionEvent.LOSS: ConnectionState.CLOSED,  # § 7.1.5: reported with code 1006
     },
     ConnectionState.CLOSING: {
         ConnectionEvent.PEER_CLOSE: ConnectionState.FLUSHING,  # § 5.5.1: both sides have sent a CLOSE frame
         ConnectionEvent.FAILURE: ConnectionState.FLUSHING,  # § 7.1.7: the peer's CLOSE frame can no longer be recognized
+        ConnectionEvent.LOSS: ConnectionState.CLOSED,
+    },
+    ConnectionState.RESETTING: {
+        ConnectionEvent.HANDOVER: ConnectionState.CLOSED,
+        ConnectionEvent.PEER_CLOSE: ConnectionState.FLUSHING,
+        ConnectionEvent.FAILURE: ConnectionState.FLUSHING,
         ConnectionEvent.LOSS: ConnectionState.CLOSED,
     },
     ConnectionState.FLUSHING: {
@@ -270,6 +305,7 @@ class WebSocketConnection(Outbox):
         "inbox",
         "is_local",
         "is_open",
+        "may_reset",
         "wheel_slot",
     )
 
@@ -294,6 +330,8 @@ class WebSocketConnection(Outbox):
         self.authenticated = False
         self.is_local = False
         """Whether the client is one of the node's own processes, which stays through a drain and with its worker."""
+        self.may_reset = False
+        """Whether the client can resume on this socket, so that a close with STATE_GAP only resets the socket."""
         self.fast_path: FastPathHandler | None = None
         self.wheel_slot = -1
         self.inbox: Inbox | None = None
@@ -325,8 +363,14 @@ class WebSocketConnection(Outbox):
         return self.send_frame(data_frame(BINARY if self.binary else TEXT, message), droppable)
 
     def close(self, code: int, reason: str = "") -> None:
-        """Send the queued messages, then a CLOSE frame. A code that must not be sent is replaced by 1011."""
-        if self._transition(ConnectionEvent.CLOSE):
+        """Send the queued messages, then a CLOSE frame. A code that must not be sent is replaced by 1011.
+
+        For STATE_GAP with `may_reset`, the handler sees the same end of this connection, and then a new one on the same socket.
+        """
+        if code == CloseCode.STATE_GAP and self._can_reset() and self._transition(ConnectionEvent.RESET):
+            self._close_code = code
+            self._table.loop.call_soon(self._finish_reset, reason)
+        elif self._transition(ConnectionEvent.CLOSE):
             self._send_close(code if is_sendable(code) else CloseCode.INTERNAL_ERROR, reason)
             self._report_end_soon()
 
@@ -557,6 +601,35 @@ class WebSocketConnection(Outbox):
         if was_paused and state is not ConnectionState.CLOSED:
             self._transport.resume_reading()  # to see the peer's CLOSE frame, or the end of its data
         return True
+
+    def _can_reset(self) -> bool:
+        """Return whether the socket is worth keeping, and all data that was read from it has been parsed."""
+        table = self._table
+        if not (self.may_reset and self.is_open) or table.draining or table.closing:
+            return False
+        return self._reader not in table.deferred_data
+
+    def _finish_reset(self, reason: str) -> None:
+        """Pass the socket to a new connection, so that late replies and events for this one go nowhere, as after a close."""
+        self._report_end()
+        if self._transport.is_closing() or not self._transition(ConnectionEvent.HANDOVER):
+            return
+        table = self._table
+        successor = WebSocketConnection(table, self._transport, self.address, self.bearer, self.host)
+        successor.is_local, successor.may_reset, successor.binary = self.is_local, True, self.binary
+        successor.descriptor, successor.tls = self.descriptor, self.tls
+        successor._reader.continue_after(self._reader)
+        del self._reader
+        self._transport.set_protocol(successor._reader)
+        table.replace(self, successor, min(successor._next_keepalive, successor._auth_deadline))
+        if self._is_transport_blocked:
+            successor.pause_writing()
+        while self.waiting_bytes:
+            successor.push_frame(self.take_frames())
+        encode = msgspec.msgpack.encode if self.binary else msgspec.json.encode
+        notification = encode({"jsonrpc": "2.0", "method": RESET_METHOD, "params": {"reason": reason}})
+        successor.push_frame(data_frame(BINARY if self.binary else TEXT, notification))
+        table.report_start(successor)
 
     def _send_close(self, code: int, reason: str = "") -> None:
         """Queue the CLOSE frame, and limit the time of the closing handshake."""

@@ -318,6 +318,13 @@ class ConnectionTable:
         self.counters.connections_total += 1
         self.wheel.set(socket, first_deadline)
 
+    def replace(self, old: Socket, new: Socket, first_deadline: float) -> None:
+        """Replace a connection by its successor on the same socket."""
+        self.sockets.remove(old)
+        self.wheel.discard(old)
+        self.sockets.add(new)
+        self.wheel.set(new, first_deadline)
+
     def remove(self, socket: Socket) -> None:
         """Remove a closed connection. Further calls have no effect."""
         if socket in self.sockets:
@@ -347,6 +354,12 @@ class ConnectionTable:
         for socket in list(self.sockets):
             socket.abort()
         self.abort_half_open()
+
+    def report_start(self, socket: Connection) -> None:
+        try:
+            self.handler.connected(socket)
+        except Exception:
+            self.handler_failed(socket)
 
     def report_end(self, socket: Connection, code: int) -> None:
         try:

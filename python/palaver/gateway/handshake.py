@@ -14,6 +14,7 @@ from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS, OLD_WEBSOC
 from palaver.gateway.policy import HandshakePolicy
 from palaver.gateway.refusal import HttpRefusal, quote_untrusted
 from palaver.native import upgrade_request
+from palaver.protocol.close_codes import RESET_SUBPROTOCOL
 
 MAX_HEAD_BYTES = 16 * 1024
 """Maximum size of request line and headers, in bytes. Most servers allow 8 KiB; here the headers can also contain a token
@@ -23,6 +24,8 @@ MAX_HINT_BYTES: Final = 4096
 """Size of the start of a request that is searched for `?room=`, in bytes. An escaped room name has up to 1,536 bytes."""
 
 SUBPROTOCOL = "palaver.v1"
+_PLAIN_OFFERS = frozenset({SUBPROTOCOL, f"{SUBPROTOCOL}, {RESET_SUBPROTOCOL}"})
+"""Common values of Sec-WebSocket-Protocol, which need no parsing."""
 BEARER_PREFIX = "bearer."
 
 _UPGRADE_HEADERS = (("Upgrade", "websocket"), ("Connection", "Upgrade"))
@@ -81,6 +84,8 @@ class AcceptedUpgrade(NamedTuple):
     bearer: str | None
     address: str
     host: str
+    may_reset: bool = False
+    """Whether the client has offered RESET_SUBPROTOCOL."""
 
     def response(self) -> bytes:
         accept = b2a_base64(sha1(self.key.encode() + _ACCEPT_GUID).digest(), newline=False)
@@ -177,8 +182,8 @@ def answer_request(head: bytes, peer: str, policy: HandshakePolicy) -> AcceptedU
         path, _, query = target.partition("?")
         name = host_name(host)
         if path == policy.path and name is not None and (origin is None or policy.origin_allowed([origin], [host])):
-            if protocols == SUBPROTOCOL and forwarded_for is None and not policy.token_in_query:
-                return AcceptedUpgrade(key, SUBPROTOCOL, None, peer, name)  # no other option needs a check
+            if protocols in _PLAIN_OFFERS and forwarded_for is None and not policy.token_in_query:
+                return AcceptedUpgrade(key, SUBPROTOCOL, None, peer, name, protocols != SUBPROTOCOL)
             options = UpgradeOptions(key, name, query, split_list(protocols), split_list(forwarded_for))
             return _accept_upgrade(options, peer, policy)
     return answer_request_slow_path(head, peer, policy)
@@ -269,6 +274,7 @@ def _accept_upgrade(options: UpgradeOptions, peer: str, policy: HandshakePolicy)
         bearer=bearers[0] if bearers else None,
         address=policy.client_address(peer, options.forwarded_for),
         host=options.host,
+        may_reset=RESET_SUBPROTOCOL in protocols,
     )
 
 

@@ -232,7 +232,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         connection = WebSocketConnection(
             self._table, self._open_transport(), upgrade.address, upgrade.bearer, upgrade.host
         )
-        connection.is_local = self._policy.is_local
+        connection.is_local, connection.may_reset = self._policy.is_local, upgrade.may_reset
         connection.push_frame(upgrade.response())  # sent with all other frames of this loop turn
         reader = connection.attach(self._descriptor)
         self._on_connected(connection)

@@ -89,6 +89,7 @@ class TransferredClient(Struct, frozen=True, tag="Client", array_like=True):
 
     attached: wire.ClientAttached
     messages: list[bytes]
+    may_reset: bool = False
 
 
 class SteeredSockets(Struct, frozen=True, tag="Steered", array_like=True):
@@ -161,7 +162,7 @@ class WorkerHandoff:
             url = worker_url(self._settings, self._worker, number, connection.host)
             connection.close(CloseCode.SHUTDOWN, f"go to {url}")
             return True
-        client = _encode(TransferredClient(attached, messages))
+        client = _encode(TransferredClient(attached, messages, connection.may_reset))
         return len(client) <= MAX_CLIENT_BYTES and connection.hand_over(
             lambda descriptor: self._send(number, client, [descriptor])
         )
@@ -265,7 +266,7 @@ class WorkerHandoff:
             if self._gateway.table.is_full():
                 connection.close(CloseCode.SHUTDOWN, "this node is full")
                 return
-            connection.bearer = attached.token
+            connection.bearer, connection.may_reset = attached.token, client.may_reset
             self._signaling.connected(connection, attached.session, attached.last_seq, attached.room)
             self._gateway.handle_messages(connection, client.messages)
 

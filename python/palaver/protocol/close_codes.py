@@ -3,6 +3,12 @@
 from __future__ import annotations
 
 from enum import IntEnum
+from typing import Final
+
+RESET_SUBPROTOCOL: Final = "palaver.reset"
+"""Subprotocol that a client offers beside `palaver.v1` to get RESET_METHOD in place of a close with STATE_GAP."""
+RESET_METHOD: Final = "socketReset"
+"""Notification that a socket has lost its session and is like a new one, on which the client can resume."""
 
 
 class CloseCode(IntEnum):

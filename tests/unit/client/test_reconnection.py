@@ -131,9 +131,9 @@ class Part:
         if "close" in part:
             socket.close(part["close"], part["reason"])
             return None
-        if method == "echo":
-            return None if part.get("silent") else params
-        return self.node.join(**part.get("answer", {}))
+        if part.get("silent"):
+            return None
+        return params if method == "echo" else self.node.join(**part.get("answer", {}))
 
     def do(self, step: Params) -> None:
         socket = self.node.sockets[-1]

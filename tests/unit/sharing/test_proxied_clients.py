@@ -49,6 +49,16 @@ def test_requests_to_a_room_without_owner_fail_as_unavailable_after_three_second
     assert client.closed[0] == 4010
 
 
+def test_clients_node_answers_heartbeats_while_it_looks_for_the_room_owner() -> None:
+    cluster, client = without_a_way()
+    forwarded = client.request("heartbeat", t=1)
+    cluster.advance(1.6 + 1.4)
+    assert client.result(forwarded)["t"] == 1
+    waiting = client.request("heartbeat", t=2)
+    cluster.advance(0.1)
+    assert client.result(waiting)["t"] == 2
+
+
 def test_client_proxy_tracks_unanswered_batches_and_invalid_requests_but_no_notifications() -> None:
     bookmark = ResumePoint("s", binary=False)
     batch = b'[{"jsonrpc":"2.0","id":1,"method":"m"},{"jsonrpc":"2.0","id":"x","method":"m"},7]'

@@ -5,14 +5,14 @@ exports.openFirst = openFirst;
 const palaver_deadline_js_1 = require("./palaver-deadline.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_route_js_1 = require("./palaver-route.js");
-const SUBPROTOCOL = "palaver.v1";
+const SUBPROTOCOLS = ["palaver.v1", "palaver.reset"];
 const CONNECT_MS = 10_000;
 exports.RECONNECT_MS = 20_000;
 const STAGGER_MS = 300;
 const staggerMs = (count) => STAGGER_MS * (count < 3 ? 1 : 5 * (count - 2));
 function createSocket(url, Socket, room) {
     try {
-        return new Socket((0, palaver_route_js_1.withRoomHint)(url, room), [SUBPROTOCOL]);
+        return new Socket((0, palaver_route_js_1.withRoomHint)(url, room), SUBPROTOCOLS);
     }
     catch (error) {
         throw new palaver_errors_js_1.PalaverError(`${url} cannot be opened: ${error.message}`, "invalid_params");

@@ -289,6 +289,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         socket.onmessage = ({ data }) => this.#onMessage(socket, data);
         socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket);
     }
+    get #isJoining() {
+        return this.#requests.messages.some(({ method }) => method === "join");
+    }
     #isInUse(socket) {
         return socket === this.#socket || socket === this.#silent?.socket;
     }
@@ -319,6 +322,15 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             void this.#reconnect(error);
         else if (error.reason !== "timeout")
             this.#reconnector?.wake();
+    }
+    #onReset(socket, reason) {
+        if (this.state !== "joined" || this.#silent || this.#isJoining)
+            return this.#dropSocket(4010, reason, socket);
+        const error = new palaver_errors_js_1.ConnectionLost(4010, reason);
+        this.#heartbeat.stop();
+        this.#requests.fail(error, (method) => method === "heartbeat");
+        void this.#reconnect(error);
+        this.#setState("reconnecting", { attempt: 0, waitMs: 0, error, url: this.url });
     }
     #onSilence(hasNetworkChanged) {
         if (this.#silent)
@@ -426,7 +438,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             return;
         if (socket === this.#silent?.socket) {
             this.#silent.hasAnswered = true;
-            if (!this.#requests.messages.some(({ method }) => method === "join"))
+            if (!this.#isJoining)
                 this.#returnToSilent();
         }
         if (socket !== this.#socket || !this.#silent)
@@ -436,7 +448,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
                 if (!this.#isInUse(socket))
                     return;
-                if (message.method !== undefined)
+                if (message.method === "socketReset")
+                    this.#onReset(socket, message.params.reason);
+                else if (message.method !== undefined)
                     this.#onEvent(message.method, message.params ?? {});
                 else
                     this.#requests.settle(message);
