@@ -17,6 +17,12 @@ const QUALITY_LABELS = /** @type {const} */ ({ good: null, weak: "tile.weakLine"
 /** Text key of the label for each value of `Participant.reduced`: a low layer, no video for lack of bandwidth, or no codec. */
 const REDUCED_LABELS = /** @type {const} */ ({ small: "tile.weakLine", none: "tile.noPicture", codec: "tile.noCodec" });
 
+/** Return the text key for a video that is not received in full. @param {Participant} who @param {"camera" | "screen"} source */
+function reducedLabel(who, source) {
+  const level = who.reduced?.[source];
+  return level && (who.overloaded ? "tile.overloaded" : REDUCED_LABELS[level]);
+}
+
 /** Return the text key for sound or video that a tile lacks because of a limit. @param {Participant} who @param {boolean} isScreen */
 function missingLabel(who, isScreen) {
   const media = missingMedia(who, isScreen);
@@ -112,7 +118,7 @@ export class CameraTile extends Tile {
    * @param {boolean} isFaded @param {Quality} [quality] @returns {boolean} whether a new track has to be played */
   draw(who, note, isFaded, quality = "good") {
     const { dataset } = this.element;
-    const problem = QUALITY_LABELS[quality] ?? (who.reduced?.camera && REDUCED_LABELS[who.reduced.camera]);
+    const problem = QUALITY_LABELS[quality] ?? reducedLabel(who, "camera");
     this.setName(nameOf(who), who.encrypted ? "tile.encrypted" : missingLabel(who, false) ?? problem);
     if (this.#avatarName !== who.name) {
       this.#avatarName = who.name;
@@ -158,7 +164,7 @@ export class ScreenTile extends Tile {
 
   /** @param {Participant} who */
   draw(who) {
-    const problem = missingLabel(who, true) ?? (who.reduced?.screen && REDUCED_LABELS[who.reduced.screen]);
+    const problem = missingLabel(who, true) ?? reducedLabel(who, "screen");
     this.setName(translate("tile.screen", { name: who.name }), problem);
     this.#loading.textContent = this.hasVideo ? "" : translate("tile.screenComes", { name: who.name });
     this.plate.hidden = this.enlarge.hidden = !this.hasVideo;

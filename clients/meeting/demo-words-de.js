@@ -91,6 +91,7 @@ export default {
   "tile.hand": "Hand gehoben",
   "tile.weakLine": "schwache Verbindung",
   "tile.badLine": "schlechte Verbindung",
+  "tile.overloaded": "Video reduziert: Server überlastet",
   "tile.noPicture": "kein Bild: schwache Verbindung",
   "tile.unheard": "kein Ton: Das Gespräch ist zu groß",
   "tile.unseen": "kein Bild: Das Gespräch ist zu groß",

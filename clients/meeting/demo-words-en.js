@@ -98,6 +98,7 @@ export default {
   "tile.hand": "Hand up",
   "tile.weakLine": "weak line",
   "tile.badLine": "bad line",
+  "tile.overloaded": "video reduced: server overloaded",
   "tile.noPicture": "no picture: weak line",
   "tile.unheard": "no sound: the call is too large",
   "tile.unseen": "no picture: the call is too large",

@@ -91,6 +91,7 @@ export default {
   "tile.hand": "Mano levantada",
   "tile.weakLine": "conexión débil",
   "tile.badLine": "mala conexión",
+  "tile.overloaded": "vídeo reducido: servidor sobrecargado",
   "tile.noPicture": "sin imagen: conexión débil",
   "tile.unheard": "sin sonido: la llamada es demasiado grande",
   "tile.unseen": "sin imagen: la llamada es demasiado grande",

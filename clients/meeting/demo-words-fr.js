@@ -91,6 +91,7 @@ export default {
   "tile.hand": "Main levée",
   "tile.weakLine": "connexion faible",
   "tile.badLine": "mauvaise connexion",
+  "tile.overloaded": "vidéo réduite : serveur surchargé",
   "tile.noPicture": "pas d’image : connexion faible",
   "tile.unheard": "pas de son : trop de participants",
   "tile.unseen": "pas d’image : trop de participants",

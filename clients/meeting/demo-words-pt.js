@@ -91,6 +91,7 @@ export default {
   "tile.hand": "Mão levantada",
   "tile.weakLine": "conexão fraca",
   "tile.badLine": "conexão ruim",
+  "tile.overloaded": "vídeo reduzido: servidor sobrecarregado",
   "tile.noPicture": "sem imagem: conexão fraca",
   "tile.unheard": "sem som: a chamada é grande demais",
   "tile.unseen": "sem imagem: a chamada é grande demais",

@@ -89,7 +89,9 @@ class RecordedMediaEvents:
         if self.spoken[-1:] != [peers]:
             self.spoken.append(peers)
 
-    def consumer_layers(self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason) -> None:
+    def consumer_layers(
+        self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason, overloaded: bool = False
+    ) -> None:
         self.layers.append((consumer, spatial, temporal, reason))
 
     def connection_quality(self, handle: SfuTransportId, loss: float, rtt_ms: float) -> None: ...

@@ -24,6 +24,7 @@ interface ReducedVideo {
   source: string;
   level: "small" | "none" | "codec";
   isReported: boolean;
+  overloaded?: boolean | undefined;
 }
 
 /** Kind of call: over the media node, or peer to peer. */
@@ -74,6 +75,8 @@ export interface Participant {
   connection: RTCPeerConnectionState | undefined;
   /** Videos that you do not receive in full: `small` or `none` for lack of bandwidth, `codec` if your browser cannot decode them. */
   reduced?: Partial<Record<Source, "small" | "none" | "codec">>;
+  /** Whether a video is `reduced` because the media node is overloaded, and not because of your bandwidth. */
+  overloaded?: boolean;
   /** Whether the participant publishes end-to-end encrypted tracks, which this client does not receive. */
   encrypted?: boolean;
   /** Sources with a track that you do not receive because of a limit, and the name of the limit. Absent if there are none. */
@@ -151,8 +154,9 @@ export class CallStateTracker implements CallState {
       this.#reduced.delete(producer ?? "");
       this.changed();
     });
-    call.on("layers", ({ peer, source, producer, spatial, reason }) => {
-      if (reason === "line") this.#reduce(producer ?? "", { peer, source, level: spatial < 0 ? "none" : "small", isReported: false });
+    call.on("layers", ({ peer, source, producer, spatial, reason, overloaded }) => {
+      const level = spatial < 0 ? "none" : "small";
+      if (reason === "line") this.#reduce(producer ?? "", { peer, source, level, isReported: false, overloaded });
       else if (reason === "codec") this.#reduced.set(producer ?? "", { peer, source, level: "codec", isReported: true });
       else this.#reduced.delete(producer ?? "");
       this.changed();
@@ -199,7 +203,7 @@ export class CallStateTracker implements CallState {
 
   #reduce(producer: string, video: ReducedVideo): void {
     const known = this.#reduced.get(producer);
-    if (known) return void (known.level = video.level);
+    if (known) return void Object.assign(known, { level: video.level, overloaded: video.overloaded });
     this.#reduced.set(producer, video);
     setTimeout(() => {
       video.isReported = true;
@@ -256,6 +260,7 @@ export class CallStateTracker implements CallState {
       ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
       ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
       ...(missing.length > 0 && { missing: Object.fromEntries(missing) }),
+      ...([...this.#reduced.values()].some((video) => video.peer === peer && video.isReported && video.overloaded) && { overloaded: true }),
       reduced: Object.fromEntries(SOURCES.flatMap((source) => {
         const producer = main.get(source)?.producer;
         const reduced = [...this.#reduced].find(([id, video]) =>

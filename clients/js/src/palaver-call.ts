@@ -51,8 +51,11 @@ type LayerReason = NonNullable<ConsumerLayers["reason"]>;
 export interface CallEvents {
   track: TrackOf & { track: MediaStreamTrack };
   trackEnded: Omit<TrackOf, "kind"> & { kind?: string };
-  /** The SFU has switched a video's simulcast layer. `spatial` is 0 for the lowest and -1 for none. Reason `line` is low bandwidth. */
-  layers: TrackOf & { spatial: number; reason: LayerReason };
+  /**
+   * The SFU has switched a video's simulcast layer. `spatial` is 0 for the lowest and -1 for none. Reason `line` is low bandwidth, or
+   * with `overloaded` a lack of capacity at the SFU.
+   */
+  layers: TrackOf & { spatial: number; reason: LayerReason; overloaded?: boolean };
   /** The state of the connection to a peer has changed. In an SFU call, `peer` is null and the state combines all connections. */
   connection: { peer: string | null; state: RTCPeerConnectionState | undefined };
   /** The tracks that the call cannot receive have changed. Carries all of them, as `call.missing` does. */

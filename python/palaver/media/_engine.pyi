@@ -233,7 +233,7 @@ class Engine:
 
     @property
     def socket_drops(self) -> int:
-        """Number of incoming datagrams that the kernel has dropped, mostly because a socket's buffer was full. 0 except on Linux."""
+        """Number of incoming datagrams that the kernel has dropped, mostly at a full socket buffer. 0 except on Linux."""
 
     @property
     def pipe_bytes(self) -> tuple[int, int]:

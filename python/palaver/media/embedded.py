@@ -56,7 +56,7 @@ class MediaHealthIssue(NamedTuple):
 
 
 OnState = Callable[[MediaConnection, TransportState], None]
-OnLayersChanged = Callable[[MediaConnection, str, int, int, LayerReason], None]
+OnLayersChanged = Callable[[MediaConnection, str, int, int, LayerReason, bool], None]
 """Callback (connection, mid, spatial, temporal, reason) for a change of the layers that a client receives on a section."""
 NEGOTIATION_SHARE_SECONDS: Final = 0.025
 """Time of each turn of the event loop for offers and answers, in seconds. As long as a room's share, because the negotiations of
@@ -403,13 +403,17 @@ class EmbeddedMediaNode(ABC):
             else:
                 self._report_state(transport.handle, state)
 
-        def on_layers(connection: MediaConnection, mid: str, spatial: int, temporal: int, reason: LayerReason) -> None:
+        def on_layers(
+            connection: MediaConnection, mid: str, spatial: int, temporal: int, reason: LayerReason, overloaded: bool
+        ) -> None:
             for consumer in transport.consumers.values() if transport.connection is connection else ():
                 if consumer.mid == mid:
                     if reason == "codec" and not consumer.lacks_codec:
                         consumer.lacks_codec = True
                         self._schedule_routing(transport.handle.room, [consumer])
-                    self._events.consumer_layers(transport.handle.room, consumer.id, spatial, temporal, reason)
+                    self._events.consumer_layers(
+                        transport.handle.room, consumer.id, spatial, temporal, reason, overloaded
+                    )
 
         return self._new_connection(transport.handle, on_state, on_layers)
 

@@ -379,8 +379,12 @@ class AsyncEngineWrapper:
                 self._events.data(handle, event.label, event.data, event.is_text)
             case StateChanged():
                 connection.report_state(event.state)
-            case LayersChanged():
-                connection.on_layers(connection, event.mid, event.spatial, event.temporal, event.reason)
+            case LayersChanged(reason=reason):
+                # Clients and nodes of earlier releases know no reason for an overload, and treat "line" in the right way.
+                known_reason = "line" if reason == "overload" else reason
+                connection.on_layers(
+                    connection, event.mid, event.spatial, event.temporal, known_reason, reason == "overload"
+                )
             case QualityChanged():
                 self._events.connection_quality(handle, event.loss_percent / 100, event.rtt_ms)
             case InvalidInput():

@@ -24,7 +24,7 @@ SAMPLE_SECONDS: Final = 0.5
 class ShardPlacement:
     """Source of the engine's ids for connections and ends of pipes. An id modulo the number of shards is the index of its shard.
 
-    A room stays on one shard until it is large or that shard is busy or overloaded, because each further shard needs a copy of its tracks.
+    A room stays on one shard until it is large or that shard is busy, because each further shard needs a copy of its tracks.
     """
 
     def __init__(
@@ -33,7 +33,7 @@ class ShardPlacement:
         overloaded: Callable[[], Sequence[bool]],
         clock: Callable[[], float],
     ) -> None:
-        """Create a placement. `busy_micros` returns the total busy time of each shard, and `overloaded` whether each is overloaded."""
+        """Create a placement. `busy_micros` returns each shard's total busy time, and `overloaded` its state of overload."""
         self._busy_micros = busy_micros
         self._overloaded = overloaded
         self._clock = clock

@@ -255,6 +255,8 @@ class ConsumerLayers(Event):
     """Spatial layer, or -1 if nothing is sent because the connection is too slow or the receiver lacks the codec."""
     temporal: int
     reason: LayerReason = "asked"
+    overloaded: bool = False
+    """Whether the reason "line" stands for an overloaded media node instead of the subscriber's connection."""
 
 
 class TransportRestart(Event):

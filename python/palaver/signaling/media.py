@@ -754,13 +754,15 @@ class MediaEventHandler:
             self.sessions.room_timers.announce_audio_levels(open_room)
         self.sessions.deliver_all()
 
-    def consumer_layers(self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason) -> None:
+    def consumer_layers(
+        self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason, overloaded: bool = False
+    ) -> None:
         """Notify a subscriber of the simulcast layers that the media node now forwards to one of their consumers."""
         open_room = self.sessions.rooms.get(room)
         peer, _, id = consumer.partition("/")
         participant = open_room.participants.get(peer) if open_room is not None else None
         if open_room is not None and participant is not None and id in participant.consumers:
-            open_room.notify(ConsumerLayers(id, spatial, temporal, reason), to=peer)
+            open_room.notify(ConsumerLayers(id, spatial, temporal, reason, overloaded), to=peer)
             if reason == "codec":
                 open_room.media.report_missing_codec(participant.consumers[id])
             self.sessions.deliver_all()

@@ -152,8 +152,13 @@ class MediaEventListener(Protocol):
         Repeated while somebody speaks.
         """
 
-    def consumer_layers(self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason) -> None:
-        """Report the simulcast layers that a consumer now receives. `spatial` is -1 if the bandwidth suffices for none."""
+    def consumer_layers(
+        self, room: str, consumer: str, spatial: int, temporal: int, reason: LayerReason, overloaded: bool = False
+    ) -> None:
+        """Report the simulcast layers that a consumer now receives. `spatial` is -1 if the bandwidth suffices for none.
+
+        `overloaded`: the reason "line" stands for the capacity of a media node.
+        """
 
     def connection_quality(self, handle: SfuTransportId, loss: float, rtt_ms: float) -> None:
         """Report a change of a transport's packet loss, from 0 to 1, or of its round-trip time."""

@@ -100,6 +100,18 @@ test("a stored reference to call.state always reads current values", async () =>
   assert.equal(state.participants.length, 1);
 });
 
+test("the call state tells an overloaded media node from a weak connection", () => {
+  mock.timers.enable({ apis: ["setTimeout"] });
+  const [call] = told(new Room("ann"));
+  const seen = [true, undefined].map((overloaded) => {
+    call.emit("layers", { peer: "ann", source: "camera", kind: "video", producer: "cam", spatial: -1, reason: "line", overloaded });
+    mock.timers.tick(5000);
+    return [call.state.participants[1].reduced, call.state.participants[1].overloaded];
+  });
+  assert.deepEqual(seen, [[{ camera: "none" }, true], [{ camera: "none" }, undefined]]);
+  mock.timers.reset();
+});
+
 test("the call state flags a bandwidth-reduced video after a delay, and a missing codec at once", async () => {
   mock.timers.enable({ apis: ["setTimeout"] });
   const [call] = told(new Room("ann"));

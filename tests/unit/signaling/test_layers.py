@@ -60,6 +60,8 @@ def test_consumer_layers_event_reaches_only_the_subscriber_with_a_reason(stage: 
     (heard,) = bob.take("consumerLayers")
     assert (heard["id"], heard["spatial"], heard["temporal"], heard["reason"]) == ("c", 0, 2, "publisher")
     assert alice.take("consumerLayers") == carol.take("consumerLayers") == []
+    stage.plane.media_reports.consumer_layers(room, f"{bob.peer}/c", -1, 0, "line", overloaded=True)
+    assert ("overloaded" in heard, bob.take("consumerLayers")[0]["overloaded"]) == (False, True)
 
 
 def test_preferred_video_height_selects_the_spatial_layer_of_an_svc_encoding(stage: Stage, media: NotingMedia) -> None:

@@ -8,6 +8,7 @@ interface ReducedVideo {
     source: string;
     level: "small" | "none" | "codec";
     isReported: boolean;
+    overloaded?: boolean | undefined;
 }
 /** Kind of call: over the media node, or peer to peer. */
 export type Kind = "node" | "p2p";
@@ -58,6 +59,8 @@ export interface Participant {
     connection: RTCPeerConnectionState | undefined;
     /** Videos that you do not receive in full: `small` or `none` for lack of bandwidth, `codec` if your browser cannot decode them. */
     reduced?: Partial<Record<Source, "small" | "none" | "codec">>;
+    /** Whether a video is `reduced` because the media node is overloaded, and not because of your bandwidth. */
+    overloaded?: boolean;
     /** Whether the participant publishes end-to-end encrypted tracks, which this client does not receive. */
     encrypted?: boolean;
     /** Sources with a track that you do not receive because of a limit, and the name of the limit. Absent if there are none. */

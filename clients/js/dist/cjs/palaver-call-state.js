@@ -50,9 +50,10 @@ class CallStateTracker {
             this.#reduced.delete(producer ?? "");
             this.changed();
         });
-        call.on("layers", ({ peer, source, producer, spatial, reason }) => {
+        call.on("layers", ({ peer, source, producer, spatial, reason, overloaded }) => {
+            const level = spatial < 0 ? "none" : "small";
             if (reason === "line")
-                this.#reduce(producer ?? "", { peer, source, level: spatial < 0 ? "none" : "small", isReported: false });
+                this.#reduce(producer ?? "", { peer, source, level, isReported: false, overloaded });
             else if (reason === "codec")
                 this.#reduced.set(producer ?? "", { peer, source, level: "codec", isReported: true });
             else
@@ -99,7 +100,7 @@ class CallStateTracker {
     #reduce(producer, video) {
         const known = this.#reduced.get(producer);
         if (known)
-            return void (known.level = video.level);
+            return void Object.assign(known, { level: video.level, overloaded: video.overloaded });
         this.#reduced.set(producer, video);
         setTimeout(() => {
             video.isReported = true;
@@ -150,6 +151,7 @@ class CallStateTracker {
             ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
             ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
             ...(missing.length > 0 && { missing: Object.fromEntries(missing) }),
+            ...([...this.#reduced.values()].some((video) => video.peer === peer && video.isReported && video.overloaded) && { overloaded: true }),
             reduced: Object.fromEntries(exports.SOURCES.flatMap((source) => {
                 const producer = main.get(source)?.producer;
                 const reduced = [...this.#reduced].find(([id, video]) => video.peer === peer && video.source === source && (producer ?? id) === id)?.[1];

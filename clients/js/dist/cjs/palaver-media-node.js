@@ -111,10 +111,11 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             consumerClosed: ({ producer }) => this.#dropConsumer(producer),
             producerWanted: ({ id, layers }) => this.#limitLayers(id, layers),
             producerLayers: ({ id }) => this.#consumers.get(id)?.video?.requester.repeat(),
-            consumerLayers: ({ id, spatial, reason }) => {
+            consumerLayers: ({ id, spatial, reason, overloaded }) => {
                 const consumer = [...this.#consumers.values()].find((consumer) => consumer.id === id);
+                const layers = { spatial, reason: reason ?? "asked", ...(overloaded && { overloaded }) };
                 if (consumer)
-                    this.emit("layers", { ...originOf(consumer.producer), spatial, reason: reason ?? "asked" });
+                    this.emit("layers", { ...originOf(consumer.producer), ...layers });
             },
             transportState: ({ transport, state }) => {
                 const lost = this.#transports.find(({ name }) => name === transport);

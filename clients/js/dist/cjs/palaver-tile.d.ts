@@ -12,6 +12,7 @@ export declare class PalaverTile extends ElementBase {
         small: string;
         none: string;
         codec: string;
+        overloaded: string;
         encrypted: string;
         unheard: string;
         unseen: string;

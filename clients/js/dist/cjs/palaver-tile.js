@@ -9,7 +9,7 @@ const palaver_playback_js_1 = require("./palaver-playback.js");
 const palaver_viewer_js_1 = require("./palaver-viewer.js");
 const WORDS = {
     muted: "muted", small: "weak line", none: "no picture: weak line", codec: "your browser cannot play this video",
-    encrypted: "end-to-end encrypted: cannot be played here",
+    overloaded: "video reduced: server overloaded", encrypted: "end-to-end encrypted: cannot be played here",
     unheard: "no sound: the call is too large", unseen: "no picture: the call is too large",
 };
 const STYLES = (0, palaver_dom_js_1.styleSheet)(`
@@ -72,7 +72,8 @@ class PalaverTile extends palaver_dom_js_1.ElementBase {
         this.#part("face").textContent = isScreen ? "" : (0, palaver_call_state_js_1.initials)(who.name);
         Object.assign(this.#part("name"), { textContent: who.name, title: who.name });
         this.#part("muted").hidden = isScreen || who.on.microphone;
-        const reduced = who.encrypted ? "encrypted" : (0, palaver_call_state_js_1.missingMedia)(who, isScreen) ?? who.reduced?.[isScreen ? "screen" : "camera"];
+        const level = who.reduced?.[isScreen ? "screen" : "camera"];
+        const reduced = who.encrypted ? "encrypted" : (0, palaver_call_state_js_1.missingMedia)(who, isScreen) ?? (level && who.overloaded ? "overloaded" : level);
         Object.assign(this.#part("line"), { hidden: !reduced, textContent: reduced ? words[reduced] : "" });
         const shown = isScreen ? undefined : who.cameras?.at(-1);
         const [camera, screen] = [shown ? shown.track : who.tracks.camera, who.tracks.screen];

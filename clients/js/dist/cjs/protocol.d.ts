@@ -264,6 +264,7 @@ export interface ConsumerLayers {
     spatial: number;
     temporal: number;
     reason?: "asked" | "codec" | "line" | "publisher" | undefined;
+    overloaded?: boolean | undefined;
 }
 export interface CreateConsumer {
     producer?: string | null | undefined;

@@ -132,10 +132,11 @@ export class MediaNodeCall extends Call {
             consumerClosed: ({ producer }) => this.#dropConsumer(producer),
             producerWanted: ({ id, layers }) => this.#limitLayers(id, layers),
             producerLayers: ({ id }) => this.#consumers.get(id)?.video?.requester.repeat(),
-            consumerLayers: ({ id, spatial, reason }) => {
+            consumerLayers: ({ id, spatial, reason, overloaded }) => {
                 const consumer = [...this.#consumers.values()].find((consumer) => consumer.id === id);
+                const layers = { spatial, reason: reason ?? "asked", ...(overloaded && { overloaded }) };
                 if (consumer)
-                    this.emit("layers", { ...originOf(consumer.producer), spatial, reason: reason ?? "asked" });
+                    this.emit("layers", { ...originOf(consumer.producer), ...layers });
             },
             // The SFU has lost a connection, for example because the room has moved to another node.
             transportState: ({ transport, state }) => {

@@ -8,7 +8,7 @@ import { Viewer } from "./palaver-viewer.js";
 /** User-visible texts of a tile. `small`, `none` and `codec` label the values of `Participant.reduced`. */
 const WORDS = {
     muted: "muted", small: "weak line", none: "no picture: weak line", codec: "your browser cannot play this video",
-    encrypted: "end-to-end encrypted: cannot be played here",
+    overloaded: "video reduced: server overloaded", encrypted: "end-to-end encrypted: cannot be played here",
     unheard: "no sound: the call is too large", unseen: "no picture: the call is too large",
 };
 const STYLES = styleSheet(`
@@ -76,7 +76,8 @@ export class PalaverTile extends ElementBase {
         this.#part("face").textContent = isScreen ? "" : initials(who.name);
         Object.assign(this.#part("name"), { textContent: who.name, title: who.name });
         this.#part("muted").hidden = isScreen || who.on.microphone;
-        const reduced = who.encrypted ? "encrypted" : missingMedia(who, isScreen) ?? who.reduced?.[isScreen ? "screen" : "camera"];
+        const level = who.reduced?.[isScreen ? "screen" : "camera"];
+        const reduced = who.encrypted ? "encrypted" : missingMedia(who, isScreen) ?? (level && who.overloaded ? "overloaded" : level);
         Object.assign(this.#part("line"), { hidden: !reduced, textContent: reduced ? words[reduced] : "" });
         const shown = isScreen ? undefined : who.cameras?.at(-1);
         const [camera, screen] = [shown ? shown.track : who.tracks.camera, who.tracks.screen];
