@@ -319,6 +319,8 @@ class ClusterLinks(OpenLinks[Link]):
 
     def _report_end(self, link: Link) -> None:
         self._remove(link)
+        if self._pings_quiet_members and not link.is_complete:
+            self._pings_until[link.member.node] = time.monotonic() + MAX_STALL_SECONDS
         self._notify(self._listener.unlinked, link.member, link.is_complete)
         link.ended.set()
 

@@ -71,6 +71,18 @@ def test_stall_of_an_event_loop_interrupts_no_media(
     meeting.watch(0.2)
 
 
+def test_media_node_that_replaces_its_first_link_after_a_stall_keeps_its_media() -> None:
+    meeting = Meeting("ab", "ab")
+    meeting.cluster.stall_loop("b")
+    meeting.watch(5.0)
+    meeting.cluster.resume("b")
+    meeting.watch(0.5)
+    a, b = meeting.cluster.nodes.values()
+    assert b.member in a.router.roster.members
+    b.router.links.close(a.member, "the direct link was opened at the same time as an indirect one")
+    meeting.watch(3.0)
+
+
 @pytest.mark.parametrize("stalled", "ab")
 def test_changes_during_a_stall_reach_the_media_node_when_it_continues(stalled: str) -> None:
     meeting = Meeting("abc", f"{stalled * 2}c")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from harness.plane import Client, Refusal, Stage, make_plane
 from harness.simulated_media import run_coroutine
 from harness.virtual_time import VirtualTime
 from palaver.ledger import SqliteBanStorage
+from palaver.ledger.writer import LedgerWriter
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
@@ -171,3 +173,29 @@ def test_worker_does_not_take_its_own_unfinished_write_for_that_of_another_worke
     stage.finish_writes()
     assert outcome[0][1] == 1, "the reply counts the ended session"
     stage.ledger.close()
+
+
+def test_closing_a_prepared_room_that_moves_during_the_write_must_be_repeated(stage: SlowStage) -> None:
+    stage.start(stage.plane.prepared.prepare(PrepareRoom("room")))
+    stage.finish_writes()
+    stage.enter("alice")
+    outcome = stage.start(stage.plane.prepared.close("room", ""))
+    stage.plane.sessions.hand_over("room")
+    stage.finish_writes()
+    assert outcome[0].reason == "unavailable"
+
+
+async def test_hanging_write_is_reported_and_is_finished_before_the_ledger_closes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ledger, answer = SqliteBanStorage(tmp_path / "rulings.sqlite"), threading.Event()
+    writer, errors = LedgerWriter(ledger), []
+    writer.start(
+        lambda: answer.wait() and ledger.record([BanRecord("b1", "ban", "bob", 0.0, "operator")]), errors.append
+    )
+    before = writer.why_not_ready()
+    monkeypatch.setattr("palaver.ledger.writer.HANG_SECONDS", 0.0)
+    during = writer.why_not_ready()
+    answer.set()
+    await writer.close()
+    assert (before, "has not answered" in during, errors) == (None, True, [None])

@@ -23,6 +23,10 @@ REMOVAL_DELAY_AFTER_STALL_SECONDS: Final = 1.0
 """Time that a disconnected media node gets to reconnect if this process has just stalled, in seconds. The stall has probably
 closed the link, and the media node still works."""
 
+RELINK_SECONDS: Final = 2.0
+"""Time after a media node's return in which the end of its link does not mean the end of its process, in seconds. Direct and
+indirect links compete then, and one side closes the loser."""
+
 RESTART_GRACE_SECONDS: Final = 5.0
 """Delay before clients are notified of a lost media node if there is no other, in seconds. The node may be restarting."""
 
@@ -52,6 +56,7 @@ class MediaNodes:
         """Last announced `NodeStatus.engine_generation` by node id."""
         self._unreachable: dict[NodeIncarnation, float] = {}
         """Time at which the link has ended, by media node that is still in use."""
+        self._returned_at: dict[NodeIncarnation, float] = {}
         self.plane.streams.is_stalled = lambda node: any(member.node == node for member in self._unreachable)
         self._unreported_losses: set[str] = set()
         """Lost nodes whose clients have not been notified, because there is no other media node yet."""
@@ -101,7 +106,7 @@ class MediaNodes:
         """Restore control of the rooms' media at a reconnected media node, and repeat its unanswered commands."""
         if self._unreachable.pop(member, None) is not None:
             remote_node = self._remote_nodes[member]
-            remote_node.is_reachable = True
+            remote_node.is_reachable, self._returned_at[member] = True, self.ownership.clock()
             rooms = self.resynchronize(member, self.plane.sessions.rooms)
             remote_node.retry_pending(lambda room: room not in rooms)
 
@@ -127,12 +132,13 @@ class MediaNodes:
 
         `has_ended`: its process has exited. `has_stalled`: this process has just stalled.
         """
-        if has_ended:
+        is_relinking = self.ownership.clock() < self._returned_at.pop(member, -math.inf) + RELINK_SECONDS
+        if has_ended and not is_relinking:
             self._remove(member)
         elif member in self._remote_nodes:
             self._remote_nodes[member].link_lost()
             lost_at = self._unreachable[member] = self.ownership.clock()
-            delay = REMOVAL_DELAY_AFTER_STALL_SECONDS if has_stalled else 0.0
+            delay = REMOVAL_DELAY_AFTER_STALL_SECONDS if has_stalled or is_relinking else 0.0
             self.later(delay, partial(self._check_unreachable, member, lost_at, math.inf))
 
     def _check_unreachable(self, member: NodeIncarnation, lost_at: float, due: float) -> None:
