@@ -112,11 +112,11 @@ def dev(
     settings = replace(settings, node=with_node_number(settings.node, node_directory))
     engine_build = BackgroundEngineBuild() if can_be_built(settings.media) else None
 
-    def announce(node: SignalingNode) -> None:
+    async def announce(node: SignalingNode) -> None:
         host, http_port = node.http_address
         http = (lan_host(settings.http) if lan else host, http_port)
         info = node_information(settings, room, node.gateway_address, http) | gossip_information(node)
-        code = guest_code(node.plane.administration, room)
+        code = await guest_code(node.plane.administration, room)
         info["guests"] = f"{info['http']}/#{code}"
         if settings.doors.whip:
             info["whip"] = whip_url(settings, node.gateway_address, code)
@@ -208,10 +208,11 @@ def node_information(settings: Settings, room: str, gateway: tuple[str, int], ht
     }
 
 
-def guest_code(administration: ModerationService, room: str) -> str:
+async def guest_code(administration: ModerationService, room: str) -> str:
     """Return the code of the room's permanent guest invitation. Creates the invitation unless an earlier run has stored one."""
     from palaver.protocol.methods.invitation import CreateInvitation
     from palaver.signaling.administration import OPERATOR
+    from palaver.signaling.write_queue import completed
 
     request = CreateInvitation(ttl_s=None)
     wanted_terms = request.role, None, request.uses, request.knock, request.name
@@ -220,7 +221,7 @@ def guest_code(administration: ModerationService, room: str) -> str:
         if invitation.by == OPERATOR.identity and terms == wanted_terms:
             break
     else:
-        invitation = administration.invite(room, request, OPERATOR)
+        invitation = await completed(administration.invite(room, request, OPERATOR))
     assert invitation.code is not None, "the operator sees every code"
     return invitation.code
 

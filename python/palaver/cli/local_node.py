@@ -92,6 +92,8 @@ def store_connection_info(
                 "commands on this machine may not know the new certificate or admin token of the side port: %s", error
             )
 
+    latest: Future[None] = Future()
+
     def renew(certificate: str, token: str) -> None:
         nonlocal latest
         latest.cancel()  # has no effect once the write has begun
@@ -99,7 +101,6 @@ def store_connection_info(
 
     write_info(certificate, token)
     thread = ThreadPoolExecutor(1, "connection info")
-    latest: Future[None] = Future()
     try:
         yield renew
     finally:

@@ -8,7 +8,7 @@ import os
 import resource
 import signal
 import socket
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -44,7 +44,7 @@ M_MMAP_THRESHOLD: Final = -3
 
 def run_node(
     settings: Settings,
-    announce: Callable[[SignalingNode], None],
+    announce: Callable[[SignalingNode], Awaitable[None] | None],
     source: Callable[[], Settings] | None = None,
     worker: Worker | None = None,
     listeners: Sequence[socket.socket] = (),
@@ -113,7 +113,8 @@ def run_node(
                 # The task must install its handler for SIGHUP, which other processes may send after the announcement.
                 await asyncio.sleep(0)
                 signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})
-                announce(node)
+                if (announcing := announce(node)) is not None:
+                    await announcing
                 notifier.ready()
                 await stopped
         finally:

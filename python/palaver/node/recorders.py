@@ -263,7 +263,7 @@ class RecorderManager:
         try:
             await self.mixes.store(id)
             # Not a pipe, because the recorder can outlive this process, and then nobody would read it.
-            with await asyncio.to_thread(tempfile.TemporaryFile, dir=self._settings.recording.folder) as stderr:
+            with await asyncio.to_thread(lambda: tempfile.TemporaryFile(dir=self._settings.recording.folder)) as stderr:
                 process = self._processes[id] = await self._start(room, id, stderr)
                 log.info("recording", extra={"room": room, "recording": id, "pid": process.pid})
                 watch = asyncio.create_task(self._stop_after_moved_recording(id), name=f"owner of recording {id}")
