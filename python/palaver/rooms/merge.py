@@ -58,12 +58,13 @@ def merge_rooms(
     clock_offset: float,
     may_stay: Callable[[ParticipantRecord], bool],
     on_adopted: Callable[[Participant], None],
+    lose_media: Callable[[Participant], None],
 ) -> Steps:
     """Merge the snapshot `remote` from the other side of a partition into `room`, in steps.
 
     `clock_offset` is the local clock minus the snapshot's, in seconds. `may_stay` returns False for a remote participant whom
-    this side has banned. `on_adopted` is called for each participant taken from the snapshot. Size limits do not apply, so that
-    nobody has to leave.
+    this side has banned. `on_adopted` is called for each participant taken from the snapshot, and `lose_media` for those of them
+    whose media differ between the copies. Size limits do not apply, so that nobody has to leave.
     """
     common_seq = last_common_seq(room.term_history, remote.room.term_history)
     merger = _RoomMerger(room, manager, RoomRestorer(room, manager, clock_offset), common_seq, _sent_messages(room))
@@ -80,11 +81,23 @@ def merge_rooms(
     merger.merge_recording(remote)
     merger.merge_jobs(remote)
     adopted: list[tuple[Participant, ParticipantRecord]] = []
+    known_tracks: dict[Participant, set[Producer | Consumer]] = {}
+    """Tracks before the merge of those adopted participants that have the same connections in both copies, as after a stall."""
 
     def adopt(record: ParticipantRecord) -> None:
+        local = room.participants.get(record.peer)
+        is_connected = local is not None and _has_same_connections(local, record)
         if may_stay(record) and (participant := merger.restore_participant(record)) is not None:
             adopted.append((participant, record))
             on_adopted(participant)
+            if is_connected and participant is local:
+                known_tracks[participant] = _tracks_of(participant)
+            else:
+                lose_media(participant)
+
+    def check_tracks(participant: Participant) -> None:
+        if participant.session.room is room and not _tracks_of(participant) <= known_tracks[participant]:
+            lose_media(participant)  # only an offer registers the new tracks with the media node
 
     # A ban or a timer can remove a participant between two steps.
     remaining = partial(filter, lambda entry: entry[0].session.room is room, adopted)
@@ -92,6 +105,7 @@ def merge_rooms(
     merger.restore_producers([*remaining()])
     merger.apply_mutes()
     yield from in_steps(remaining(), lambda entry: merger.restore_consumers(*entry))
+    yield from in_steps([*known_tracks], check_tracks)
     peers = {participant.peer for participant, _ in remaining()}
     for connection in remote.connections:
         if peers.issuperset(connection.key[1:]):
@@ -102,6 +116,19 @@ def merge_rooms(
     if incarnation is not None and incarnation.sid not in ("", room.incarnation.sid):
         # Both sides had opened a room of this name independently.
         room.observe("room_finished", reason="reunited", incarnation=incarnation)
+
+
+def _has_same_connections(local: Participant, remote: ParticipantRecord) -> bool:
+    """Return whether both copies of a participant have the same working transports to the same media node."""
+    ours, theirs = (
+        {transport.id: transport.generation for transport in transports if transport.state != "failed"}
+        for transports in (local.transports.values(), remote.transports)
+    )
+    return (local.media_at, ours) == (remote.media_at, theirs)
+
+
+def _tracks_of(participant: Participant) -> set[Producer | Consumer]:
+    return {*participant.producers.values(), *participant.consumers.values()}
 
 
 class _RoomMerger(Struct, frozen=True):

@@ -453,7 +453,7 @@ class Ownership:
         room again, because participants may have joined or left since the last announcement.
         """
         self.census.record_announced(member, theirs.rooms)
-        kept = []
+        kept, contested = [], []
         for room, term in theirs.rooms.items():
             replica = self.replicas.get(room)
             if replica is not None and replica.owner == self._me:
@@ -466,6 +466,7 @@ class Ownership:
                 if term >= self._owned_terms[room]:
                     self._owned_terms[room] = term + 1
                     self.rooms.replicate_again(room)
+                    contested.append(room)
                 continue
             is_open = self._unopened.pop(room, None) is None
             del self._owned_terms[room]
@@ -473,7 +474,7 @@ class Ownership:
             if is_open:
                 self.rooms.surrender(room, member)
         self._announce_rooms(member, kept)
-        self.rooms.resynchronize_media(member, kept)
+        self.rooms.resynchronize_media(member, contested)
 
     def _is_vacant(self, room: str) -> bool:
         return room in self._unopened or self.rooms.is_vacant(room)

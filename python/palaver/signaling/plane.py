@@ -365,10 +365,14 @@ class SignalingPlane:
         def on_adopted(participant: Participant) -> None:
             self.auth.token_expiry.schedule(participant.session)
             self.moves.schedule(participant.session)
+
+        def lose_media(participant: Participant) -> None:
             mark_transports_failed([participant])
+            if participant.session.sink is not None:  # has resumed during the merge
+                room.media.announce_failed_transports(participant)
 
         def steps() -> Steps:
-            for _ in merge_rooms(room, remote, self.sessions, clock_offset, may_stay, on_adopted):
+            for _ in merge_rooms(room, remote, self.sessions, clock_offset, may_stay, on_adopted, lose_media):
                 self.sessions.deliver_all()
                 yield
             self.sessions.deliver_all()

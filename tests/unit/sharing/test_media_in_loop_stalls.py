@@ -36,6 +36,11 @@ class Meeting(SimulatedMeeting):
             self.run(0.1)
             assert (self.cuts, self.video_pairs) == (0, self.all_pairs)
 
+    def transport_states(self) -> set[str]:
+        rooms = [room for node in self.cluster.nodes.values() for room in node.plane.sessions.rooms.values()]
+        participants = [participant for room in rooms for participant in room.participants.values()]
+        return {transport.state for participant in participants for transport in participant.transports.values()}
+
     def leave_sockets_at(self, node: str) -> None:
         """Make the clients of a node resume elsewhere, as they do without replies to their heartbeats."""
         for person in self.people.values():
@@ -64,10 +69,31 @@ def test_stall_of_an_event_loop_interrupts_no_media(
     meeting.watch(2.0)
     if clients_move:
         meeting.leave_sockets_at(stalled)
-    meeting.watch(6.0)
+    meeting.watch(7.0)  # outlasts the timeout of the pipes that a new owner opens
     meeting.cluster.resume(stalled, clients_first=seed == 2)
+    for _ in range(400):  # a LiveKit client that resumes while a transport counts as failed joins again
+        meeting.cluster.advance(0.001)
+        assert "failed" not in meeting.transport_states()
     meeting.watch(3.0)
     meeting.cluster.advance(OWNERLESS_SECONDS)
+    meeting.watch(0.2)
+
+
+def test_owner_that_wins_its_room_back_after_a_stall_controls_the_media_of_the_other_node() -> None:
+    """The other node gets its first client while the lists of rooms cross, and gives the room up only in the second round."""
+    meeting = Meeting("ab", "ab")
+    a, b = meeting.cluster.nodes.values()
+    meeting.cluster.stall_loop("a")
+    meeting.cluster.advance(5.0)
+    meeting.cluster.resume("a")
+    while a.member not in b.router.roster.members:
+        meeting.cluster.advance(0.0001)
+    person, again = meeting.people["b1"], meeting.cluster.connect_at("b", bearer=meeting.cluster.token("b1"))
+    again.resume(person.client)
+    person.client = again
+    meeting.run(2.0)
+    meeting.cluster.advance(OWNERLESS_SECONDS)
+    assert meeting.cluster.owner() == "a"
     meeting.watch(0.2)
 
 
