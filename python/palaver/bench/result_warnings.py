@@ -21,6 +21,7 @@ from palaver.bench.scenario import (
     StageOptions,
     TrickleStage,
 )
+from palaver.protocol.errors import NodeBusyError
 
 if TYPE_CHECKING:
     from palaver.bench.results import LoadTestResults, RejectionSummary, StageResults
@@ -91,6 +92,8 @@ def options_to_raise(settings: Iterable[str]) -> str:
 
 
 RATE_LIMITED: Final = "rate_limited"
+BUSY_MARK: Final = str(NodeBusyError(0))
+"""Text in the error reply of an overloaded node."""
 BUSY_SHARE: Final = 0.9
 """CPU usage at which the load generator counts as the bottleneck, as a fraction of a core."""
 WAITING_SHARE: Final = 0.1
@@ -247,6 +250,8 @@ def _join_warnings(results: LoadTestResults) -> Iterator[str]:
     reasons = {refusal.reason: refusal for refusal in results.refusals if refusal.reason != RATE_LIMITED}
     if "token_invalid" in reasons:
         yield "the node does not know the key of the tokens: select its settings with --config, or its --state-dir"
+    if any(BUSY_MARK in refusal.sample for refusal in reasons.values()):
+        yield "the node was overloaded, and refused joins after they had waited: use fewer clients or a lower --rate"
     limits = [name for refusal in reasons.values() for name in limits_behind(error_message(refusal.sample))]
     if any(reason.endswith(NO_LOCAL_PORT) for reason in reasons):
         yield (

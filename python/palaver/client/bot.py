@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, Literal
 
@@ -21,6 +22,7 @@ from palaver.client.errors import ClientError, MediaEnded
 from palaver.client.media import DEFAULT_SOURCES
 from palaver.client.peer_call import PeerCall
 from palaver.client.peer_calls import TRANSPORT
+from palaver.client.reconnector import repeat_while_busy
 from palaver.client.recording import Kind, Recorder
 from palaver.errors import PalaverError
 from palaver.rtc.patterns import TestPicture, TestTone
@@ -92,7 +94,8 @@ class Bot:
         event_task: asyncio.Task[None] | None = None
         try:
             call_kind = None if self._mode is None else CALL_KINDS[self._mode]
-            room = await self.client.join(self._room, name=self._name, call=call_kind)
+            join = partial(self.client.join, self._room, name=self._name, call=call_kind)
+            room = await repeat_while_busy(join, self._stopped.is_set)
             self._mode = self._mode or ("p2p" if room.call == "p2p" else "media")
             peers = [peer.identity for peer in room.peers.values()]
             self._report_event("joined", room=room.id, peer=room.you.id, identity=room.you.identity, peers=peers)

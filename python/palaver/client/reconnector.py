@@ -67,6 +67,17 @@ def join_retry_seconds(error: ClientError, rng: random.Random) -> float | None:
     return min(max(_requested_seconds(error), rng.uniform(RETRY_SECONDS / 2, RETRY_SECONDS)), RETRY_LIMIT_SECONDS)
 
 
+async def repeat_while_busy(join: Callable[[], Coroutine[Any, Any, T]], is_stopped: Callable[[], bool]) -> T:
+    """Call `join` until a busy node admits the client, or `is_stopped`. Unlike `wait=True`, raise every other error at once."""
+    while True:
+        try:
+            return await join()
+        except RequestRefused as error:
+            if not error.data.get("busy") or is_stopped():
+                raise
+            await asyncio.sleep(min(error.wait or RETRY_SECONDS, RETRY_LIMIT_SECONDS))
+
+
 @dataclass
 class Reconnector:
     """Sequence of reconnection attempts after one lost WebSocket.

@@ -23,6 +23,7 @@ from palaver.client.file_repair import start_repair
 from palaver.client.media_file import MediaFile
 from palaver.client.media_watch import STALL_SECONDS, LiveTrack, MediaWatch
 from palaver.client.peer_calls import TRANSPORT
+from palaver.client.reconnector import repeat_while_busy
 from palaver.client.recording import RecordingError
 from palaver.client.recording_folder import LiveStream, RecordingFolder
 from palaver.client.room import Peer, Producer
@@ -141,7 +142,7 @@ class RoomRecorder:
 
         Finish all files before returning. Raise RequestRefused, ConnectionLost or RecordingError.
         """
-        joined = await self.client.join(room, call="node")
+        joined = await repeat_while_busy(partial(self.client.join, room, call="node"), self._end_reason.done)
         if not joined.grants.get("recorder"):
             await self.client.leave()
             raise RecordingError(

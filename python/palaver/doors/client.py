@@ -25,6 +25,8 @@ R = TypeVar("R")
 
 REPLY_SECONDS: Final = 15.0
 """Timeout for a reply, in seconds. Longer than the node's own timeouts, such as media.answer_seconds by default."""
+BUSY_ATTEMPTS: Final = 4
+"""Number of times that a participant's request is sent to a busy node. LiveKit's SDKs cannot be told to repeat an offer."""
 
 
 class RequestRefused(PalaverError):
@@ -33,6 +35,14 @@ class RequestRefused(PalaverError):
     def __init__(self, message: str, reason: str) -> None:
         super().__init__(message)
         self.reason = reason
+
+
+class RequestRefusedAsBusy(RequestRefused):
+    """Refusal by an overloaded node, which asks for the same request again after `retry_seconds`."""
+
+    def __init__(self, message: str, retry_seconds: float) -> None:
+        super().__init__(message, "unavailable")
+        self.retry_seconds = retry_seconds
 
 
 class _Error(Struct):
@@ -178,8 +188,19 @@ class InProcessClient(Outbox):
 
     # --- for the protocol adapter ---
 
-    async def call(self, method: str, params: Params, result: type[R]) -> R:
-        """Send a request and return its result. Raise RequestRefused, also if the connection ends before the reply."""
+    async def call(self, method: str, params: Params, result: type[R], *, attempts: int = BUSY_ATTEMPTS) -> R:
+        """Send a request and return its result. Raise RequestRefused, also if the connection ends before the reply.
+
+        The request is sent up to `attempts` times while the node is busy.
+        """
+        for _ in range(attempts - 1):
+            try:
+                return await self._call_once(method, params, result)
+            except RequestRefusedAsBusy as refusal:
+                await asyncio.sleep(refusal.retry_seconds)
+        return await self._call_once(method, params, result)
+
+    async def _call_once(self, method: str, params: Params, result: type[R]) -> R:
         if not self.is_open:
             raise RequestRefused("the connection is closed", "unavailable")
         id = self._last_id + 1
@@ -202,8 +223,8 @@ class InProcessClient(Outbox):
             return None
 
     async def join(self, params: Join) -> JoinResult:
-        """Join a room, and start the heartbeats that keep the session alive."""
-        joined = await self.call("join", params, JoinResult)
+        """Join a room, and start the heartbeats that keep the session alive. Raise RequestRefusedAsBusy after one wait."""
+        joined = await self._call_once("join", params, JoinResult)
         self.resume_point = Resume(joined.session.ticket, joined.seq, joined.room.epoch)
         self._ping_seconds = joined.session.ping_ms / 1000
         table = self._gateway.table
@@ -265,6 +286,8 @@ class InProcessClient(Outbox):
     def handle_deadline(self, now: float) -> float | None:
         """Send a heartbeat and return the next deadline, or close the connection if it has not joined a room in time."""
         if self.resume_point is None:
+            if self.authenticated and self._pending:  # the join waits at a busy node, for at most REPLY_SECONDS
+                return now + self._gateway.table.settings.handshake_seconds
             self.close(CloseCode.BAD_TOKEN, "no join in time")
             return None
         seen = self.resume_point.last_seq if self.acknowledged_seq is None else self.acknowledged_seq
@@ -303,6 +326,8 @@ class InProcessClient(Outbox):
             return
         if (error := incoming.error) is None:
             reply.set_result(incoming.result)
+        elif error.data.get("busy"):
+            reply.set_exception(RequestRefusedAsBusy(error.message, error.data.get("afterMs", 0) / 1000))
         else:
             reply.set_exception(RequestRefused(error.message, str(error.data.get("reason", ""))))
 

@@ -42,5 +42,7 @@ class Entrance:
     """HTTP status for each error code of a ProtocolError."""
     needs_capacity: bool = False
     """Whether a node that is full or draining refuses the request."""
+    is_newcomer: Callable[[web.Request], bool] = lambda request: False
+    """Function that returns whether a request would add a participant. Such requests wait behind all others."""
     is_websocket: bool = False
     """Whether the request must be a WebSocket upgrade."""

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import math
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
@@ -11,7 +14,7 @@ from typing import Final, cast
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
-from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused
+from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused, RequestRefusedAsBusy
 from palaver.doors.entrance import Entrance, HttpError
 from palaver.doors.http_connection import DoorHttpConnection
 from palaver.doors.websocket import DoorWebSocket, new_socket_table
@@ -35,14 +38,18 @@ RETRY_SECONDS: Final = 5
 """Value of the header Retry-After if a node is full or a client exceeds a rate limit, in seconds."""
 CLOSE_SECONDS: Final = 1.0
 """Time that WebSockets have for their closing handshakes when the node closes, in seconds."""
+WAITING_SECONDS: Final = 1.0
+"""Time after which a client whose join waits no longer counts as an unfinished handshake, in seconds. A crowd of waiting clients
+would otherwise reach gateway.max_half_open, and keep resuming clients out."""
 _RETRYABLE: Final = (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.TOO_MANY_REQUESTS)
 
 
 class EntranceGuard:
     """Admission of requests at all entrances of the doors. Call `start` before `serve`, and await `close`.
 
-    A request waits for its share of a turn. Then the guard checks, in this order: the origin, the node's capacity, the token
-    with its revocations, and the rate limits. The socket is not read until the handler asks for the body or the WebSocket.
+    A request waits for its share of a turn, newcomers last; the gateway's limits for unfinished handshakes bound that queue. Then
+    the guard checks, in this order: the origin, the node's capacity, the token with its revocations, and the rate limits. The
+    socket is not read until the handler asks for the body or the WebSocket.
     """
 
     def __init__(self, gateway: ClientGateway, plane: SignalingPlane, *, checks_origins: bool) -> None:
@@ -71,15 +78,17 @@ class EntranceGuard:
         task = asyncio.current_task()
         assert task is not None, "aiohttp runs each handler in a task"
         self._tasks.add(task)
-        admitted = None
+        admitted, retry_seconds = None, RETRY_SECONDS
         try:
-            await self.turns.wait()
+            await self.turns.wait(rank=int(entrance.is_newcomer(request)))
             admitted = await self._admit(entrance, request)
             return await entrance.handler(admitted)
         except HttpError as error:
             status, message = error.status, str(error)
         except (RequestRefused, ProtocolError) as error:
             status, message = entrance.statuses.get(error.reason, HTTPStatus.BAD_REQUEST), str(error)
+            if isinstance(error, RequestRefusedAsBusy):
+                retry_seconds = math.ceil(error.retry_seconds)
         except ConnectionError:
             status, message = HTTPStatus.BAD_REQUEST, "the connection has ended"
         except Exception:
@@ -92,7 +101,7 @@ class EntranceGuard:
                 admitted.socket.close()
         response = entrance.error_response(status, message)
         if status in _RETRYABLE:
-            response.headers["Retry-After"] = str(RETRY_SECONDS)
+            response.headers["Retry-After"] = str(retry_seconds)
         return response
 
     async def _admit(self, entrance: Entrance, request: web.Request) -> AdmittedRequest:
@@ -162,6 +171,19 @@ class AdmittedRequest:
         if self._entrance.is_websocket and self.socket is None:
             self._require_upgrade()
         return InProcessClient(self._guard.gateway, listener, self.address, self.host, can_resume=can_resume)
+
+    @contextmanager
+    def joining(self, client: InProcessClient) -> Iterator[None]:
+        """Disconnect `client` if the external client gives up during the block. Raise ConnectionError if it has gone already.
+
+        A join can wait for seconds. Its client or a proxy may then try another node, whose session the join must not replace.
+        """
+        timer = asyncio.get_running_loop().call_later(WAITING_SECONDS, self.release)
+        try:
+            with self._connection.watch_for_close(client.disconnect):
+                yield
+        finally:
+            timer.cancel()
 
     def charge_items(self, items: int) -> None:
         """Charge the fields of a parsed message, or other items of work, to the caller's rate limit."""

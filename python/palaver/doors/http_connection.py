@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from aiohttp import web
@@ -76,6 +77,21 @@ class DoorHttpConnection(web.RequestHandler):
             return True
         return has_peer_closed(self.transport.get_extra_info("socket").fileno())
 
+    @contextmanager
+    def watch_for_close(self, on_close: Callable[[], None]) -> Iterator[None]:
+        """Read the socket during the block, and call `on_close` if the client closes it. The request must have been read."""
+        transport, reader = self.transport, self._reader
+        if transport is None or reader is None or transport.is_closing():
+            raise ConnectionResetError("the connection has ended")
+        reader.on_close = on_close
+        transport.resume_reading()
+        try:
+            yield
+        finally:
+            reader.on_close = None
+            if not transport.is_closing():
+                transport.pause_reading()
+
     def detach(self) -> tuple[asyncio.Transport, bytes]:
         """Take the paused socket away from aiohttp, and return it with the data that was not parsed. Raise ConnectionError."""
         transport, reader = self.transport, self._reader
@@ -121,6 +137,7 @@ class _PacedReader(asyncio.BufferedProtocol):
         self, connection: DoorHttpConnection, transport: asyncio.Transport, buffer: memoryview, unread: bytes
     ) -> None:
         self.unread = unread
+        self.on_close: Callable[[], None] | None = None
         self._connection: DoorHttpConnection | None = connection
         self._release = connection.release
         self._transport = transport
@@ -178,3 +195,5 @@ class _PacedReader(asyncio.BufferedProtocol):
             self._close_timer.cancel()
         self._has_news.set()
         self._release()
+        if self.on_close is not None:
+            self.on_close()

@@ -146,7 +146,7 @@ class MediaSession(ClientEventListener):
             return IcePatchResult()
         offered = ICE_CREDENTIALS.sub(lambda line: f"a={line[1]}:{credentials[line[1]]}", self.record.offer)
         offer = SdpOffer(TRANSPORT, self.record.direction, offered, self.generation + 1)
-        answer = await self.client.call("sdpOffer", offer, SdpOfferResult)
+        answer = await self.client.call("sdpOffer", offer, SdpOfferResult, attempts=1)  # the client gets 503
         self.record.offer, self.generation = offered, offer.generation
         await self._save()
         return IcePatchResult(_ice_fragment(answer.sdp), self.generation)

@@ -36,6 +36,7 @@ class DoorWebSocket(WebSocketConnection):
         "_on_lost",
         "_token_timer",
         "_turns",
+        "intercept",
         "message_size_factor",
         "on_pong",
     )
@@ -62,6 +63,8 @@ class DoorWebSocket(WebSocketConnection):
         self.message_size_factor = 1
         self.on_pong: Callable[[], None] | None = None
         """Function that is called when the client answers a ping."""
+        self.intercept: Callable[[bytes], bool] | None = None
+        """Function that gets each message at its arrival, and returns True if the message needs no place in the inbox."""
         self._turns = turns
         self._charge = charge
         self._on_lost = on_lost
@@ -119,7 +122,8 @@ class DoorWebSocket(WebSocketConnection):
         except ProtocolError as error:
             self.close(CloseCode.RATE_LIMITED, str(error))
         else:
-            self.inbox.put(message)
+            if self.intercept is None or not self.intercept(message):
+                self.inbox.put(message)
 
     def pong_received(self) -> None:
         self._heard_at = self._table.clock()
@@ -135,7 +139,7 @@ class DoorWebSocket(WebSocketConnection):
         self._heartbeat_timer.cancel()
         if self._token_timer is not None:
             self._token_timer.cancel()
-        self.on_pong = None
+        self.on_pong = self.intercept = None
         self._on_lost()
 
     # --- heartbeats ---

@@ -79,6 +79,7 @@ class WhipAdapter:
                     holder="participant",
                     token_of=token_of,
                     needs_capacity=True,
+                    is_newcomer=lambda request: True,
                 ),
                 entrance(routes=[("PATCH", session)], handler=self._answer_patch, holder=None),
                 entrance(routes=[("DELETE", session)], handler=self._answer_delete, holder=None),
@@ -135,7 +136,8 @@ class WhipAdapter:
         name = ("Encoder" if path == "whip" else "Player") if needs_name else None
         session = self._sessions.open(room, record, partial(request.connect, can_resume=False))
         try:
-            joined = await session.start(request.token, name)
+            with request.joining(session.client):
+                joined = await session.start(request.token, name)
         except Exception as error:
             await session.client.leave()
             if isinstance(error, SdpError):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import math
+import time
 from collections.abc import Mapping
 from functools import partial
 from http import HTTPStatus
@@ -14,7 +16,7 @@ from aiohttp import web
 from livekit.protocol.models import ClientInfo
 from livekit.protocol.rtc import ConnectionSettings, JoinRequest, WrappedJoinRequest
 
-from palaver.doors.client import ClientEventListener, RequestRefused
+from palaver.doors.client import ClientEventListener, RequestRefused, RequestRefusedAsBusy
 from palaver.doors.entrance import Entrance, HttpError
 from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.agent_worker import report_agent
@@ -36,6 +38,8 @@ CORS: Final = {"Access-Control-Allow-Origin": "*"}
 """CORS header that allows any origin. This is safe because requests need a token and cookies are ignored."""
 MAX_JOIN_REQUEST_BYTES: Final = 256 * 1024
 """Maximum size of a decompressed join request, in bytes. A request with an initial SDP offer takes 10 KiB."""
+VALIDATION_SECONDS: Final = 3.0
+"""Time after the refusal of a WebSocket in which its SDK asks for the reason, in seconds."""
 SDKS: Final = frozenset(ClientInfo.SDK.keys())
 CAPABILITIES: Final = frozenset(ClientInfo.Capability.keys())
 
@@ -44,10 +48,17 @@ class LiveKitAdapter:
     def __init__(self, plane: SignalingPlane, admin: AdminApiClient) -> None:
         self._plane = plane
         self._admin = admin
+        self._busy_refusal = -math.inf, "", 0.0
+        """Time, message and retry delay of the latest refusal for overload. The busy node may be the room's owner."""
 
     def entrances(self) -> list[Entrance]:
         entrance = partial(
-            Entrance, error_response=_refusal, holder="participant", token_of=_token_of, needs_capacity=True
+            Entrance,
+            error_response=_refusal,
+            holder="participant",
+            token_of=_token_of,
+            needs_capacity=True,
+            is_newcomer=_is_newcomer,
         )
         validations = [(method, path) for method in ("GET", "HEAD") for path in ("/rtc/validate", "/rtc/v1/validate")]
         return [
@@ -65,15 +76,19 @@ class LiveKitAdapter:
         participant = LiveKitParticipant(request, socket, self._plane, self._admin)
         reports: asyncio.Task[None] | None = None
         try:
-            has_entered = await participant.enter(room, resume_state, join_request)
+            with request.joining(participant.client):
+                has_entered = await participant.enter(room, resume_state, join_request)
             # Clients that send no pings get their resume state when they answer one.
-            socket.open(participant.refresh_token)
+            socket.open(participant.refresh_token, participant.answer_ping)
             if has_entered:
                 request.release()
                 if is_agent:
                     reports = asyncio.create_task(report_agent(participant.client, socket), name="reports of an agent")
                 await participant.serve(join_request)
             return web.Response()
+        except RequestRefusedAsBusy as refusal:
+            self._busy_refusal = time.monotonic(), str(refusal), refusal.retry_seconds
+            raise
         finally:
             participant.client.disconnect()
             if reports is not None:
@@ -94,6 +109,9 @@ class LiveKitAdapter:
             raise RequestRefused(
                 verdict.message or f"the token does not allow this ({verdict.why})", verdict.reason or "forbidden"
             )
+        refused_at, message, retry_seconds = self._busy_refusal
+        if time.monotonic() - refused_at < VALIDATION_SECONDS and _is_newcomer(request.http):
+            raise RequestRefusedAsBusy(message, retry_seconds)
         return web.Response(text="success", headers=CORS)
 
 
@@ -214,6 +232,12 @@ def _decode_base64(text: str) -> bytes:
 def _credentials_of(request: web.Request) -> str:
     """Return the token of a request with its resume state."""
     return request.query.get("access_token") or bearer_of(request)
+
+
+def _is_newcomer(request: web.Request) -> bool:
+    """Return whether the token of a request lacks a resume state, which clients get when they have joined."""
+    credentials = _credentials_of(request)
+    return strip_resume_state(credentials) == credentials and not claims_of(credentials).lk_resume
 
 
 def _token_of(request: web.Request) -> str:

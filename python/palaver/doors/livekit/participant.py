@@ -15,7 +15,7 @@ from livekit.protocol import rtc
 from livekit.protocol.models import ClientInfo, Codec, DisconnectReason, ParticipantInfo, ServerInfo
 from livekit.protocol.rtc import LeaveRequest, RequestResponse, SignalResponse
 
-from palaver.doors.client import ClientEventListener, RequestRefused
+from palaver.doors.client import ClientEventListener, RequestRefused, RequestRefusedAsBusy
 from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.agent_seats import fetch_seat
 from palaver.doors.livekit.data_replay import DataReplay
@@ -76,6 +76,9 @@ LEAVE_SECONDS: Final = 0.5
 sends `leave` within this time."""
 CANDIDATE_SECONDS: Final = 2.0
 """Longest wait for the first ICE candidate of the Go SDK, in seconds. The SDK gives up its join after 5 s."""
+JAVASCRIPT_JOINS: Final = 3
+"""Number of times that the join of the JavaScript SDK waits at a busy node. That SDK waits 15 s, but makes only one attempt.
+Those based on Rust make four attempts of 5 s, and the Go SDK one."""
 RECOUNT_SECONDS: Final = 1.0
 """Delay before a client is told new numbers of participants and publishers, in seconds, so that many joins share one message."""
 COUNTED: Final = (events.PeerJoined, events.PeerLeft, events.ProducerAdded, events.ProducerClosed)
@@ -191,7 +194,7 @@ class LiveKitParticipant(ClientEventListener):
             "track_setting": self._change_track_settings,
             "update_metadata": self._update_metadata,
             "ping": self._answer_old_ping,
-            "ping_req": self._answer_ping,
+            "ping_req": self._answer_queued_ping,
             "simulate": self._simulate,
             "sync_state": self._restore_subscriptions,
         }
@@ -219,8 +222,8 @@ class LiveKitParticipant(ClientEventListener):
     async def enter(self, room: str, state: ResumeState | None, request: rtc.JoinRequest) -> bool:
         """Join the room or resume a session, and queue the first messages.
 
-        Return False if the client was sent a `leave` message instead. Raise RequestRefused if the token is invalid, or
-        if the client should try to resume at another node.
+        Return False if the client was sent a `leave` message instead. Raise RequestRefused if the token is invalid, if
+        the node is busy, or if the client should try to resume at another node.
         """
         self._replay.allow(request)
         self._auto_subscribe_data = request.connection_settings.auto_subscribe_data_track
@@ -236,13 +239,13 @@ class LiveKitParticipant(ClientEventListener):
                 self._request_rejoin()
                 return False
         except RequestRefused as error:
-            if HTTP_STATUS.get(error.reason) == HTTPStatus.UNAUTHORIZED:
+            if HTTP_STATUS.get(error.reason) == HTTPStatus.UNAUTHORIZED or isinstance(error, RequestRefusedAsBusy):
                 raise
             if not request.reconnect:
                 is_banned = error.reason == "banned"
                 reason = DisconnectReason.PARTICIPANT_REMOVED if is_banned else DisconnectReason.JOIN_FAILURE
                 self._send_leave(reason, LeaveRequest.DISCONNECT)
-            elif error.reason == "unavailable":
+            elif error.reason in ("unavailable", "timeout"):
                 raise
             else:
                 self._request_rejoin()
@@ -262,7 +265,7 @@ class LiveKitParticipant(ClientEventListener):
             with contextlib.suppress(RequestRefused):
                 joined = await self.client.join(Join(room, token=self._token, resume=Resume(ticket, 0), traits=traits))
         if joined is None:
-            joined = await self.client.join(
+            joined = await self._join_patiently(
                 Join(room, token=self._token, attributes=attributes or None, traits=traits, data_packets=True)
             )
         view = RoomView(joined, traits=traits)
@@ -288,6 +291,13 @@ class LiveKitParticipant(ClientEventListener):
             self._socket.send(message, droppable=True)
         self.subscriptions.update()
         self.data_tracks.start(joined.you.producers, [])
+
+    async def _join_patiently(self, join: Join) -> JoinResult:
+        """Join, and wait for a busy node for as long as the client's SDK does."""
+        for _ in range(JAVASCRIPT_JOINS - 1 if self._client_info.sdk == ClientInfo.JS else 0):
+            with contextlib.suppress(RequestRefusedAsBusy):
+                return await self.client.join(join)
+        return await self.client.join(join)
 
     async def _resume(self, room: str, state: ResumeState, sid: str) -> bool:
         """Resume a session. Return False if the client must rejoin: its session, missed events or transport are lost."""
@@ -541,7 +551,10 @@ class LiveKitParticipant(ClientEventListener):
             await self.client.leave()
         self._socket.finish()
 
-    async def _answer_ping(self, ping: rtc.Ping) -> None:
+    async def _answer_queued_ping(self, ping: rtc.Ping) -> None:
+        self.answer_ping(ping)
+
+    def answer_ping(self, ping: rtc.Ping) -> None:
         pong = rtc.Pong(last_ping_timestamp=ping.timestamp, timestamp=int(time.time() * 1000))
         self._socket.send(SignalResponse(pong_resp=pong))
         self.refresh_token()

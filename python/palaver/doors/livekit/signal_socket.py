@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final, TypeVar
 
 from google.protobuf.message import Message
-from livekit.protocol.rtc import SignalRequest, SignalResponse
+from livekit.protocol.rtc import Ping, SignalRequest, SignalResponse
 
 from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.parsing import parse_protobuf
@@ -22,6 +24,11 @@ PING_SECONDS: Final = 5
 """Interval at which clients send pings, in seconds."""
 SILENT_SECONDS: Final = 15
 """Time after which a client that has received no pong considers the node lost, in seconds."""
+URGENT_PING_SECONDS: Final = 1.0
+"""Minimum time between two pings that are answered ahead of waiting requests, in seconds. A flood of pings waits for its turn."""
+MAX_PING_BYTES: Final = 32
+_PING_TAG: Final = SignalRequest(ping_req=Ping()).SerializeToString()[:-1]
+"""First bytes of an encoded ping."""
 CLOSE_SECONDS: Final = 1.0
 """Time that a client has to close its WebSocket after a request to resume, in seconds."""
 MAX_READ_AHEAD: Final = 16
@@ -44,9 +51,13 @@ class SignalSocket:
         self._size_factor = 1
         self._ponged = asyncio.Event()
         self._read_ahead: list[asyncio.Task[SignalRequest | None]] = []
+        self._pinged_at = -math.inf
 
-    def open(self, on_pong: Callable[[], None]) -> None:
-        """Accept the WebSocket, and send the messages queued so far. Raise ConnectionError if the client has gone."""
+    def open(self, on_pong: Callable[[], None], on_ping: Callable[[Ping], None] | None = None) -> None:
+        """Accept the WebSocket, and send the messages queued so far. Raise ConnectionError if the client has gone.
+
+        `on_ping` gets the client's regular pings at once instead of `receive`, so that a busy node does not look dead.
+        """
         socket = self._request.upgrade()
 
         def handle_pong() -> None:
@@ -54,12 +65,28 @@ class SignalSocket:
             on_pong()
 
         socket.on_pong = handle_pong
+        socket.intercept = None if on_ping is None else partial(self._intercept_ping, on_ping)
         socket.message_size_factor = self._size_factor
         for message in self._early:
             socket.send(message)
         self._early.clear()
         if self._is_finished:
             socket.close()
+
+    def _intercept_ping(self, on_ping: Callable[[Ping], None], data: bytes) -> bool:
+        if len(data) > MAX_PING_BYTES or not data.startswith(_PING_TAG):
+            return False
+        now = asyncio.get_running_loop().time()
+        if now - self._pinged_at < URGENT_PING_SECONDS:
+            return False
+        self._pinged_at = now
+        try:
+            request, _ = parse_protobuf(SignalRequest, data)
+        except ProtocolError:
+            return False  # `receive` closes the socket
+        if request.HasField("ping_req"):
+            on_ping(request.ping_req)
+        return request.HasField("ping_req")
 
     def allow_large_sdp(self) -> None:
         """Accept larger messages with an SDP from now on, because the client receives tracks, each of which adds a section."""
