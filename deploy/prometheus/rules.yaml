@@ -50,6 +50,13 @@ groups:
           summary: "{{ $labels.instance }} cannot read a key set of auth.jwks"
           runbook: "The node still accepts the keys that it has already loaded, and refuses tokens with newer keys. Let the node connect to the issuer, or correct the URL, which `palaver doctor` names."
 
+      - alert: PalaverOverloaded
+        expr: palaver_node_overload == 1
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} is overloaded ({{ $labels.cause }}), so newcomers wait or video is reduced"
+          runbook: "The log and `palaver doctor` explain the cause. Add nodes, workers (gateway.workers) or memory. Do not restart or drain the node: its clients would add to the load of the others."
+
       - alert: PalaverBusy
         expr: palaver_node_loop_lag_seconds > 0.1
         for: 1m

@@ -15,6 +15,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="media"}', values: "0x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="well", setting="gateway.tls_certificate"}', values: "2592000x90"}
       - {series: 'palaver_agent_waiting_seconds{job="palaver", instance="well"}', values: "0x90"}
+      - {series: 'palaver_node_overload{job="palaver", instance="well", cause="offers"}', values: "0x90"}
       - {series: 'palaver_node_loop_lag_seconds{job="palaver", instance="well"}', values: "0.002x90"}
       - {series: 'palaver_signaling_join_seconds_bucket{job="palaver", instance="well", le="0.1"}', values: "0+60x90"}
       - {series: 'palaver_signaling_join_seconds_bucket{job="palaver", instance="well", le="+Inf"}', values: "0+60x90"}
@@ -52,6 +53,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="media"}', values: "1x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="gateway.tls_certificate"}', values: "604800x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="http.tls_certificate"}', values: "3600x90"}
+      - {series: 'palaver_node_overload{job="palaver", instance="ill", cause="offers"}', values: "1x90"}
       - {series: 'palaver_node_loop_lag_seconds{job="palaver", instance="ill"}', values: "0.3x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="full"}', values: "1x90"}
       - {series: 'palaver_signaling_join_seconds_bucket{job="palaver", instance="ill", le="2.5"}', values: "0+50x90"}
@@ -91,6 +93,7 @@ tests:
           - {labels: '{alertname="PalaverCertificateEnds"}', value: 2}
           - {labels: '{alertname="PalaverSettingsBroken"}', value: 1}
           - {labels: '{alertname="PalaverKeySetMissing"}', value: 1}
+          - {labels: '{alertname="PalaverOverloaded"}', value: 1}
           - {labels: '{alertname="PalaverBusy"}', value: 1}
           - {labels: '{alertname="PalaverFull"}', value: 1}
           - {labels: '{alertname="PalaverSlowJoins"}', value: 1}

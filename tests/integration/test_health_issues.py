@@ -25,6 +25,7 @@ from harness.alerts import RULES, firing_alerts, needs_promtool
 from harness.doctor import doctor
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
+from harness.overload import overloaded
 from harness.process import serving_process
 from harness.raw_client import connected_client, joined_client
 from harness.settings import KEY_ID, SECRET, node_settings
@@ -51,6 +52,7 @@ ALERTS = {
     "draining": "PalaverDrainForgotten",
     "descriptors": "PalaverNotReady",
     "disk": "PalaverNotReady",
+    "overload": "PalaverOverloaded",
     "busy": "PalaverBusy",
     "full": "PalaverFull",
     "certificate": "PalaverCertificateEnds",
@@ -153,6 +155,17 @@ async def disk(directory: Path) -> AsyncIterator[RunningNode]:
         await webhooks._journal_writer.read(lambda journal: journal._database.execute("PRAGMA query_only = ON"))
         async with joined_client(node, "alice"):
             yield node
+
+
+@asynccontextmanager
+async def overload(directory: Path) -> AsyncIterator[RunningNode]:
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("BEGIN_SECONDS", "MIN_OVERLOADED_SECONDS"):
+            patch.setattr(f"palaver.node.overload.{name}", 0)
+        async with watched() as node, overloaded(node):
+            yield node
+            assert (await node.ask("/readyz")).text.startswith("ok: the node is overloaded (memory")
+            assert 'palaver_node_overload{cause="memory"} 1.0' in (await node.ask("/metrics")).text
 
 
 @asynccontextmanager

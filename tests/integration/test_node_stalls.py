@@ -170,7 +170,7 @@ async def test_reconnect_storm_after_a_restart_admits_all_clients(tmp_path: Path
         assert sum(joined) == STORM
         # A storm makes the loop late, and the node may say that it sheds statistics: no signaling was shed.
         told = {each["event"] for each in node.logs if each["level"] not in ("debug", "info")}
-        assert told <= set(SHEDDING)
+        assert {event for event in told if not event.startswith("the node is overloaded")} <= set(SHEDDING)
 
 
 async def storm(port: int, count: int) -> list[bool]:

@@ -7,6 +7,8 @@ import contextlib
 import os
 import resource
 import signal
+import socket
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
@@ -130,3 +132,21 @@ async def test_admin_http_port_disconnects_a_client_that_reads_no_responses(monk
         await wait_until(lambda: len(here._idle) + len(here._busy) == 1, "it is here")
         await wait_until(lambda: not here._idle and not here._busy, "it is cut off")
         transport.abort()
+
+
+@pytest.mark.parametrize(("is_draining", "status"), [(False, b"200 OK"), (True, b"503 Service Unavailable")])
+async def test_waiting_health_probes_are_answered_in_the_turn_that_accepts_them(
+    is_draining: bool, status: bytes
+) -> None:
+    async with running_node() as node:
+        if is_draining:
+            node.node.begin_drain(0)
+        with ExitStack() as stack:
+            probes = [stack.enter_context(socket.create_connection(node.node.http_address)) for _ in range(20)]
+            for probe in probes:
+                probe.sendall(b"GET /readyz HTTP/1.0\r\n\r\n")
+            for _ in range(2):
+                await asyncio.sleep(0)
+            responses = [probe.recv(4096, socket.MSG_DONTWAIT) for probe in probes]
+        assert {response.partition(b"\r\n")[0] for response in responses} == {b"HTTP/1.1 " + status}
+        assert responses[0].endswith(b"\r\n\r\n" + (await node.ask("/readyz")).text.encode())

@@ -72,7 +72,10 @@ async def check(target: CheckTarget) -> list[Finding]:
         )
     older_nodes = [node["name"] for node in nodes.get("silent", ()) if node["id"] not in unlinked]
     findings += check_versions(nodes["about"], older_nodes)
-    findings += check_clocks(nodes["about"], view["nodeId"], target.settings.auth.leeway_seconds)
+    findings += check_overload(node for node in nodes["about"] if node["id"] != view["nodeId"])
+    # The late answer of an overloaded member would look like a wrong clock.
+    prompt = [node for node in nodes["about"] if node["id"] == view["nodeId"] or not _overload_of(node)]
+    findings += check_clocks(prompt, view["nodeId"], target.settings.auth.leeway_seconds)
     return findings
 
 
@@ -190,6 +193,17 @@ def check_versions(nodes: Iterable[dict[str, Any]], older: Iterable[str]) -> Ite
             f"{version}: {', '.join(sorted(names))}" for version, names in sorted(names_by_version.items())
         )
         yield warning(f"the nodes run different versions ({summary}): update all to the newest, one after the other")
+
+
+def check_overload(members: Iterable[dict[str, Any]]) -> Iterator[Finding]:
+    """Yield an error for each member that reports an overload."""
+    for member in members:
+        if message := _overload_of(member):
+            yield Finding(f"member {member['name']}: {message}")
+
+
+def _overload_of(node: dict[str, Any]) -> str:
+    return next((issue["message"] for issue in node.get("attention", ()) if issue["kind"] == "overload"), "")
 
 
 def check_clocks(nodes: Iterable[dict[str, Any]], own: str, leeway: float) -> Iterator[Finding]:

@@ -7,6 +7,7 @@ import resource
 import socket
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final, cast
 
@@ -26,6 +27,9 @@ KEEPALIVE_SECONDS: Final = 75.0
 WRITE_TIMEOUT_SECONDS: Final = 30.0
 """Time after which a connection that accepts no data is closed by the kernel, in seconds (tcp(7), TCP_USER_TIMEOUT)."""
 
+MAX_PROBE_BYTES: Final = 1024
+"""Size of the longest request that can be answered at its accept, in bytes."""
+
 
 class HttpAcceptor(Acceptor):
     """Acceptor for an aiohttp server that closes idle connections. The server's first middleware must be `track_activity`.
@@ -38,15 +42,40 @@ class HttpAcceptor(Acceptor):
     # Few, because a new connection needs some loop iterations to send its request and must not be evicted before.
     max_accepts_per_turn = 4
 
-    def __init__(self, server: web.Server, tls: ssl.SSLContext | None, handshake_seconds: Callable[[], float]) -> None:
-        """Create an acceptor. `handshake_seconds()` returns the timeout for a connection's TLS handshake and first request."""
+    def __init__(
+        self,
+        server: web.Server,
+        tls: ssl.SSLContext | None,
+        handshake_seconds: Callable[[], float],
+        answer_probe: Callable[[bytes], bytes | None] = lambda request: None,
+    ) -> None:
+        """Create an acceptor. `handshake_seconds()` returns the timeout for a connection's TLS handshake and first request.
+
+        `answer_probe` gets the data that a connection without TLS has sent before its accept, and returns the complete response
+        or None. aiohttp needs six iterations of the event loop for a response, which takes a busy node more than a second.
+        """
         super().__init__(self._accepted)
         self._server = server
         self._tls = tls
+        self._answer_probe = answer_probe
         self._handshake_seconds = handshake_seconds
         self._idle: dict[HttpConnection, None] = {}
         """Idle connections, longest idle time first."""
         self._busy: set[HttpConnection] = set()
+
+    def _finish_at_once(self, client: socket.socket) -> bool:
+        if self._tls is not None:
+            return False
+        try:
+            request = client.recv(MAX_PROBE_BYTES, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+        except OSError:
+            return False
+        if (response := self._answer_probe(request)) is None:
+            return False
+        with suppress(OSError):
+            client.recv(len(request), socket.MSG_DONTWAIT)  # closing with unread data would reset the connection
+            client.send(response, socket.MSG_DONTWAIT)
+        return True
 
     def _accepted(self, client: socket.socket, address: Address) -> None:
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -7,9 +7,11 @@ repeatedly. The server has no state of its own.
 from __future__ import annotations
 
 import logging
+import re
 import secrets
 import ssl
 from collections.abc import Callable, Mapping
+from http import HTTPStatus
 from typing import Any, Final, cast
 
 import msgspec
@@ -45,6 +47,9 @@ from palaver.settings.tls import read_certificate, server_tls
 CLOSE_SECONDS = 1.0
 """Time that pending requests may take when the port closes, in seconds. Normal responses take milliseconds."""
 
+PROBE_LAG_SECONDS: Final = 0.05
+"""Lag of the event loop from which all health checks are answered at their accept, in seconds."""
+
 DEFAULT_HEADERS = {
     "Cache-Control": "no-cache",
     "Content-Security-Policy": "default-src 'none'; frame-ancestors 'none'",
@@ -52,6 +57,8 @@ DEFAULT_HEADERS = {
     "Server": "palaver",
     "X-Content-Type-Options": "nosniff",
 }
+
+_PROBE: Final = re.compile(rb"GET /(?P<path>livez|readyz) HTTP/1\.(?P<minor>[01])\r\n(?:[\w-]+:[^\r\n]*\r\n)*\r\n")
 
 IMMUTABLE = "public, max-age=31536000, immutable"
 """Cache-Control value for a file whose URL contains its version."""
@@ -127,19 +134,21 @@ class SidePortHttpServer:
         admin: AdminApi | None = None,
         remark: Callable[[], str | None] = lambda: None,
         gateway: ClientGateway | None = None,
+        is_late: Callable[[], bool] = lambda: False,
     ) -> None:
         """Create a server without opening the port.
 
         `ready` returns why this node should get no new clients, or None. `page_config` receives the requested host (None if
         there was none) and returns the configuration of the page: `gateway` (WebSocket URL), `iceServers`, and `alternatives`
         (URLs of other gateways). `admin` is served only if `settings.admin_token` is set. `remark` returns a sentence that
-        /readyz appends to "ok", or None.
+        /readyz appends to "ok", or None. `is_late` returns whether the event loop lags.
         """
         self._settings = settings
         self._ready = ready
         self._exporter = exporter
         self._page_config = page_config
         self._remark = remark
+        self._is_late = is_late
         self._gateway = gateway
         self._forwards_websockets = gateway is not None and settings.demo
         self._tls = server_tls("http", settings.tls_certificate, settings.tls_key)
@@ -202,7 +211,7 @@ class SidePortHttpServer:
         runner = web.AppRunner(app, handle_signals=False, shutdown_timeout=CLOSE_SECONDS)
         await runner.setup()
         assert runner.server is not None, "setup() creates the server"
-        acceptor = HttpAcceptor(runner.server, self._tls, self._handshake_seconds)
+        acceptor = HttpAcceptor(runner.server, self._tls, self._handshake_seconds, self._answer_probe)
         try:
             self._address = await acceptor.listen(self._settings.host, self._settings.port, shared=shared)
         except OSError as error:
@@ -253,11 +262,34 @@ class SidePortHttpServer:
         return web.Response(text="ok\n")
 
     async def _readyz(self, request: web.Request) -> web.StreamResponse:
+        status, text = self._readiness()
+        return web.Response(status=status, text=text)
+
+    def _readiness(self) -> tuple[HTTPStatus, str]:
         reason = self._ready()
         if reason is not None:
-            return web.Response(status=503, text=f"{reason}\n")
+            return HTTPStatus.SERVICE_UNAVAILABLE, f"{reason}\n"
         remark = self._remark()
-        return web.Response(text="ok\n" if remark is None else f"ok: {remark}\n")
+        return HTTPStatus.OK, "ok\n" if remark is None else f"ok: {remark}\n"
+
+    def _answer_probe(self, request: bytes) -> bytes | None:
+        """Return the response to a health check, or None if aiohttp should answer, which can keep the connection open."""
+        probe = _PROBE.fullmatch(request)
+        is_last = probe is not None and (probe["minor"] == b"0" or b"\r\nconnection: close\r\n" in request.lower())
+        if probe is None or not (is_last or self._is_late()):
+            return None
+        try:
+            status, text = self._readiness() if probe["path"] == b"readyz" else (HTTPStatus.OK, "ok\n")
+        except Exception:
+            return None  # the route fails in the same way, and aiohttp logs the error
+        body = text.encode(errors="replace")
+        headers = DEFAULT_HEADERS | {
+            "Content-Type": "text/plain; charset=utf-8",
+            "Content-Length": str(len(body)),
+            "Connection": "close",
+        }
+        lines = [f"HTTP/1.1 {status.value} {status.phrase}", *(f"{name}: {value}" for name, value in headers.items())]
+        return "\r\n".join([*lines, "", ""]).encode() + body
 
     async def _metrics(self, request: web.Request) -> web.StreamResponse:
         body = self._exporter.export()

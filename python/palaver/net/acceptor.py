@@ -163,7 +163,7 @@ class Acceptor:
                 self._handle_exhaustion()
                 return
             client = kind(family, socket.SOCK_STREAM, 0, fileno=descriptor)
-            if self.is_behind and self._is_abandoned(client):
+            if self._finish_at_once(client):
                 client.close()
                 continue
             accepted += 1
@@ -172,6 +172,10 @@ class Acceptor:
                 self._handle_exhaustion()
                 return
         self._left_backlog_at, self._has_left_backlog = began, True
+
+    def _finish_at_once(self, client: socket.socket) -> bool:
+        """Return whether a new connection needs no further work. It is then closed, and does not count against the pace."""
+        return self.is_behind and self._is_abandoned(client)
 
     def _adapt_pace(self, now: float) -> None:
         """Accept fewer connections after a long iteration of the event loop, and more after a short one."""

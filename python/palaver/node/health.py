@@ -37,6 +37,7 @@ ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "draining": HealthIssuePolicy(refuses_clients=True, log_after_seconds=3_600),
     "descriptors": HealthIssuePolicy(refuses_clients=True),
     "disk": HealthIssuePolicy(refuses_clients=True),
+    "overload": HealthIssuePolicy(log_after_seconds=3_600),
     "busy": HealthIssuePolicy(report_after_seconds=60),
     "full": HealthIssuePolicy(report_after_seconds=60),
     "certificate": HealthIssuePolicy(log_after_seconds=0),

@@ -66,6 +66,8 @@ def check_readiness(node: NodeParts) -> Iterator[HealthIssue]:
 
 
 def check_load(node: NodeParts) -> Iterator[HealthIssue]:
+    if node.overload.causes:
+        yield HealthIssue("overload", node.overload.summary, node.overload.advice)
     if node.lag.seconds > BUSY_SECONDS:
         advice = "add nodes, or workers (gateway.workers) if the machine has idle cores"
         yield HealthIssue("busy", "the node uses its processor core completely", advice)

@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from palaver.node.overload import ReportedCause
 from palaver.observe.cpu_usage import CpuQuotas, QuotaUsage, thread_runnable_seconds, usable_cores
 from palaver.observe.load import Resource
 from palaver.observe.memory_usage import MemoryGauge
@@ -25,6 +26,8 @@ LATE_SECONDS: Final = 0.25
 """Interval of the timer from which the event loop counts as behind, in seconds."""
 RESUMING_SECONDS: Final = 30.0
 """Time after the loss or drain of a member in which waiting connections are taken for resumes, in seconds."""
+MIN_DROPS_PER_SECOND: Final = 10
+"""Rate of datagrams that the kernel drops from which the operator is told. Codecs conceal a few."""
 
 
 class Totals(NamedTuple):
@@ -38,6 +41,9 @@ class Totals(NamedTuple):
     media_busy: float
     media_bytes_sent: int
     is_media_overloaded: bool = False
+    overloaded_threads: int = 0
+    shed_packets: int = 0
+    socket_drops: int = 0
 
 
 def stalled_seconds(elapsed: float, interval: float) -> float:
@@ -64,6 +70,14 @@ def used_shares(before: Totals, after: Totals, cores: int, max_bits_per_second: 
     }
 
 
+def media_causes(before: Totals, after: Totals) -> list[ReportedCause]:
+    """Return the kinds of overload from which the node's own calls have suffered between two readings."""
+    causes: list[ReportedCause] = ["media_thread"] if after.overloaded_threads else []
+    if after.socket_drops - before.socket_drops >= MIN_DROPS_PER_SECOND * (after.wall - before.wall):
+        causes.append("socket_drops")
+    return causes
+
+
 class LoadSampler:
     """Source of a node's load. Must be created after the node has started, and be used only on the thread of its event loop."""
 
@@ -74,6 +88,7 @@ class LoadSampler:
         self._memory = MemoryGauge()
         self._stalled_seconds = 0.0
         self._totals = self._read_totals()
+        self._media_causes: list[ReportedCause] = []
 
     def record_tick(self, elapsed: float) -> None:
         """Update load and admission after a timer of `tick_seconds` has fired, `elapsed` seconds after the previous one."""
@@ -100,6 +115,23 @@ class LoadSampler:
             node.load.record_rates(shares, self._totals.wall - before.wall)
             occupants = len(sessions.sessions) + (0 if node.media is None else node.media.transport_count)
             node.load.record_counts({"memory": self._memory.read(occupants)})
+            self._media_causes = media_causes(before, self._totals)
+        self._report_overload(elapsed)
+
+    def _report_overload(self, elapsed: float) -> None:
+        admission = self._node.plane.admission
+        self._node.overload.record(
+            time.monotonic(),
+            elapsed,
+            [*admission.overload, *self._media_causes],
+            has_waiting_joins=bool(admission.joins),
+            totals={
+                "held_joins": admission.joins.held.total(),
+                "refused_joins": admission.joins.refused.total(),
+                "shed_packets": self._totals.shed_packets,
+                "socket_drops": self._totals.socket_drops,
+            },
+        )
 
     def _pressure(self, elapsed: float) -> NodePressure:
         node = self._node
@@ -131,4 +163,7 @@ class LoadSampler:
             media_busy=media.get("busyMicros", 0) / 1e6,  # only the native engine has these two counters
             media_bytes_sent=media.get("bytesSent", 0),
             is_media_overloaded=media.get("overloadedShards", 0) >= media.get("shards", 1),
+            overloaded_threads=media.get("overloadedShards", 0),
+            shed_packets=media.get("videoPacketsShed", 0),
+            socket_drops=media.get("socketDrops", 0),
         )

@@ -6,7 +6,7 @@ import platform
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, get_args
 
 from palaver.cluster import ClusterMember
 from palaver.core import Status
@@ -16,10 +16,12 @@ from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.expiry import find_expiries
 from palaver.node.membership import Membership
+from palaver.node.overload import CAUSES, OverloadMonitor
 from palaver.observe import LoopLag, Metric, MetricSource, counters, gauges
 from palaver.observe.load import LoadMeter
 from palaver.protocol.errors import REASONS
 from palaver.settings import Settings
+from palaver.signaling.join_queue import JoinKind
 from palaver.signaling.plane import SignalingPlane
 from palaver.version import VERSION, build
 
@@ -69,6 +71,7 @@ def metric_sources(node: NodeParts) -> dict[str, MetricSource]:
         "agents": lambda: agent_metrics(node.agents),
         "node": lambda: [*node_metrics(node.lag, node.drain.is_on), build_info()],
         "load": lambda: load_metrics(node.load, node.live.tree),
+        "overload": lambda: overload_metrics(node.overload, node.plane),
         "attention": lambda: [*node.health.metrics(), certificate_expiries(node)],
     }
     if node.spans is not None:
@@ -336,6 +339,35 @@ def node_metrics(lag: LoopLag, draining: bool) -> list[Metric]:
         "draining": (float(draining), "Whether the node refuses new clients because it drains."),
     }
     return gauges("node", levels)
+
+
+def overload_metrics(overload: OverloadMonitor, plane: SignalingPlane) -> list[Metric]:
+    joins, turns, causes = plane.admission.joins, plane.sessions.turns, overload.causes
+    levels = {
+        "waiting_joins": (len(joins), "Number of joins that wait because the node is busy."),
+        "background_rooms": (turns.background_rooms, "Number of rooms whose takeover or replication waits."),
+        "delays_resumes": (
+            float(plane.delays_resumes),
+            "Whether the node is so far behind that the cluster prolongs grace periods.",
+        ),
+    }
+    delays: dict[tuple[str, ...], float] = {("requests",): turns.delay_seconds, ("offers",): plane.offer_delay_seconds}
+    zeros = dict.fromkeys(get_args(JoinKind), 0)
+    return [
+        Metric(
+            "node_overload",
+            "gauge",
+            "Whether the node has been overloaded for several seconds, by cause.",
+            {(cause,): float(cause in causes) for cause in CAUSES},
+            ("cause",),
+        ),
+        *gauges("signaling", levels),
+        Metric("signaling_queue_seconds", "gauge", "Time for which admitted work waits.", delays, ("queue",)),
+        _labelled_counter("signaling_held_joins", "Joins that had to wait.", zeros | joins.held, "kind"),
+        _labelled_counter(
+            "signaling_refused_joins", "Joins refused because the node was busy.", zeros | joins.refused, "kind"
+        ),
+    ]
 
 
 def load_metrics(load: LoadMeter, settings: Settings) -> list[Metric]:

@@ -11,6 +11,7 @@ from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.drain import NodeDrain
 from palaver.node.engine_switch import EngineSwitch
 from palaver.node.machine_drain import MachineDrain
+from palaver.node.overload import OverloadMonitor
 from palaver.node.recorders import RecorderManager
 from palaver.node.reload import ReloadableParts, SettingsReloader
 from palaver.observe import BackgroundSpanExporter, LoopLag
@@ -31,6 +32,7 @@ class NodeParts(ReloadableParts, Protocol):
     name: str
     lag: LoopLag
     load: LoadMeter
+    overload: OverloadMonitor
     ledger_writer: LedgerWriter | None
     spans: BackgroundSpanExporter | None
     webhooks: WebhookService | None

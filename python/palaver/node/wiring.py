@@ -22,6 +22,7 @@ from palaver.errors import StartError
 from palaver.gateway import ClientGateway
 from palaver.gossip.identity import node_name
 from palaver.http import KeySets, SidePortHttpServer
+from palaver.http.side_port import PROBE_LAG_SECONDS
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.ledger.writer import LedgerWriter
 from palaver.node.admin import NodeAdminService, create_admin
@@ -36,6 +37,7 @@ from palaver.node.machine_drain import MachineDrain
 from palaver.node.membership import create_membership
 from palaver.node.metrics import metric_sources
 from palaver.node.mixes import RecordingCluster
+from palaver.node.overload import OverloadMonitor
 from palaver.node.page_config import page_config
 from palaver.node.part_processor import why_no_upload
 from palaver.node.parts import NodeParts
@@ -174,6 +176,7 @@ class NodeComponents(NodeParts):
         name = self.name = node_name(settings)
         self.lag = LoopLag(TICK_SECONDS)
         self.load = LoadMeter()
+        self.overload = OverloadMonitor()
         tasks = self.tasks = MediaRequestTasks()
 
         # Persistent state, and the delivery of events.
@@ -311,6 +314,7 @@ class NodeComponents(NodeParts):
             page_config=lambda host: page_config(live.tree, gateway.address, worker, directory.nodes, host),
             admin=self.admin.api,
             remark=self.health.summary,
+            is_late=lambda: self.lag.seconds > PROBE_LAG_SECONDS,
             gateway=gateway,
         )
         self.reloader = SettingsReloader(self, source)

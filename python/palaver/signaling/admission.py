@@ -34,6 +34,9 @@ SHEDDING: Final = (
     "the event loop lags: statistics and traces are refused",
     "the event loop lags heavily: quality reports are refused, too",
 )
+CALM_UPDATES: Final = 200
+"""Number of consecutive measurements without lag, about 10 s, after which the end of load shedding is logged. The lag of an
+overloaded node crosses the limit every few seconds."""
 _IN_ROOM: Final = frozenset[State]({"joined"})
 _AUTHENTICATED: Final = frozenset[State]({"authed", "joined"})
 
@@ -174,6 +177,7 @@ class AdmissionController:
         "identity", "newcomer" (before authentication) or "shed" (overload)."""
         self.shedding = 0
         """Load-shedding level: 0 accepts all requests, 1 refuses statistics and traces, 2 also refuses quality reports."""
+        self._logged_shedding = self._calm_updates = 0
         self.overload: tuple[OverloadCause, ...] = ()
         """Reasons why new rooms must wait right now, in the order of OVERLOAD_LIMITS."""
         self.joins = JoinQueue()
@@ -250,8 +254,10 @@ class AdmissionController:
         """Set the overload level from the average lag of the event loop."""
         limit = self._settings.limits.shed_lag_ms / 1000
         level = 0 if seconds <= limit else 1 if seconds <= 2 * limit else 2
-        if level != self.shedding:
-            self.shedding = level
+        self.shedding = level
+        self._calm_updates = 0 if level else self._calm_updates + 1
+        if level > self._logged_shedding or (self._logged_shedding and self._calm_updates >= CALM_UPDATES):
+            self._logged_shedding = level
             log.warning(SHEDDING[level], extra={"lag_seconds": round(seconds, 3)})
 
     def update_pressure(self, now: float, measured: Mapping[OverloadCause, float]) -> None:

@@ -254,6 +254,11 @@ class SignalingPlane:
         self.media_reports = MediaEventHandler(self.sessions, self.streams, self.messages.received_lossy)
         auth.token_expiry.set_media_blocked = self.media_reports.set_blocked
 
+    @property
+    def offer_delay_seconds(self) -> float:
+        """Time for which offers wait for media nodes."""
+        return self._negotiation.delay_seconds(self.sessions.now())
+
     def update_pressure(self, pressure: NodePressure) -> None:
         """Decide from the waiting work whom to admit, and whether grace periods go on. Must precede each `sessions.advance`."""
         sessions, now = self.sessions, self.sessions.now()
@@ -271,7 +276,7 @@ class SignalingPlane:
         measured: dict[OverloadCause, float] = {
             "memory": pressure.memory,
             "requests": turns.delay_seconds,
-            "offers": self._negotiation.delay_seconds(now),
+            "offers": self.offer_delay_seconds,
             "takeover": now - self._recovered_at,
             "media_threads": float(pressure.is_media_overloaded),
         }

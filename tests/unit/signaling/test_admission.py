@@ -12,7 +12,7 @@ from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
 from harness.suites import slow
 from palaver.settings import LimitSettings
-from palaver.signaling.admission import RATE_CLASSES, SHED_AFTER_MS
+from palaver.signaling.admission import CALM_UPDATES, RATE_CLASSES, SHED_AFTER_MS, SHEDDING
 from palaver.signaling.message import RateLimitTable
 
 
@@ -244,6 +244,12 @@ def test_overload_sheds_statistics_first_then_quality_reports_and_never_signalin
     client = stage.enter("alice")
     stage.plane.admission.update_overload(lag)
     assert shed(client) == methods
+
+
+def test_load_shedding_that_comes_and_goes_is_logged_once(stage: Stage, caplog: pytest.LogCaptureFixture) -> None:
+    for lag in [LIMIT * 1.1, LIMIT * 0.9] * 20 + [0.0] * 2 * CALM_UPDATES:
+        stage.plane.admission.update_overload(lag)
+    assert caplog.messages == [SHEDDING[1], SHEDDING[0]]
 
 
 def test_requests_shed_under_overload_do_not_count_as_client_errors(stage: Stage, alice: Client) -> None:
