@@ -160,7 +160,7 @@ bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minute
 
 PAGE_BENCHES := gateway people rooms overload claims media small-calls networks regions calls livekit agents broadcasts cluster core start
 
-bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about an hour (needs root, ip, nft, chromium)
+bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about 90 minutes (needs root, ip, nft, node, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
@@ -196,7 +196,7 @@ bench-claims: $(VENV)/.release ## measure how many new rooms wait for a paused n
 bench-people: $(VENV)/.release ## measure the cost of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/people.py $(ARGS)
 
-bench-overload: $(VENV)/.release ## measure the loss of a busy node, a rush of calls, a full media thread and a stalled node (needs root, node, nats-server); ARGS=--write writes docs/internals/benchmarks.md
+bench-overload: $(VENV)/.release ## measure the loss of a busy node, a rush of calls, a full media thread and a stalled node (needs root, node, npm, nats-server); ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/overload.py $(ARGS)
 
 bench-agents: $(VENV)/.release ## measure a caller's silence after the worker of a voice agent is killed or frozen; ARGS=--write writes docs/internals/benchmarks.md

@@ -36,7 +36,7 @@ DURATIONS: Final = {
     "bench-livekit": Duration(2, 10),
     "bench-media": Duration(12, 40),
     "bench-networks": Duration(7, 25),
-    "bench-overload": Duration(10, 30),
+    "bench-overload": Duration(12, 35),
     "bench-people": Duration(3, 20),
     "bench-regions": Duration(3, 15),
     "bench-rooms": Duration(6, 25),

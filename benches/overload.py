@@ -9,13 +9,14 @@ A run is a case, optionally with a colon and variants that are separated by comm
 
 | case | what happens | variants |
 |---|---|---|
-| loss | one of three nodes fails at 60 % load | kill, freeze or restart; old-client, nats, workers, sfu |
-| rush | calls arrive at multiples of a node's capacity | 0.5, 1, 2, 4; old-client |
+| loss | one of three nodes fails at 60 % load | kill, freeze or restart; old-client or livekit; nats, workers, sfu |
+| rush | calls arrive at multiples of a node's capacity | 0.5, 1, 2, 4; old-client or livekit |
 | media | running calls need twice the CPU time that their media thread gets | |
 | stall | the event loop or the disk of one of two nodes stalls for 5 s | loop, fsync |
 
 A CPU quota makes the nodes small, which needs root, or a delegated cgroup of version 2. The people need Node.js. `--write`
-replaces only the rows that were measured, and leaves out a row if the generator or the machine was the limit.
+replaces only the rows that were measured, and leaves out a row if the generator or the machine was the limit. A table names
+the commit of its latest row, so measure all rows of a table at one commit.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ import overload_media
 import overload_rush
 from cpu_quota import MIN_CORES
 from loaded_node import print_progress
-from overload_lab import Installation, Result, Setup
+from overload_lab import CLIENTS, Installation, Result, Setup
 from page import BAR_MISSED, BENCHMARKS, ROOT, Check, Section, describe_origin, has_missed_bar, options, terminal_table
 from program import Skipped
 
@@ -52,17 +53,24 @@ class Case(NamedTuple):
     measure: Callable[[Setup, Sequence[str]], Iterator[Result]]
     variants: Collection[str]
     head: Sequence[str]
+    exclusive: Sequence[Collection[str]] = ()
+    """Groups of variants of which a run can have only one."""
 
 
 CASES: Final = {
-    "loss": Case(overload_loss.measure, overload_loss.VARIANTS, overload_loss.HEAD),
-    "rush": Case(overload_rush.measure, overload_rush.VARIANTS, overload_rush.HEAD),
+    "loss": Case(overload_loss.measure, overload_loss.VARIANTS, overload_loss.HEAD, overload_loss.EXCLUSIVE),
+    "rush": Case(overload_rush.measure, overload_rush.VARIANTS, overload_rush.HEAD, [CLIENTS]),
     "media": Case(overload_media.measure_full_thread, (), overload_media.MEDIA_HEAD),
     "stall": Case(overload_media.measure_stall, overload_media.STALL_VARIANTS, overload_media.STALL_HEAD),
 }
 ALL_RUNS: Final = (*(f"loss:{variant}" for variant in overload_loss.VARIANTS), "rush", "media", "stall")
 EARLIER_RUNS: Final = tuple(CASES)
 """Runs that are the default for an earlier release."""
+QUICK_RUNS: Final = (
+    *("loss:freeze,old-client,nats", "loss:workers", "loss:restart,sfu", "loss:livekit"),
+    *("rush:1,2", "media", "stall"),
+)
+"""Runs that are the default with `--quick`, which use the code of every variant once."""
 
 
 class Run(NamedTuple):
@@ -82,6 +90,9 @@ def parse_run(text: str) -> Run:
         if variant not in CASES[case].variants:
             known = ", ".join(CASES[case].variants) or "none"
             raise argparse.ArgumentTypeError(f"{variant!r} is not a variant of {case}, which has {known}")
+    for group in CASES[case].exclusive:
+        if len(conflicting := [variant for variant in variants if variant in group]) > 1:
+            raise argparse.ArgumentTypeError(f"{' and '.join(conflicting)} exclude each other")
     return Run(case, variants)
 
 
@@ -128,7 +139,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("runs", nargs="*", type=parse_run, metavar="CASE[:VARIANTS]", help="default: all")
     parser.add_argument("--earlier", metavar="PYTHON", help="measure the installation of this Python instead")
     parser.add_argument("--people", type=int, help="people at each node in `loss`; default: as many as make 60 %% load")
-    parser.add_argument("--cores", type=float, help="CPU quota of each event loop or media thread")
+    parser.add_argument("--cores", type=float, help="CPU quota of each event loop or media thread, except in `stall`")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="setting of the nodes")
     parser.add_argument("--callers", type=Path, default=ROOT / "target/release/palaver-callers", help="media clients")
     chosen = parser.parse_args()
@@ -150,7 +161,8 @@ def main() -> int:
     suffix = EARLIER_LABEL + installation.version if chosen.earlier else ""
     results: dict[str, list[Result]] = {}
     skipped = Skipped()
-    for run in chosen.runs or map(parse_run, EARLIER_RUNS if chosen.earlier else ALL_RUNS):
+    default_runs = QUICK_RUNS if chosen.quick else EARLIER_RUNS if chosen.earlier else ALL_RUNS
+    for run in chosen.runs or map(parse_run, default_runs):
         print_progress(str(run))
         with skipped.unless_possible(str(run)):
             for result in CASES[run.case].measure(setup, run.variants):

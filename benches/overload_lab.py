@@ -12,7 +12,7 @@ import sys
 import tarfile
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from io import BytesIO
 from itertools import count
@@ -29,6 +29,8 @@ from page import ROOT, Check
 from server import PEERS
 
 from harness.command import clean_environ
+from harness.earlier_release import RELEASE_0_4
+from harness.npm import installed
 from harness.operator import metrics
 from harness.process import NodeProcess
 from harness.settings import KEY_ID, SECRET
@@ -47,6 +49,8 @@ PROGRESS_SECONDS: Final = 5
 
 Media = Literal["none", "silent", "audio", "video"]
 """What people publish. `silent` negotiates audio and video with Chromium's offers, and sends no packets."""
+CLIENTS: Final = {"old-client": "clients of 0.4.0", "livekit": "LiveKit's clients"}
+"""Labels of the variants that replace the installation's browser client."""
 
 _crowds = count(1)
 
@@ -97,13 +101,26 @@ def temporary_folder(stack: ExitStack) -> Path:
     return Path(stack.enter_context(TemporaryDirectory(prefix="palaver-")))
 
 
-def client_of_commit(stack: ExitStack, commit: str) -> Path:
-    """Return a directory with the browser client of a commit. Raise CalledProcessError if the repository lacks the commit."""
-    packed = subprocess.check_output(["git", "archive", f"{commit}:python/palaver/http/static"], cwd=ROOT)
-    folder = temporary_folder(stack)
-    with tarfile.open(fileobj=BytesIO(packed)) as archive:
-        archive.extractall(folder, filter="data")
-    return folder
+def install_client(folder: Path, installation: Installation, variants: Collection[str]) -> tuple[str, Path]:
+    """Return the protocol and the path of the browser client that the variants ask for. `folder` takes its files."""
+    if "livekit" in variants:
+        if shutil.which("npm") is None:
+            raise OSError("npm is not installed")
+        return "livekit", installed("livekit-client/dist/livekit-client.esm.mjs", ROOT / "tests/harness/livekit")
+    if "old-client" in variants:
+        packed = subprocess.check_output(["git", "archive", f"{RELEASE_0_4}:python/palaver/http/static"], cwd=ROOT)
+        with tarfile.open(fileobj=BytesIO(packed)) as archive:
+            archive.extractall(folder, filter="data")
+    else:
+        for module in installation.client.glob("palaver*.js"):
+            shutil.copy(module, folder)
+    (folder / "package.json").write_text('{"type": "module"}')
+    return "palaver", folder
+
+
+def door_flags(variants: Collection[str]) -> list[str]:
+    """Return the flags that a node needs for the client that the variants ask for."""
+    return ["--set=doors.livekit=true"] if "livekit" in variants else []
 
 
 def threads_named(pid: int, prefix: str) -> list[int]:
@@ -203,7 +220,7 @@ class Presence(Struct, frozen=True, rename="camel"):
     seats_lost: int
     """Number of people whose session has ended, as they or others have seen."""
     bystanders: int
-    """Number of people who were not clients of the failed node."""
+    """Number of people who were not clients of the failed node. For LiveKit's clients, it was not their media node either."""
     disconnected: int
     """Number of bystanders whose socket was closed, by either side."""
     connections: int
@@ -226,16 +243,14 @@ class ShortCall(Struct, frozen=True, rename="camel"):
 
 
 class Crowd:
-    """Process of Node.js with people who use the browser client, which ends with the stack. `crowd.mjs` has the commands."""
+    """Process of Node.js with people who use a browser client, which ends with the stack. `crowd.mjs` has the commands."""
 
-    def __init__(self, stack: ExitStack, setup: Setup, media: Media, client: Path | None = None) -> None:
+    def __init__(self, stack: ExitStack, setup: Setup, media: Media, variants: Collection[str] = ()) -> None:
         folder = temporary_folder(stack)
-        for module in (client or setup.installation.client).glob("palaver*.js"):
-            shutil.copy(module, folder)
-        (folder / "package.json").write_text('{"type": "module"}')
+        protocol, client = install_client(folder, setup.installation, variants)
         (folder / "authority.pem").write_bytes(issue_certificate(stack).authority)
-        options = {"client": str(folder), "callers": str(setup.callers), "keyId": KEY_ID, "secret": SECRET}
-        options |= {"media": media, "name": f"crowd{next(_crowds)}"}
+        options = {"client": str(client), "callers": str(setup.callers), "keyId": KEY_ID, "secret": SECRET}
+        options |= {"protocol": protocol, "media": media, "name": f"crowd{next(_crowds)}"}
         self._process = subprocess.Popen(
             ["node", "--max-semi-space-size=64", CROWD, json.dumps(options)],  # fewer collections of young objects
             stdin=subprocess.PIPE,

@@ -14,6 +14,7 @@ from cpu_quota import CpuQuota
 from loaded_node import print_progress
 from overload_lab import (
     CALL_SIZE,
+    CLIENTS,
     Crowd,
     Monitor,
     Node,
@@ -21,7 +22,7 @@ from overload_lab import (
     Result,
     Setup,
     client_addresses,
-    client_of_commit,
+    door_flags,
     temporary_folder,
     threads_named,
     udp_ports,
@@ -30,7 +31,6 @@ from overload_lab import (
 from page import check_condition
 from room_nodes import IN_A_CLUSTER
 
-from harness.earlier_release import RELEASE_0_4
 from harness.nats import nats_server
 
 NODES: Final = 3
@@ -39,6 +39,10 @@ CORES: Final = 0.1
 LOAD: Final = 0.6
 """Share of its quota that an event loop uses before the failure."""
 LOAD_TOLERANCE: Final = 0.05
+PEOPLE_PER_CORE: Final = 6_000
+"""First guess of the number of people that make this load."""
+PEOPLE_WITH_MEDIA: Final = {"sfu": 100, "livekit": 40}
+"""Number of people at each node in the variants with peer connections. The generator cannot run enough of them for `LOAD`."""
 CALIBRATION_ROUNDS: Final = 5
 LOAD_SECONDS: Final = 5
 """Duration of a measurement of the load: two intervals of a quiet client's heartbeats."""
@@ -52,15 +56,14 @@ MAX_WATCH_SECONDS: Final = 60
 HEAD: Final = ("", "people", "load", "seats lost", "bystanders disconnected", "everybody back")
 FAILURES: Final = {"kill": "killed", "freeze": "frozen", "restart": "rolling restart"}
 CIRCUMSTANCES: Final = {
-    "old-client": "clients of 0.4.0",
+    **CLIENTS,
     "nats": "over NATS",
     "workers": "workers",
     "sfu": "with SFU connections",
 }
 VARIANTS: Final = FAILURES | CIRCUMSTANCES
-
-_calibrated: dict[tuple[bool, bool], int] = {}
-"""Number of calls that an earlier run has found, by whether it had SFU connections and NATS. Saves rounds of calibration."""
+EXCLUSIVE: Final = (FAILURES, CLIENTS, ("restart", "workers", "livekit"), ("sfu", "livekit"))
+"""Groups of variants of which a run can have only one. Workers and LiveKit's load balancer need a single, sudden failure."""
 
 
 class SmallCluster:
@@ -70,7 +73,7 @@ class SmallCluster:
         self._stack = stack
         self._cores = setup.cores or CORES
         self._has_gossip = "nats" not in variants
-        flags = [*IN_A_CLUSTER]
+        flags = [*IN_A_CLUSTER, *door_flags(variants)]
         if not self._has_gossip:
             flags.append(f"--set=cluster.nats={stack.enter_context(nats_server(temporary_folder(stack))).url}")
         if "workers" in variants:
@@ -116,16 +119,12 @@ class SmallCluster:
             wait_until_linked([node.running.http for node in self.nodes])
 
 
-def fill(cluster: SmallCluster, crowd: Crowd, setup: Setup, variants: Sequence[str]) -> float:
-    """Seat people until the event loops have the load `LOAD`, or as many as the setup names. Return the measured load."""
-    has_sfu = "sfu" in variants
-    kind = (has_sfu, "nats" in variants)
-    people = setup.people or (8 if setup.is_quick else None)
-    first_guess = round((300 if has_sfu else 1500) * (setup.cores or CORES) * NODES)
-    calls = NODES * people // CALL_SIZE if people else _calibrated.get(kind, first_guess)
+def fill(cluster: SmallCluster, crowd: Crowd, setup: Setup, people: int | None) -> float:
+    """Seat people until the event loops have the load `LOAD`, or `people` for each node. Return the measured load."""
+    calls = max(1, round(NODES * (people or PEOPLE_PER_CORE * (setup.cores or CORES)) / CALL_SIZE))
     for _ in range(CALIBRATION_ROUNDS):
         cluster.enforce_quotas(False)
-        crowd.seat(cluster.urls, calls, width=4 if has_sfu else 12)
+        crowd.seat(cluster.urls, calls, width=8)
         crowd.ask("chat", rate=calls * CALL_SIZE / CHAT_SECONDS)
         time.sleep(0.5)  # lets the nodes finish the work of the joins
         cluster.enforce_quotas(True)
@@ -133,11 +132,9 @@ def fill(cluster: SmallCluster, crowd: Crowd, setup: Setup, variants: Sequence[s
         monitor.wait(1 if setup.is_quick else LOAD_SECONDS)
         load = monitor.load()
         print_progress(f"  {calls * CALL_SIZE:,} people: load {load:.0%}")
-        _calibrated[kind] = calls
         if people or abs(load - LOAD) <= LOAD_TOLERANCE:
             break
-        # The load grows more slowly than the number of people, because a busy loop handles more messages in each turn.
-        calls = round(calls * min(3, (LOAD / load) ** 1.3))
+        calls = round(calls * min(3, LOAD / load))
     return load
 
 
@@ -160,13 +157,13 @@ def watch(cluster: SmallCluster, crowd: Crowd, monitor: Monitor, setup: Setup) -
 
 def measure(setup: Setup, variants: Sequence[str]) -> Iterator[Result]:
     failure = next((name for name in FAILURES if name in variants), "kill")
-    if failure == "restart" and "workers" in variants:
-        raise ValueError("a rolling restart needs several nodes, but the workers are those of one node")
+    media_people = [people for name, people in PEOPLE_WITH_MEDIA.items() if name in variants]
+    has_media = bool(media_people)
+    people = setup.people or (8 if setup.is_quick else min(media_people, default=None))
     with ExitStack() as stack:
-        client = client_of_commit(stack, RELEASE_0_4) if "old-client" in variants else None
         cluster = SmallCluster(stack, setup, variants)
-        crowd = Crowd(stack, setup, "silent" if "sfu" in variants else "none", client)
-        load = fill(cluster, crowd, setup, variants)
+        crowd = Crowd(stack, setup, "silent" if has_media else "none", variants)
+        load = fill(cluster, crowd, setup, people)
         if failure == "restart":
             crowd.mark()
             monitor = Monitor([crowd], cluster.quotas)
@@ -176,7 +173,7 @@ def measure(setup: Setup, variants: Sequence[str]) -> Iterator[Result]:
                 while not restart.done():
                     monitor.wait(0.5)
                     while ended_ports:
-                        crowd.ask("cutMedia", ports=[ended_ports.pop()])
+                        crowd.ask("cut", ports=[ended_ports.pop()])
                 restart.result()
         else:
             victim = cluster.quotas[-1]
@@ -185,10 +182,10 @@ def measure(setup: Setup, variants: Sequence[str]) -> Iterator[Result]:
             monitor = Monitor([crowd], cluster.quotas)
             os.kill(victim.thread, signal.SIGKILL if failure == "kill" else signal.SIGSTOP)
             victim.enforce(False)  # otherwise the kernel closes the sockets of the killed process slowly
-            crowd.ask("cutMedia", ports=ports)
+            crowd.ask("cut", ports=ports, urls=[node.url for node in cluster.nodes if node.pid == victim.thread])
         presence = watch(cluster, crowd, monitor, setup)
         doubts = monitor.doubts()
-    if not (setup.people or setup.is_quick) and abs(load - LOAD) > 2 * LOAD_TOLERANCE:
+    if not people and abs(load - LOAD) > 2 * LOAD_TOLERANCE:
         doubts.append(f"the load was {load:.0%} instead of {LOAD:.0%}")
     print_progress(
         f"  longest wait for a chat message {presence.longest_chat_wait:.1f} s, {presence.failed_chats} failed"

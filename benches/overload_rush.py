@@ -10,13 +10,13 @@ from typing import Final, NamedTuple
 
 from cpu_quota import CpuQuota
 from loaded_node import print_progress
-from overload_lab import CALL_SIZE, Crowd, Monitor, Node, Result, Setup, ShortCall, client_of_commit
+from overload_lab import CALL_SIZE, CLIENTS, Crowd, Monitor, Node, Result, Setup, ShortCall, door_flags
 from page import check_condition
-
-from harness.earlier_release import RELEASE_0_4
 
 CORES: Final = 0.1
 """Quota of the event loop."""
+LIVEKIT_CORES: Final = 0.2
+"""Quota for LiveKit's clients, whose calls cost more. With `CORES`, too few calls would be set up for a precise rate."""
 RUNNING_CALLS: Final = 5
 CHATS_PER_SECOND: Final = 2
 WARM_UP_CALLS: Final = 15
@@ -32,7 +32,7 @@ MIN_OFFERED_SHARE: Final = 0.95
 BARS: Final = {"0.5": 0.45, "1": 0.8, "2": 0.8, "4": 0.5}
 """Lowest acceptable rate of calls that are set up by the offered load, both as multiples of the capacity."""
 RECOVERY_BAR_SECONDS: Final = 10
-VARIANTS: Final = (*BARS, "old-client")
+VARIANTS: Final = (*BARS, *CLIENTS)
 HEAD: Final = (
     "offered ÷ capacity",
     "capacity, people/s",
@@ -71,16 +71,16 @@ def setup_seconds(call: ShortCall, now: float) -> float:
 class RushedNode:
     """Node with a quota and a few running calls, at which short calls arrive."""
 
-    def __init__(self, stack: ExitStack, setup: Setup, has_old_client: bool) -> None:
+    def __init__(self, stack: ExitStack, setup: Setup, variants: Sequence[str]) -> None:
         self._durations = QUICK if setup.is_quick else Durations()
-        node = Node(stack, setup, "a")
+        node = Node(stack, setup, "a", *door_flags(variants))
         self._urls = [node.url]
-        client = client_of_commit(stack, RELEASE_0_4) if has_old_client else None
-        self._crowd = Crowd(stack, setup, "silent", client)
+        self._crowd = Crowd(stack, setup, "silent", variants)
         self._crowd.seat(self._urls, 2 if setup.is_quick else WARM_UP_CALLS)
         self._crowd.seat(self._urls, 1 if setup.is_quick else RUNNING_CALLS)
         self._crowd.ask("chat", rate=CHATS_PER_SECOND)
-        self._quota = stack.enter_context(CpuQuota(node.pid, setup.cores or CORES))
+        cores = setup.cores or (LIVEKIT_CORES if "livekit" in variants else CORES)
+        self._quota = stack.enter_context(CpuQuota(node.pid, cores))
 
     def measure_capacity(self) -> float:
         """Return the number of calls per second that use up the quota."""
@@ -168,13 +168,12 @@ class RushedNode:
 
 
 def measure(setup: Setup, variants: Sequence[str]) -> Iterator[Result]:
-    has_old_client = "old-client" in variants
-    suffix = ", clients of 0.4.0" if has_old_client else ""
+    suffix = "".join(f", {label}" for name, label in CLIENTS.items() if name in variants)
     capacity = None
     with ExitStack() as stack:
         node = None
         for factor in [factor for factor in BARS if factor in variants] or BARS:
-            node = node or RushedNode(stack, setup, has_old_client)
+            node = node or RushedNode(stack, setup, variants)
             capacity = capacity or node.measure_capacity()
             yield node.offer(factor, capacity, suffix)
             if float(factor) > 1:  # the node may not have recovered

@@ -1,7 +1,7 @@
 /**
- * Many people in calls, each with Palaver's browser client, for `make bench-overload`. `benches/overload_crowd.py` starts this program.
+ * Many people in calls, each with a real browser client, for `make bench-overload`. `benches/overload_lab.py` starts this program.
  *
- *     node crowd.mjs '{"client": FOLDER, "callers": PROGRAM, "keyId": …, "secret": …, "media": …, "name": …}'
+ *     node crowd.mjs '{"protocol": …, "client": PATH, "callers": PATH, "keyId": …, "secret": …, "media": …, "name": …}'
  *
  * Each line of the input is a command, `[name, arguments]` in JSON, and gets one line as its reply. Times are seconds of the monotonic
  * clock, which the parent process reads too.
@@ -10,8 +10,8 @@
 import { createHmac } from "node:crypto";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Callers, Connection, newTrack, SendingConnection, SilentConnection } from "./peer_connection.mjs";
-import { Socket } from "./socket.mjs";
+import { Callers, Connection, SendingConnection, SilentConnection } from "./peer_connection.mjs";
+import { OPEN, Socket } from "./socket.mjs";
 
 const CALL_SIZE = 4;
 /** Time after which the people of a call give up unless everybody has all tracks, in seconds. */
@@ -30,35 +30,34 @@ const MEDIA = {
 };
 
 const options = JSON.parse(process.argv[2]);
-const { Palaver } = await import(`${options.client}/palaver.js`);
-const { MediaNodeCall } = await import(`${options.client}/palaver-media-node.js`);
 const { connection, sources } = MEDIA[options.media];
 const trackCount = Object.keys(sources).length;
 globalThis.RTCPeerConnection = connection;
 if (connection) Connection.callers = new Callers(options.callers);
+const Participant = await (await import(`./${options.protocol}_participant.mjs`)).load(options.client);
 
 const now = () => Number(process.hrtime.bigint()) / 1e9;
 const randomItem = (items) => items[Math.floor(Math.random() * items.length)];
 /** Number of times that each thing has happened since the last `takeEvents`, by its description. */
 let events = {};
-const record = (description) => void (events[description] = (events[description] ?? 0) + 1);
+/** URLs of the nodes that have failed, which a load balancer would avoid. */
+let failedUrls = [];
 
 function tokenFor(identity, room) {
   const encode = (part) => Buffer.from(JSON.stringify(part)).toString("base64url");
-  const claims = { iss: options.keyId, sub: identity, exp: Math.floor(Date.now() / 1000) + 3600, video: { room, roomJoin: true } };
+  const video = { room, roomJoin: true, canUpdateOwnMetadata: true };
+  const claims = { iss: options.keyId, sub: identity, exp: Math.floor(Date.now() / 1000) + 3600, video };
   const signed = `${encode({ alg: "HS256", typ: "JWT" })}.${encode(claims)}`;
   return `${signed}.${createHmac("sha256", options.secret).update(signed).digest("base64url")}`;
 }
 
-/** Participant who joins as the meeting page does, and publishes and receives all tracks. */
+/** Person who publishes and receives all tracks, and the record of what happens to the person. `participant` wraps the client. */
 class Person {
   static #count = 0;
 
   /** Sockets that may still be open. */
   sockets = [];
-  /** Peer id of the current session. */
-  peer = null;
-  call = null;
+  hasLeft = false;
   hasLostSeat = false;
   /** State at the last `mark`: the open socket, the peer connections, and whether the socket's node is the one that fails. */
   marked = { socket: null, connections: [], isHit: false };
@@ -66,36 +65,37 @@ class Person {
   awaySince = null;
   backAt = 0;
   longestAbsence = 0;
-  #producers = new Set();
-  #hasLeft = false;
 
-  constructor(url, meeting) {
+  constructor(meeting) {
     const number = ++Person.#count;
-    // A node limits the handshakes of each address.
+    const { room } = (this.meeting = meeting);
+    /** Local address of the person's sockets. A node limits the handshakes of each address. */
     this.address = `127.${1 + Math.floor(number / 62_500)}.${Math.floor(number / 250) % 250}.${1 + (number % 250)}`;
-    this.client = new Palaver(url, { WebSocket: Person.#socketClassOf(this) });
-    this.client.on("state", (change) => this.#onState(change));
-    this.client.on("peerLeft", ({ peer }) => meeting.onPeerLeft(peer));
-    const joining = this.client.join({ room: meeting.room, token: tokenFor(`${options.name}-${number}`, meeting.room), wait: true });
-    joining.then(() => connection && !this.#hasLeft && this.#startMedia(), () => {}); // `#onState` records the failure
-  }
-
-  static #socketClassOf(person) {
-    return function (url, protocols) {
-      const socket = new Socket(url, protocols, person.address);
-      person.sockets = [...person.sockets.filter(({ readyState }) => readyState <= 1), socket];
-      record("sockets");
-      return socket;
-    };
+    this.participant = new Participant(this, { room, token: tokenFor(`${options.name}-${number}`, room), sources });
   }
 
   /** Whether the person is in the room with all others, and receives all their tracks. */
   get isPresent() {
-    const { client, call, marked } = this;
-    if (client.state !== "joined" || client.peers.size < CALL_SIZE - 1 || (marked.isHit && marked.socket?.readyState === 1)) return false;
+    const { participant, marked } = this;
+    if (participant.peerCount < CALL_SIZE - 1 || (marked.isHit && marked.socket?.readyState === OPEN)) return false;
     if (!connection) return true;
     const works = ({ connectionState, cutAt }) => connectionState === "connected" && cutAt === null;
-    return this.#producers.size >= trackCount * (CALL_SIZE - 1) && call.connections.every(works);
+    return participant.trackCount >= trackCount * (CALL_SIZE - 1) && participant.connections.every(works);
+  }
+
+  get hasLostMediaNode() {
+    return this.marked.connections.some(({ cutAt }) => cutAt !== null);
+  }
+
+  openSocket(url, protocols) {
+    const socket = new Socket(url, protocols, this.address);
+    this.sockets = [...this.sockets.filter(({ readyState }) => readyState <= OPEN), socket];
+    this.record("sockets");
+    return socket;
+  }
+
+  record(description) {
+    if (!this.hasLeft) events[description] = (events[description] ?? 0) + 1;
   }
 
   checkPresence(time) {
@@ -106,32 +106,9 @@ class Person {
     this.awaySince = this.isPresent ? null : this.awaySince ?? time;
   }
 
-  async leave() {
-    this.#hasLeft = true;
-    await this.client.leave();
-    this.call?.close();
-  }
-
-  #onState({ state, error, resumed }) {
-    if (this.#hasLeft) return;
-    if (state === "joined") {
-      if (this.peer !== null) record(resumed ? "resumed" : "joined anew");
-      this.hasLostSeat ||= this.peer !== null && !resumed;
-      this.peer = this.client.you.id;
-    } else if (error) record(`${state}: ${error.reason} ${error.status ?? error.code ?? ""}`.trim());
-    this.hasLostSeat ||= state === "closed";
-  }
-
-  #startMedia() {
-    this.call = new MediaNodeCall(this.client);
-    this.call.on("track", ({ producer }) => this.#producers.add(producer));
-    this.call.on("trackEnded", ({ producer }) => this.#producers.delete(producer));
-    this.call.on("problem", ({ error }) => {
-      if (!error.reason) throw error; // a fault of the client or of a stand-in, which would falsify the figures
-      if (!this.#hasLeft) record(`media problem: ${error.reason === "bad_sdp" ? error.message : error.reason}`);
-    });
-    this.call.start();
-    void this.call.publish(Object.fromEntries(Object.entries(sources).map(([source, kind]) => [source, newTrack(kind)])));
+  leave() {
+    this.hasLeft = true;
+    return this.participant.leave();
   }
 }
 
@@ -151,8 +128,15 @@ class Meeting {
   settled = new Promise((resolve) => (this.#settle = resolve));
 
   constructor(urls) {
-    this.people = Array.from({ length: CALL_SIZE }, () => new Person(urls[Meeting.#nextUrl++ % urls.length], this));
+    this.urls = urls;
+    this.people = Array.from({ length: CALL_SIZE }, () => new Person(this));
     Meeting.pending.add(this);
+  }
+
+  /** Return the URL of the next node in turn. */
+  nextUrl() {
+    const urls = this.urls.filter((url) => !failedUrls.includes(url));
+    return urls[Meeting.#nextUrl++ % urls.length];
   }
 
   checkSetup(time) {
@@ -164,7 +148,7 @@ class Meeting {
   }
 
   onPeerLeft(peer) {
-    for (const person of this.people) person.hasLostSeat ||= person.peer === peer;
+    for (const person of this.people) person.hasLostSeat ||= person.participant.peer === peer;
   }
 
   leave() {
@@ -205,9 +189,9 @@ async function startShortCall(urls) {
 }
 
 /** Send a chat message, and return whether the room's owner has confirmed the message. */
-async function say({ client }) {
+async function say({ participant }) {
   const [sentAt, totals] = [now(), chat];
-  const isConfirmed = await client.say("Can you hear me?").then(() => true, () => false);
+  const isConfirmed = await participant.say().then(() => true, () => false);
   totals.longestWait = Math.max(totals.longestWait, now() - sentAt);
   totals.failed += Number(!isConfirmed);
   return isConfirmed;
@@ -275,28 +259,29 @@ const commands = {
     const hit = new Set(addresses);
     chat = { longestWait: 0, failed: 0 };
     for (const person of runningPeople()) {
-      const socket = person.sockets.find(({ readyState }) => readyState === 1);
-      person.marked = { socket, connections: person.call?.connections ?? [], isHit: hit.has(person.address) };
+      const socket = person.sockets.find(({ readyState }) => readyState === OPEN);
+      person.marked = { socket, connections: person.participant.connections, isHit: hit.has(person.address) };
       Object.assign(person, { hasLostSeat: false, backAt: 0, longestAbsence: 0 });
     }
   },
 
-  /** Tell the peer connections of a media node that the node has failed. */
-  cutMedia({ ports }) {
-    for (const { call } of runningPeople()) for (const pc of call?.connections ?? []) if (ports.includes(pc.remotePort)) pc.cut();
+  /** Tell the peer connections at the UDP `ports` that their node has failed, and the load balancer that the nodes at `urls` have. */
+  cut({ ports, urls = [] }) {
+    failedUrls = urls;
+    for (const { participant } of runningPeople()) for (const pc of participant.connections) if (ports.includes(pc.remotePort)) pc.cut();
   },
 
   /** Return what has happened to the running calls since `mark`. */
   presence() {
     const people = runningPeople();
-    const bystanders = people.filter(({ marked }) => !marked.isHit);
+    const bystanders = people.filter((person) => !person.marked.isHit && !(options.protocol === "livekit" && person.hasLostMediaNode));
     const connections = people.flatMap(({ marked }) => marked.connections).filter(({ cutAt }) => cutAt === null);
     return {
       people: people.length,
       away: people.filter(({ isPresent }) => !isPresent).length,
       seatsLost: people.filter(({ hasLostSeat }) => hasLostSeat).length,
       bystanders: bystanders.length,
-      disconnected: bystanders.filter(({ marked }) => marked.socket?.readyState !== 1).length,
+      disconnected: bystanders.filter(({ marked }) => marked.socket?.readyState !== OPEN).length,
       connections: connections.length,
       connectionsLost: connections.filter(({ connectionState }) => connectionState === "closed").length,
       backAt: people.reduce((latest, { backAt }) => Math.max(latest, backAt), 0),
@@ -320,9 +305,8 @@ const commands = {
 
   /** Return the events and the longest delay of the generator, in seconds, since the previous call. */
   takeEvents() {
-    const taken = { events, lag: Math.max(lag, (Connection.callers?.longestWaitMs ?? 0) / 1000) };
+    const taken = { events, lag };
     [events, lag] = [{}, 0];
-    if (connection) Connection.callers.longestWaitMs = 0;
     return taken;
   },
 };

@@ -10,7 +10,7 @@
  */
 
 import { spawn } from "node:child_process";
-import { randomBytes, randomInt } from "node:crypto";
+import { randomBytes, randomInt, randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 
@@ -27,12 +27,31 @@ const midsOf = (sdp) => [...sdp.matchAll(/^a=mid:(\S+)/gm)].map(([, mid]) => mid
 /** Return a description that has one media section, with another `mid`. */
 const withMid = (sdp, mid) => sdp.replace(/^(a=mid:|a=group:BUNDLE ).*/gm, (_, name) => name + mid);
 
-export const newTrack = (kind) => ({ kind, enabled: true, getSettings: () => ({}), addEventListener() {}, removeEventListener() {} });
+/** Stand-in for `MediaStreamTrack`. */
+export class Track {
+  id = randomUUID();
+  enabled = true;
+  readyState = "live";
+
+  constructor(kind) {
+    this.kind = kind;
+  }
+
+  getSettings() {
+    return this.kind === "video" ? { width: 1280, height: 720 } : {};
+  }
+
+  getConstraints() {
+    return {};
+  }
+
+  stop() {}
+  addEventListener() {}
+  removeEventListener() {}
+}
 
 /** Process of `palaver-callers`, which answers commands in order. */
 export class Callers {
-  /** Longest wait for an answer since the owner has reset this field, in ms. */
-  longestWaitMs = 0;
   #process;
   #waiting = [];
 
@@ -42,8 +61,7 @@ export class Callers {
       throw new Error(`palaver-callers has ended with ${code}`);
     });
     createInterface({ input: this.#process.stdout }).on("line", (line) => {
-      const { resolve, reject, askedAt } = this.#waiting.shift();
-      this.longestWaitMs = Math.max(this.longestWaitMs, performance.now() - askedAt);
+      const { resolve, reject } = this.#waiting.shift();
       if (line.startsWith("ok")) resolve(line.slice(3).replaceAll("\t", "\r\n"));
       else reject(new Error(`palaver-callers: ${line}`));
     });
@@ -55,7 +73,7 @@ export class Callers {
 
   ask(...words) {
     this.#process.stdin.write(`${words.join(" ").replaceAll("\r\n", "\t")}\n`);
-    return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject, askedAt: performance.now() }));
+    return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
   }
 }
 
@@ -75,8 +93,9 @@ export class Connection {
   remotePort = 0;
   /** Time at which the media node has failed, in ms, or null. */
   cutAt = null;
+  hasDataChannel = false;
   #transceivers = [];
-  /** Second fingerprint (RFC 8122 § 5). All callers share a certificate, but a node tells a new connection from an ICE restart by that. */
+  /** Additional fingerprint (RFC 8122 § 5), by which a node tells a new connection from an ICE restart. Callers share a certificate. */
   #ownFingerprint = `a=fingerprint:sha-256 ${randomBytes(32).toString("hex").toUpperCase().match(/../g).join(":")}`;
 
   addTransceiver(trackOrKind, { direction, sendEncodings = [] }) {
@@ -86,10 +105,12 @@ export class Connection {
       track,
       getParameters: () => ({ encodings: encodings.map((encoding) => ({ ...encoding })) }),
       setParameters: async (parameters) => void (encodings = parameters.encodings),
+      getStats: async () => new Map(),
       replaceTrack: async (next) => void (sender.track = next),
     };
     const getSynchronizationSources = () => (direction === "recvonly" && this.remotePort ? [{ timestamp: this.#receivedAt }] : []);
-    const transceiver = { mid: null, direction, sender, receiver: { track: newTrack(track?.kind ?? trackOrKind), getSynchronizationSources } };
+    const receiver = { track: new Track(track?.kind ?? trackOrKind), getSynchronizationSources };
+    const transceiver = { mid: null, direction, sender, receiver };
     this.#transceivers.push(transceiver);
     return transceiver;
   }
@@ -107,9 +128,17 @@ export class Connection {
   }
 
   createDataChannel() {
-    this.wantsDataSection = true;
-    return { readyState: "connecting", close() {} };
+    this.hasDataChannel = true;
+    return Object.assign(new EventTarget(), { readyState: "connecting", close() {} });
   }
+
+  get iceConnectionState() {
+    return this.connectionState;
+  }
+
+  async addIceCandidate() {}
+  setConfiguration() {}
+  getConfiguration() {}
 
   async getStats() {
     return new Map([["pair", { type: "candidate-pair", bytesReceived: this.#receivedAt }]]);
@@ -121,7 +150,7 @@ export class Connection {
 
   async createOffer() {
     const sdp = await this.offer(this.#transceivers.filter(({ mid }) => mid === null));
-    return { type: "offer", sdp: sdp.replace(/^a=fingerprint:.*/gm, `$&\r\n${this.#ownFingerprint}`) };
+    return { type: "offer", sdp: sdp.replace(/^a=fingerprint:.*/gm, `${this.#ownFingerprint}\r\n$&`) }; // livekit-client keeps the last
   }
 
   async setLocalDescription(description) {
@@ -134,7 +163,7 @@ export class Connection {
     if (this.signalingState === "closed") return;
     this.signalingState = "stable";
     await this.accept(description.sdp);
-    this.remoteDescription = this.currentRemoteDescription = { type: "answer" };
+    this.remoteDescription = this.currentRemoteDescription = description;
     this.remotePort ||= Number(/^a=candidate:\S+ \d+ udp \d+ \S+ (\d+)/im.exec(description.sdp)[1]);
     if (this.connectionState === "new") this.#setState("connected");
   }
@@ -161,27 +190,30 @@ export class Connection {
 export class SilentConnection extends Connection {
   #sections = [];
   #version = 0;
+  #dataMid = null;
   /** Offer of the caller that does ICE and DTLS for this connection. The node sees only its credentials. */
   #callerOffer = null;
 
   async offer(added) {
     this.#callerOffer ??= await Connection.callers.ask("offer", this.number, "receive", "audio");
-    for (const transceiver of added) transceiver.mid = this.#addSection(sectionOf(transceiver.receiver.track.kind, transceiver.direction));
-    if (this.wantsDataSection) this.#addSection(sectionOf("application"));
-    this.wantsDataSection = false;
+    for (const transceiver of added) {
+      const { direction, sender, receiver } = transceiver;
+      transceiver.mid = this.#addSection(sectionOf(receiver.track.kind, direction), sender.track?.id);
+    }
+    if (this.hasDataChannel) this.#dataMid ??= this.#addSection(sectionOf("application"));
     const session = SESSION.replace(/^o=- \d+ \d+/m, `o=- ${this.number} ${++this.#version}`);
     return session.replace(/BUNDLE.*/, `BUNDLE ${[...this.#sections.keys()].join(" ")}`) + this.#sections.join("");
   }
 
   /** Append a media section, and return its `mid`. */
-  #addSection(template) {
+  #addSection(template, trackId = randomUUID()) {
     const mid = String(this.#sections.length);
     const ssrc = randomInt(1, 2 ** 32);
     this.#sections.push(template
       .replace(CREDENTIALS, (_, name) => lineOf(this.#callerOffer, name))
       .replace(/^a=mid:.*/m, `a=mid:${mid}`)
       .replace(/^a=ssrc:\d+/gm, `a=ssrc:${ssrc}`)
-      .replace(/msid:- .*/g, `msid:- track-${ssrc}`));
+      .replace(/msid:- .*/g, `msid:- ${trackId}`));
     return mid;
   }
 

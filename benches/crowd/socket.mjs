@@ -1,9 +1,9 @@
-/** WebSocket client over TLS (RFC 6455) with the part of the browser's interface that Palaver's client uses, at little CPU time. */
+/** WebSocket client over TLS (RFC 6455) with the part of the browser's interface that the clients use, at little CPU time. */
 
 import { connect, createSecureContext } from "node:tls";
 
-const [CONNECTING, OPEN, CLOSED] = [0, 1, 3];
-const [TEXT, CLOSE, PING, PONG] = [1, 8, 9, 10];
+export const [CONNECTING, OPEN, CLOSED] = [0, 1, 3];
+const [TEXT, BINARY, CLOSE, PING, PONG] = [1, 2, 8, 9, 10];
 const ABNORMAL_CLOSURE = 1006;
 const NO_STATUS = 1005;
 /** Context that trusts no issuer. The nodes are the benchmark's own, and checking a certificate costs more than the handshake. */
@@ -18,6 +18,7 @@ export class Socket {
   onclose = null;
   onerror = null;
   #stream;
+  #listeners = [];
   /** Start of a frame or of the HTTP response whose end has not arrived. */
   #partial = null;
 
@@ -36,13 +37,24 @@ export class Socket {
       "Upgrade: websocket",
       "Sec-WebSocket-Version: 13",
       "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==",
-      `Sec-WebSocket-Protocol: ${[protocols].flat().join(", ")}`,
+      ...protocols.map((protocol) => `Sec-WebSocket-Protocol: ${protocol}`),
     ];
     this.#stream.write(`${headers.join("\r\n")}\r\n\r\n`);
   }
 
-  send(text) {
-    if (this.readyState === OPEN) this.#sendFrame(TEXT, text);
+  /** Add a listener of `close` or `error`. */
+  addEventListener(type, listener) {
+    this.#listeners.push({ type, listener });
+  }
+
+  removeEventListener(type, listener) {
+    this.#listeners = this.#listeners.filter((entry) => entry.type !== type || entry.listener !== listener);
+  }
+
+  send(data) {
+    if (this.readyState !== OPEN) return;
+    if (typeof data === "string") this.#sendFrame(TEXT, data);
+    else this.#sendFrame(BINARY, new Uint8Array(data));
   }
 
   close(code = 1000) {
@@ -62,7 +74,7 @@ export class Socket {
     if (lengthBytes === 2) frame.writeUInt16BE(length, 2);
     if (lengthBytes === 8) frame.writeUInt32BE(length, 6);
     if (opcode === TEXT) frame.write(payload, start);
-    else payload.copy(frame, start);
+    else frame.set(payload, start);
     this.#stream.write(frame);
   }
 
@@ -93,10 +105,12 @@ export class Socket {
     const shortLength = data[offset + 1];
     const start = offset + (shortLength === 127 ? 10 : shortLength === 126 ? 4 : 2);
     if (start > data.length) return null;
-    const end = start + (shortLength === 127 ? data.readUInt32BE(start - 4) : shortLength === 126 ? data.readUInt16BE(start - 2) : shortLength);
+    const length = shortLength === 127 ? data.readUInt32BE(start - 4) : shortLength === 126 ? data.readUInt16BE(start - 2) : shortLength;
+    const end = start + length;
     if (end > data.length) return null;
     const opcode = data[offset] & 0x0f;
     if (opcode === TEXT) this.onmessage?.({ data: data.toString("utf8", start, end) });
+    else if (opcode === BINARY) this.onmessage?.({ data: new Uint8Array(data.subarray(start, end)).buffer });
     else if (opcode === PING) this.#sendFrame(PONG, data.subarray(start, end));
     else if (opcode === CLOSE) {
       const reasonStart = Math.min(start + 2, end);
@@ -108,9 +122,18 @@ export class Socket {
 
   #finish(code, reason = "") {
     if (this.readyState === CLOSED) return;
-    if (this.readyState === OPEN) this.#stream.destroySoon();
+    const wasOpen = this.readyState === OPEN;
+    if (wasOpen) this.#stream.destroySoon();
     else this.#stream.destroy();
     this.readyState = CLOSED;
-    setImmediate(() => this.onclose?.({ code, reason }));
+    setImmediate(() => {
+      if (!wasOpen) this.#dispatch({ type: "error" });
+      this.#dispatch({ type: "close", code, reason, wasClean: code !== ABNORMAL_CLOSURE });
+    });
+  }
+
+  #dispatch(event) {
+    this[`on${event.type}`]?.(event);
+    for (const { type, listener } of this.#listeners) if (type === event.type) listener(event);
   }
 }
