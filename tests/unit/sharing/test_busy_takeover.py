@@ -61,6 +61,18 @@ def test_takeover_restores_few_rooms_per_turn_and_ends_with_all_rooms_replicated
         assert sender.closed is receiver.closed is None
 
 
+def test_changed_rooms_that_have_lost_their_replica_are_replicated_over_several_turns(calls):
+    cluster, sender = calls.cluster, calls.cluster.nodes["a"].router.replica_sender
+    lost = [room for room in calls.rooms if cluster.successor(room) == "b"]
+    for room in cluster.nodes["a"].plane.sessions.rooms.values():
+        room.mark_changed("")  # as by the disconnection of a client of the lost node
+    cluster.network.kill(cluster.nodes["b"].member)
+    cluster.pump()
+    cluster.kill("b")
+    assert sum(sender.holder(room) is not None for room in lost) < len(lost) / 2
+    calls.advance_until(lambda: all(cluster.nodes["c"].router.replicas.get(room) for room in calls.rooms))
+
+
 def test_room_that_somebody_waits_for_is_restored_first(calls):
     calls.cluster.kill("a")
     calls.advance_until(lambda: calls.restored)

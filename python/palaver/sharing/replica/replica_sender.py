@@ -217,6 +217,7 @@ class ReplicaSender:
         self._relays = {member: relays for member, relays in self._relays.items() if member in members}
         self.confirmations.set_members(members)
         awaited = {room for room, _ in (*self.confirmations.waiting, *self.confirmations.unwritten)}
+        unreplicated = set()
         for room in [*self._sessions.rooms.values()]:
             state = self._states.get(room.id)
             if room.id in awaited or room.id in self._transfers or (state is not None and state.former_successors):
@@ -224,8 +225,11 @@ class ReplicaSender:
                 continue
             if state is not None and state.successor not in members:
                 self._stop_following(room)
+                unreplicated.add(room.id)
             if self.next_successor(room.id) != self.successor(room.id):
                 self.begin_in_background(room.id)
+        # A change, such as the loss of the member's clients, would make `queue_changes` send a complete replica at once.
+        self._changed[:] = [room for room in self._changed if room in self._states or room not in unreplicated]
         self._schedule_slice()
         if self._changed:  # not at the next tick, because a room without a replica is lost if this node fails
             self._send_soon()
