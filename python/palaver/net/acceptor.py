@@ -58,6 +58,51 @@ class _AcceptedIpv6Socket(_AcceptedSocket):
 _SOCKET_CLASSES: Final = {kind.family: kind for kind in (_AcceptedIpv4Socket, _AcceptedIpv6Socket)}
 
 
+class AcceptPace:
+    """Number of connections to accept in each iteration of the event loop, which adapts to the length of the iterations.
+
+    The caller must follow each `begin_turn` with `record_empty` or `record_backlog`, unless it stops accepting.
+    """
+
+    def __init__(self) -> None:
+        self.is_busy = False
+        """Whether the process has more work than it can do, so that new connections get a smaller part of its time."""
+        self._accepts_per_turn = FIRST_ACCEPTS_PER_TURN
+        self._left_backlog_at: float | None = None
+        """Start of the latest iteration, if that iteration has left connections waiting."""
+        self._has_left_backlog = self._has_caught_up = False
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the connections that are accepted now have waited for at least one iteration of the event loop."""
+        return self._left_backlog_at is not None
+
+    def begin_turn(self, now: float) -> int:
+        """Return how many connections to accept now: fewer after a long iteration, and more after a short one."""
+        if self._left_backlog_at is None:
+            return self._accepts_per_turn
+        if now - self._left_backlog_at > (BUSY_TURN_SECONDS if self.is_busy else TURN_SECONDS):
+            self._accepts_per_turn = max(MIN_ACCEPTS_PER_TURN, self._accepts_per_turn * 2 // 3)
+        else:
+            self._accepts_per_turn = min(MAX_ACCEPTS_PER_TURN, self._accepts_per_turn * 5 // 4 + 1)
+        return self._accepts_per_turn
+
+    def record_empty(self, accepted: int) -> None:
+        """Record that no connection waits any more, after this iteration has `accepted` some."""
+        self._left_backlog_at, self._has_caught_up = None, True
+        self._accepts_per_turn = max(accepted, FIRST_ACCEPTS_PER_TURN)
+
+    def record_backlog(self, began: float) -> None:
+        """Record that the iteration which `began` at this time has accepted as many connections as it may."""
+        self._left_backlog_at, self._has_left_backlog = began, True
+
+    def take_backlog(self) -> bool:
+        """Return whether connections have waited in the kernel all the time since the previous call."""
+        has_backlog = self._has_left_backlog and not self._has_caught_up
+        self._has_left_backlog = self._has_caught_up = False
+        return has_backlog
+
+
 class Acceptor:
     """Listener at one or several addresses. Calls `on_accept(socket, address)` for each connection on the event loop.
 
@@ -82,23 +127,7 @@ class Acceptor:
         self._retry_timer: asyncio.TimerHandle | None = None
         self.pauses = 0
         """Number of times that accepting was paused."""
-        self.is_busy = False
-        """Whether the process has more work than it can do, so that new connections get a smaller part of its time."""
-        self._accepts_per_turn = FIRST_ACCEPTS_PER_TURN
-        self._left_backlog_at: float | None = None
-        """Time of the latest call of `_accept`, if that call has left connections waiting."""
-        self._has_left_backlog = self._has_caught_up = False
-
-    @property
-    def is_behind(self) -> bool:
-        """Whether the connections that are accepted now have waited for at least one iteration of the event loop."""
-        return self._left_backlog_at is not None
-
-    def take_backlog(self) -> bool:
-        """Return whether connections have waited in the kernel all the time since the previous call."""
-        has_backlog = self._has_left_backlog and not self._has_caught_up
-        self._has_left_backlog = self._has_caught_up = False
-        return has_backlog
+        self.pace = AcceptPace()
 
     @property
     def paused(self) -> bool:
@@ -146,16 +175,14 @@ class Acceptor:
         family = listener.family
         kind = _SOCKET_CLASSES[family]
         began = time.monotonic()
-        self._adapt_pace(began)
-        accepted = 0
+        accepted, allowed = 0, min(self.pace.begin_turn(began), self.max_accepts_per_turn)
         for _ in range(BACKLOG):
-            if accepted >= min(self._accepts_per_turn, self.max_accepts_per_turn):
+            if accepted >= allowed:
                 break
             try:
                 descriptor, address = listener._accept()  # type: ignore[attr-defined]  # `accept` would create a socket object
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
-                self._left_backlog_at, self._has_caught_up = None, True
-                self._accepts_per_turn = max(accepted, FIRST_ACCEPTS_PER_TURN)
+                self.pace.record_empty(accepted)
                 return
             except OSError as error:
                 if error.errno not in _EXHAUSTED:
@@ -171,20 +198,11 @@ class Acceptor:
             if descriptor >= ceiling:
                 self._handle_exhaustion()
                 return
-        self._left_backlog_at, self._has_left_backlog = began, True
+        self.pace.record_backlog(began)
 
     def _finish_at_once(self, client: socket.socket) -> bool:
         """Return whether a new connection needs no further work. It is then closed, and does not count against the pace."""
-        return self.is_behind and self._is_abandoned(client)
-
-    def _adapt_pace(self, now: float) -> None:
-        """Accept fewer connections after a long iteration of the event loop, and more after a short one."""
-        if self._left_backlog_at is None:
-            return
-        if now - self._left_backlog_at > (BUSY_TURN_SECONDS if self.is_busy else TURN_SECONDS):
-            self._accepts_per_turn = max(MIN_ACCEPTS_PER_TURN, self._accepts_per_turn * 2 // 3)
-        else:
-            self._accepts_per_turn = min(MAX_ACCEPTS_PER_TURN, self._accepts_per_turn * 5 // 4 + 1)
+        return self.pace.is_behind and self._is_abandoned(client)
 
     def _handle_exhaustion(self) -> None:
         """Free a file descriptor, or else pause until one is free."""

@@ -17,6 +17,7 @@ from palaver.signaling.plane import NodePressure
 
 if TYPE_CHECKING:
     from palaver.node.parts import NodeParts
+    from palaver.sharing.roster import NodeRoster
 
 SAMPLE_SECONDS: Final = 1.0
 """Interval at which CPU times and the counters of the media engine are read, in seconds."""
@@ -78,6 +79,35 @@ def media_causes(before: Totals, after: Totals) -> list[ReportedCause]:
     return causes
 
 
+def measure_pressure(
+    roster: NodeRoster | None,
+    *,
+    elapsed: float,
+    has_waiting_connections: bool,
+    is_media_overloaded: bool,
+    memory: float,
+) -> NodePressure:
+    """Combine a node's own measurements with those of its members.
+
+    `elapsed` is the time since the previous tick of the node's timer, in seconds. A node without a cluster has no `roster`.
+    """
+    has_lost_node = does_member_delay = False
+    if roster is not None:
+        statuses = roster.statuses.values()
+        media = [status.is_media_overloaded for status in statuses if status.media_capacity]
+        is_media_overloaded = bool(media) and all(media)
+        has_lost_node = roster.clock() < roster.disconnects_until + RESUMING_SECONDS
+        does_member_delay = any(status.delays_resumes for status in statuses)
+    return NodePressure(
+        is_late=elapsed >= LATE_SECONDS,
+        has_waiting_connections=has_waiting_connections,
+        has_lost_node=has_lost_node,
+        does_member_delay_resumes=does_member_delay,
+        is_media_overloaded=is_media_overloaded,
+        memory=memory,
+    )
+
+
 class LoadSampler:
     """Source of a node's load. Must be created after the node has started, and be used only on the thread of its event loop."""
 
@@ -135,20 +165,11 @@ class LoadSampler:
 
     def _pressure(self, elapsed: float) -> NodePressure:
         node = self._node
-        is_media_overloaded, has_lost_node, does_member_delay = self._totals.is_media_overloaded, False, False
-        if node.rooms is not None:
-            roster = node.rooms.router.roster
-            statuses = roster.statuses.values()
-            media = [status.is_media_overloaded for status in statuses if status.media_capacity]
-            is_media_overloaded = bool(media) and all(media)
-            has_lost_node = time.monotonic() < roster.disconnects_until + RESUMING_SECONDS
-            does_member_delay = any(status.delays_resumes for status in statuses)
-        return NodePressure(
-            is_late=elapsed >= LATE_SECONDS,
+        return measure_pressure(
+            None if node.rooms is None else node.rooms.router.roster,
+            elapsed=elapsed,
             has_waiting_connections=node.gateway.take_backlog(),
-            has_lost_node=has_lost_node,
-            does_member_delay_resumes=does_member_delay,
-            is_media_overloaded=is_media_overloaded,
+            is_media_overloaded=self._totals.is_media_overloaded,
             memory=node.load.shares["memory"],
         )
 
