@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from harness.memory_links import MemoryNetwork
 from harness.plane import Client, Stage, make_plane
 from harness.simulated_media import SimulatedMediaNode, VirtualFuture, run_coroutine
-from harness.virtual_time import VirtualTime
+from harness.virtual_time import Processor, VirtualTime
 from palaver.ledger import MemoryBanStorage
 from palaver.links.port import SIGN_OF_LIFE_SECONDS, NodeIncarnation
 from palaver.node.wiring import ClusterRoomDirectory
@@ -41,10 +41,10 @@ class Node:
     """One process of a node."""
 
     def __init__(self, stage: Cluster, name: str, life: int) -> None:
-        clock = stage.clock
+        clock = self.clock = stage.clock_at(name)
         self.name = name
         self.connections = count(life * 1_000_000 + 1)
-        links = stage.network.join(_id(name), life)
+        links = self.memory_links = stage.network.join(_id(name), life)
         self.member: NodeIncarnation = links.me
         self.runs = True
         self.is_loop_stalled = False
@@ -82,7 +82,7 @@ class Node:
             media=media_nodes,
             spawn=stage.spawn,
             turns=TurnScheduler(
-                self._count_step,
+                self._read_work_clock,
                 lambda call: clock.later(stage.turn_seconds, call),
                 lambda: self.runs and self.forwarding.may_read(),
             ),
@@ -116,17 +116,17 @@ class Node:
         """Client input received while `RoomRouter.may_read` returned False."""
         self._waiting: list[Callable[[], object]] = []
         self._stage = stage
-        self._clock = clock
         self._tick()
 
-    def _count_step(self) -> float:
+    def _read_work_clock(self) -> float:
+        """Return the time by which the node measures the shares of a turn."""
         self._work_seconds += self._stage.step_seconds
         return self._work_seconds
 
     def write_later(self, send: Callable[[], object]) -> None:
         """Send a message at the end of the event loop's iteration."""
         self._waiting.append(send)
-        self._clock.later(0, self.write)
+        self.clock.later(0, self.write)
 
     def write(self) -> None:
         """Flush messages to clients, as the gateway does: only after replication, and never after the process was killed."""
@@ -154,7 +154,7 @@ class Node:
                 there.plane.messages.connected(client, arrived.session, arrived.last_seq, arrived.room)
                 there.plane.messages.received_together(client, messages)
 
-        self._clock.later(0, arrive)
+        self.clock.later(0, arrive)
         return True
 
     def receive_input(self, what: Callable[[], None]) -> None:
@@ -180,10 +180,10 @@ class Node:
             if self.pressure is not None:
                 self.plane.update_pressure(self.pressure)
             if self.router.may_read():
-                self.plane.sessions.advance(self._clock.now)
+                self.plane.sessions.advance(self.clock.now)
                 self.plane.messages.finish_waiting_joins()
             self.router.tick()
-            self._clock.later(self._stage.tick, self._tick)
+            self.clock.later(self._stage.tick, self._tick)
 
 
 class ClusterClient(Client):
@@ -268,12 +268,14 @@ class Cluster(Stage):
     """Cluster whose links have no delay, so that `call` returns with the reply. `plane` belongs to the first node."""
 
     client = ClusterClient
+    node_class = Node
     delay = (0.0, 0.0)
     """Range of the packet delay between nodes, in seconds."""
     tick = 0.05
     """Interval at which nodes handle deadlines, in seconds."""
     step_seconds = 0.0
-    """Part of a room's share of a turn that each message, timer or step uses, in seconds. With 0, no work ever waits."""
+    """Part of a room's share of a turn that each message, timer or step uses, in seconds. With 0, no work ever waits.
+    The steps only force work into later turns. For work that takes time, see `LoadedCluster`."""
     turn_seconds = 0.0
     """Time until a node continues the work that did not fit into a room's share of a turn, in seconds."""
     workers: tuple[str, ...] = ()
@@ -301,6 +303,10 @@ class Cluster(Stage):
         self.clock.run(1.0)
         self.plane = self.nodes[names[0]].plane
 
+    def clock_at(self, name: str) -> VirtualTime | Processor:
+        """Return the clock and scheduler for a node's next process. With the cluster's own, work takes no time."""
+        return self.clock
+
     def tracer_at(self, name: str) -> Tracer | None:
         """Return a tracer for a node. Tests of traces override this method."""
         return None
@@ -320,7 +326,7 @@ class Cluster(Stage):
     def start(self, name: str) -> Node:
         """Start a node, or its next process."""
         life = self.nodes[name].member.life + 1 if name in self.nodes else 1
-        node = self.nodes[name] = Node(self, name, life)
+        node = self.nodes[name] = self.node_class(self, name, life)
         self._update_rosters()
         return node
 
