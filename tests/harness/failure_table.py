@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 KILL, POWER_LOSS, STALL, DRAIN = ALL = ("kill", "power loss", "stall", "drain")
+BLOCKED = "blocked loop"
 OWNER, HOME, MEDIA = "owner", "home", "media node"
 
 NOTHING: Final = "nothing"
@@ -44,8 +45,10 @@ ROWS: Final = (
     Row((HOME,),              (KILL, DRAIN),       Outcomes(RESUMES,   RESUMES, NOTHING, NOTHING, CONTINUES, CONTINUES)),
     Row((HOME,),              (POWER_LOSS, STALL), Outcomes(RESUMES,   RESUMES, NOTHING, NOTHING, EITHER,    CONTINUES)),
     Row((MEDIA,),             ALL,                 Outcomes(NEW_MEDIA, REJOINS, ENDS,    ENDS,    CONTINUES, CONTINUES)),
+    Row((MEDIA,),             (BLOCKED,),          Outcomes(NOTHING,   NOTHING, NOTHING, NOTHING, CONTINUES, CONTINUES)),
     Row((OWNER, HOME),        (POWER_LOSS,),       Outcomes(RESUMES,   RESUMES, NOTHING, NOTHING, EITHER,    REPLACED)),
     Row((OWNER, HOME, MEDIA), (POWER_LOSS, DRAIN), Outcomes(NEW_MEDIA, REJOINS, ENDS,    ENDS,    EITHER,    REPLACED)),
+    Row((OWNER, HOME, MEDIA), (BLOCKED,),          Outcomes(RESUMES,   RESUMES, NOTHING, NOTHING, EITHER,    EITHER)),
 )
 # fmt: on
 OUTCOMES: Final = {(row.roles, failure): row.outcomes for row in ROWS for failure in row.failures}

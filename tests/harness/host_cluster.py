@@ -44,6 +44,8 @@ class HostCluster:
         """Additional flags for the node by host."""
         self.pythons: dict[int, Path] = {}
         """Interpreter by host, for nodes of another release."""
+        self.variables: dict[str, str] = {}
+        """Additional environment variables of all nodes."""
         self.nodes: dict[int, HostNode] = {}
 
     def start_all(self, hosts: Sequence[int]) -> None:
@@ -81,6 +83,7 @@ class HostCluster:
                 before=self.network.command(host),
                 python=self.pythons.get(host, sys.executable),
                 tolerates_stalls=False,  # only silence reveals a failed network
+                **self.variables,
             )
         )
         node = self.nodes[host] = HostNode(host, process, self.network)

@@ -26,9 +26,10 @@ def block(*_):
         print("blocked", file=lock, flush=True)
         fcntl.flock(lock, fcntl.LOCK_SH)
 
-signal.signal(signal.SIGUSR2, block)
+signal.signal(signal.SIGURG, block)
 """
-"""Module that Python imports at its start. A signal handler runs on the main thread, which has the event loop."""
+"""Module that Python imports at its start. A signal handler runs on the main thread, which has the event loop. Workers
+use SIGUSR1 and SIGUSR2 themselves."""
 
 
 class LoopStall:
@@ -45,6 +46,6 @@ class LoopStall:
         path = self._directory / str(pid)
         with path.open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            os.kill(pid, signal.SIGUSR2)
+            os.kill(pid, signal.SIGURG)
             poll_until(path.read_text)
             yield

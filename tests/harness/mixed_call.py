@@ -37,6 +37,7 @@ from harness.livekit.agent_calls import AGENT_TIMEOUT_SECONDS
 from harness.livekit.agent_workers import SDK, sdk_worker
 from harness.livekit.balancer import balancer
 from harness.livekit.client import HERE, LiveKitClient, javascript_client, python_client
+from harness.loop_stall import LoopStall
 from harness.media import Sink
 from harness.npm import installed
 from harness.settings import KEY_ID, SECRET
@@ -61,6 +62,7 @@ SETTINGS: Final = (
     "agents.failover_seconds=10",
     f"agents.connect_seconds={AGENT_TIMEOUT_SECONDS}",
 )
+BLOCKED_SECONDS: Final = 5.0
 COLUMNS: Final = {
     "otto": "palaver",
     "lena": "livekit",
@@ -167,6 +169,11 @@ class MixedCall:
                 _kill_processes(self.cluster, node.host)
             case table.STALL:
                 node.process.send_signal(signal.SIGSTOP)
+            case table.BLOCKED:
+                with LoopStall(self.cluster.directory).of(node.process.pid):
+                    await asyncio.sleep(BLOCKED_SECONDS)  # the stall itself
+                await wait_until_clients_know_all_nodes(self.cluster, self._tls)
+                self._failed.remove(node.name)
             case table.DRAIN:
                 await asyncio.to_thread(node.running.stop)
 
@@ -351,6 +358,7 @@ async def mixed_call(
             every = (*SETTINGS, *settings, *own, url, f"recording.folder={directory / 'calls'}")
             media = NATIVE if host >= hosts[table.MEDIA] else ()
             cluster.flags[host] = (*media, "--port=7880", *(f"--set={setting}" for setting in every))
+        cluster.variables = LoopStall(directory).environ
         cluster.start_all([*{*hosts.values()}, SPARE_HOST])
         processes.callback(lambda: [_kill_processes(cluster, host) for host in cluster.nodes])
         cluster.network.add(CLIENT_HOST)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from harness.nodes import MediaCluster, WaitingClient
+from harness.settings import node_settings
 from harness.simulated_calls import SimulatedMeeting
 from palaver.links.port import MAX_STALL_SECONDS, SILENCE_SECONDS
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
@@ -21,7 +22,8 @@ class Meeting(SimulatedMeeting):
     """Call in a room of node "a", with one participant for each letter of `homes`."""
 
     def __init__(self, nodes: str, homes: str, seed: int = 1) -> None:
-        super().__init__(Regions(*nodes, seed=seed, locations={name: (name, "") for name in nodes}))
+        settings = node_settings(cluster={"link_timeout_seconds": SILENCE_SECONDS})
+        super().__init__(Regions(*nodes, seed=seed, settings=settings, locations={name: (name, "") for name in nodes}))
         visitor = self.cluster.enter_at("a", "visitor")
         for number, home in enumerate(homes):
             self.join(f"{home}{number}", home)
