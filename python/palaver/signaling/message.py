@@ -189,6 +189,8 @@ class ClientConnectionState:
     """Room that the client has last asked to join. The client's requests use this room's share of a turn before the join, too."""
     was_held: bool = False
     """Whether a join of this connection has had to wait because the node was busy."""
+    behind_join: list[Message] | None = None
+    """Requests that need a seat and have followed a join that waits for admission. None if no join waits."""
     backlog: ClientBacklog | None = None
     """Input that waits for a later turn of the event loop, or None."""
 

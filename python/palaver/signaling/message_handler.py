@@ -32,6 +32,7 @@ from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, RELAYED, AdmissionController, ClientErrorLimiter, RefusedJoins
 from palaver.signaling.handlers.auth import AuthHandler
 from palaver.signaling.join_queue import JoinMustWait
+from palaver.signaling.media import BUSY_RETRY_MS
 from palaver.signaling.message import (
     BatchReplies,
     ClientBacklog,
@@ -62,6 +63,10 @@ FAST_PATH_METHODS: Final = RELAYED | {"heartbeat"}
 """Methods that the native fast path can handle. A connection gets the fast path once one of these has succeeded in Python."""
 WAITING_JOINS: Final = "\0joins"
 """Name of the share of a turn for the joins that have waited for admission. No room has such a name."""
+MAX_REQUESTS_BEHIND_JOIN: Final = 32
+"""Maximum number of one client's requests that wait with its join, which is the size of a batch."""
+MAX_BYTES_BEHIND_JOIN: Final = 64 << 10
+"""Maximum total size of one client's requests that wait with its join, in bytes. Exceeds two offers of a browser."""
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -414,7 +419,7 @@ class SignalingMessageHandler:
             raise  # `received_together` forwards the connection with the whole message.
         except JoinMustWait as wait:
             message.caller.pending[message] = batch
-            message.session.is_joining = True
+            message.session.is_joining, message.caller.behind_join = True, []
             self.admission.joins.add(message, wait, partial(self._finish_waiting_join, message, message.session, batch))
             return
         except QueryNeedsOwnerError as query:
@@ -422,7 +427,11 @@ class SignalingMessageHandler:
             self._ask_owner(query.room, message, batch)
             return
         except Exception as error:
-            self._fail(message, error, batch)
+            waiting = message.caller.behind_join
+            if waiting is not None and isinstance(error, ProtocolError) and error.reason == "wrong_state":
+                self._wait_behind_join(waiting, message, batch)
+            else:
+                self._fail(message, error, batch)
             return
         if type(outcome) is CoroutineType:
             message.caller.pending[message] = batch
@@ -460,7 +469,7 @@ class SignalingMessageHandler:
         if isinstance(error, RoomOwnedByOtherNode) and batch is None and self._forward_join(message, error):
             return
         if isinstance(error, RoomOwnedByOtherNode | KeyRefreshPending):
-            error = ProtocolError("unavailable", "ask again", after_ms=100)
+            error = _ask_again()
         self._complete(message, error, batch)
 
     def finish_waiting_joins(self) -> None:
@@ -473,25 +482,44 @@ class SignalingMessageHandler:
         if self.admission.joins and WAITING_JOINS not in self._turns.queues:
             self._turns.run(WAITING_JOINS, steps())
 
+    def _wait_behind_join(self, waiting: list[Message], message: Message, batch: BatchReplies | None) -> None:
+        """Keep a request that would have found its client in the room if the client's join had been admitted at once."""
+        size = message.size + sum(earlier.size for earlier in waiting)
+        if len(waiting) >= MAX_REQUESTS_BEHIND_JOIN or size > MAX_BYTES_BEHIND_JOIN:
+            self._fail(message, NodeBusyError(BUSY_RETRY_MS), batch)
+        else:
+            message.caller.pending[message] = batch
+            waiting.append(message)
+
     def _finish_waiting_join(
         self, message: Message, session: SignalingSession, batch: BatchReplies | None, refusal: NodeBusyError | None
     ) -> None:
-        session.is_joining = False
-        if not message.caller.connection.is_open:
-            message.caller.pending.pop(message, None)
+        """Handle a join after its wait, and then the requests behind it. These share a transient failure of the join."""
+        caller = message.caller
+        followers, caller.behind_join, session.is_joining = caller.behind_join or [], None, False
+        if not caller.connection.is_open:
+            for request in (message, *followers):
+                caller.pending.pop(request, None)
             return
         try:
             if refusal is not None:
                 raise refusal
             outcome = self.router.call_handler(message)
+        except (NodeBusyError, RoomOwnedByOtherNode, KeyRefreshPending) as error:
+            self._fail_after_wait(message, error, batch)
+            for request in followers:
+                self._complete(request, refusal or _ask_again(), caller.pending.get(request))
         except Exception as error:
             self._fail_after_wait(message, error, batch)
-            return
-        self.admission.charge_work(message)
-        if type(outcome) is CoroutineType:
-            self.spawn(self._await_outcome(message, outcome, batch))
         else:
-            self._succeed_after_wait(message, outcome, batch)
+            self.admission.charge_work(message)
+            if type(outcome) is CoroutineType:
+                self.spawn(self._await_outcome(message, outcome, batch))
+            else:
+                self._succeed_after_wait(message, outcome, batch)
+        for request in followers:
+            if request in caller.pending:
+                self._route(request, caller.pending.pop(request))
 
     def _forward_join(self, message: Message, error: RoomOwnedByOtherNode) -> bool:
         """Forward a join whose room has moved while the join waited. Return False if the client has other input waiting."""
@@ -616,6 +644,10 @@ class SignalingMessageHandler:
         if message.close_after_reply is not None:
             self._answer_pending(message.caller)
             message.caller.connection.close(*message.close_after_reply)
+
+
+def _ask_again() -> ProtocolError:
+    return ProtocolError("unavailable", "ask again", after_ms=100)
 
 
 def _room_of(caller: ClientConnectionState, message: bytes) -> str:

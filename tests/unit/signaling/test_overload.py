@@ -12,6 +12,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.rooms.session_manager import MAX_GRACE_EXTENSION_SECONDS
 from palaver.signaling import join_queue
 from palaver.signaling.media import SLOW_REQUESTS, MediaNegotiator
+from palaver.signaling.message_handler import MAX_BYTES_BEHIND_JOIN
 from palaver.signaling.plane import NodePressure
 
 TICK = 0.05
@@ -122,6 +123,33 @@ def test_second_join_of_a_waiting_client_is_refused_and_a_batch_waits_for_its_jo
     stage.run(0.2, IDLE)
     assert client.replies["a"]["result"]["you"]["identity"] == "alice"
     assert "already in progress" in client.replies["b"]["error"]["message"]
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_requests_that_follow_a_waiting_join_are_handled_after_it_in_order(stage, is_batch):
+    alice = stage.enter("alice")
+    stage.run(TICK, NO_JOINS)
+    calls = [("join", {"room": "room", "token": stage.token("bob")})]
+    calls += [("sendMessage", {"topic": "chat", "data": text}) for text in ("one", "two")]
+    requests = [
+        {"jsonrpc": "2.0", "id": id, "method": name, "params": params} for id, (name, params) in enumerate(calls)
+    ]
+    bob = stage.connect()
+    bob.receive(*(json.dumps(message).encode() for message in ([requests] if is_batch else requests)))
+    assert bob.replies == {}
+    stage.run(0.2, IDLE)
+    assert ["result" in bob.replies[id] for id in range(3)] == [True] * 3
+    assert [event["data"] for event in alice.take("message")] == ["one", "two"]
+
+
+def test_requests_behind_a_waiting_join_are_bounded_and_share_its_refusal(stage):
+    stage.run(TICK, NO_JOINS)
+    client = stage.ask("alice", "room")
+    offer = {"transport": "t", "direction": "send", "generation": 1, "sdp": "x" * (MAX_BYTES_BEHIND_JOIN * 2 // 3)}
+    kept, too_much = client.request("sdpOffer", **offer), client.request("sdpOffer", **offer)
+    assert [*client.replies] == [too_much]
+    stage.run(join_queue.HOLD_SECONDS + 0.1, NO_JOINS)
+    assert [client.replies[id]["error"]["data"]["busy"] for id in (1, kept, too_much)] == [True] * 3
 
 
 def test_people_of_an_admitted_room_go_before_other_new_rooms(stage):
