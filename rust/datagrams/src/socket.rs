@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
+use std::time::Duration;
 
 use mio::net::UdpSocket;
 
@@ -39,6 +40,7 @@ impl DatagramSocket {
         if bound.ip().is_unspecified() {
             control::report_local_addresses(socket.as_raw_fd(), bound.is_ipv6())?;
         }
+        palaver_platform::last_arrival(socket.as_raw_fd()); // starts the recording of arrival times
         let can_segment = Cell::new(palaver_platform::supports_segmentation(socket.as_raw_fd()));
         Ok(Self { socket, bound, can_segment })
     }
@@ -51,6 +53,16 @@ impl DatagramSocket {
     /// Replace the content of `inbox` with the next datagrams. Fail with `WouldBlock` if no datagram has arrived.
     pub fn receive(&self, inbox: &mut Inbox) -> io::Result<()> {
         inbox.fill(self.socket.as_raw_fd(), self.bound.ip())
+    }
+
+    /// Return the time since the arrival of the latest datagram that was received, or None if the system does not tell.
+    pub fn queueing_delay(&self) -> Option<Duration> {
+        Some(palaver_platform::last_arrival(self.socket.as_raw_fd())?.elapsed().unwrap_or_default())
+    }
+
+    /// Return the number of incoming datagrams that the kernel has dropped, or None if the system does not tell. The number wraps around.
+    pub fn drops(&self) -> Option<u32> {
+        palaver_platform::dropped_datagrams(self.socket.as_raw_fd())
     }
 
     /// Send datagrams with as few system calls as possible, in order. Consecutive datagrams of equal size for one receiver cost
@@ -77,7 +89,6 @@ mod tests {
     use super::*;
     use crate::ReceivedDatagram;
     use std::net::UdpSocket as Blocking;
-    use std::time::Duration;
 
     const OTHER: [u8; 4] = [127, 0, 0, 9];
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use palaver_sfu::{
@@ -91,6 +92,26 @@ impl Engine {
     #[getter]
     fn busy_micros(&self) -> Vec<u128> {
         self.shards.counters.iter().map(|counters| counters.busy_time.total().as_micros()).collect()
+    }
+
+    #[getter]
+    fn overloaded(&self) -> Vec<bool> {
+        self.shards.counters.iter().map(|counters| counters.is_overloaded.load(Relaxed)).collect()
+    }
+
+    #[getter]
+    fn limited_videos(&self) -> u64 {
+        self.shards.total(|counters| &counters.limited_videos)
+    }
+
+    #[getter]
+    fn shed_packets(&self) -> u64 {
+        self.shards.total(|counters| &counters.shed_packets)
+    }
+
+    #[getter]
+    fn socket_drops(&self) -> u64 {
+        self.shards.total(|counters| &counters.socket_drops)
     }
 
     #[getter]

@@ -82,12 +82,13 @@ fn state_name(state: State) -> &'static str {
     }
 }
 
-/// Return the name that the client protocol has for a reason.
+/// Return the name that `_engine.pyi` has for a reason.
 fn reason_name(reason: LayerSelectionReason) -> &'static str {
     match reason {
         LayerSelectionReason::Requested => "asked",
         LayerSelectionReason::Publisher => "publisher",
         LayerSelectionReason::Bandwidth => "line",
+        LayerSelectionReason::Overload => "overload",
         LayerSelectionReason::Codec => "codec",
     }
 }

@@ -13,6 +13,7 @@ mod framing;
 #[cfg(test)]
 #[path = "../../lab/fuzz/checks/framing.rs"]
 mod fuzz;
+mod load_monitor;
 mod mailbox;
 mod reactor;
 mod shards;

@@ -8,7 +8,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,7 @@ use palaver_sfu::{Datagram, PeerId, Protocol, Sfu};
 use crate::busy_time::BusyTime;
 use crate::data_window::DataWindows;
 use crate::events::{EngineEvent, EventQueue};
+use crate::load_monitor::LoadMonitor;
 use crate::mailbox::{Mail, Mailer};
 use crate::sockets::{Listener, send_outbox};
 use crate::steering::Steering;
@@ -55,6 +56,12 @@ pub(crate) struct ReactorCounters {
     pub(crate) busy_time: BusyTime,
     pub(crate) pipe_bytes_sent: AtomicU64,
     pub(crate) pipe_bytes_received: AtomicU64,
+    /// Number of incoming datagrams that the kernel has dropped.
+    pub(crate) socket_drops: AtomicU64,
+    // The fields of `OverloadStatus`.
+    pub(crate) is_overloaded: AtomicBool,
+    pub(crate) limited_videos: AtomicU64,
+    pub(crate) shed_packets: AtomicU64,
 }
 
 /// State that the reactors of all shards share.
@@ -87,6 +94,7 @@ pub(crate) struct Reactor {
     /// Index of the shard of each datagram in `inbox`.
     inbox_shards: Vec<usize>,
     wakeups: WakeupCoalescer,
+    load: LoadMonitor,
     connections: TcpConnections,
     mailer: Mailer,
     jobs: Receiver<Job>,
@@ -111,6 +119,7 @@ impl Reactor {
             inbox: Inbox::default(),
             inbox_shards: Vec::new(),
             wakeups: WakeupCoalescer::new(Instant::now()),
+            load: LoadMonitor::new(Instant::now()),
             mailer,
             jobs,
         }
@@ -189,12 +198,28 @@ impl Reactor {
             self.send();
             now = Instant::now();
         }
+        self.measure_load(now);
         self.engine.steering.update(self.sfu.shard(), self.sockets.iter());
         let pause = self.wakeups.end_turn(self.sfu.peer_count(), started_at).saturating_duration_since(now);
         if !pause.is_zero() && !self.has_input() {
             let until_packets = self.sfu.send_deadline().map_or(pause, |due| due.saturating_duration_since(now));
             let pause = pause.min(until_packets);
             self.counters.busy_time.idle(pause, || std::thread::sleep(pause));
+        }
+    }
+
+    /// Tell the SFU how well the thread keeps up, at the end of a turn.
+    fn measure_load(&mut self, now: Instant) {
+        let has_queued_work =
+            self.has_mail || self.connections.is_behind() || self.sfu.send_deadline().is_some_and(|due| due <= now);
+        let (readable, counters) = (&self.readable[..self.sockets.len()], &self.counters);
+        if let Some(sample) = self.load.end_turn(&self.sockets, readable, has_queued_work, &counters.busy_time, now) {
+            self.sfu.record_load(sample, now);
+            let status = self.sfu.overload_status();
+            counters.is_overloaded.store(status.is_overloaded, Relaxed);
+            counters.limited_videos.store(status.limited_videos as u64, Relaxed);
+            counters.shed_packets.store(status.shed_packets, Relaxed);
+            counters.socket_drops.store(self.load.socket_drops, Relaxed);
         }
     }
 
@@ -414,6 +439,20 @@ mod tests {
         let (mut reactor, address, _jobs) = reactor()?;
         let _clients = (0..100).map(|_| TcpStream::connect(address)).collect::<io::Result<Vec<_>>>()?;
         assert!(largest_share(&mut reactor, 100, |reactor| reactor.connections.len() as u64) <= ACCEPTS_PER_TURN);
+        Ok(())
+    }
+
+    #[test]
+    fn shard_is_reported_as_overloaded_while_its_turns_leave_work() -> io::Result<()> {
+        let ((mut reactor, _, _jobs), mut now) = (reactor()?, Instant::now());
+        for (has_mail, samples, is_overloaded) in [(true, 4, false), (true, 2, true), (false, 60, false)] {
+            reactor.has_mail = has_mail;
+            for _ in 0..samples {
+                now += palaver_sfu::LOAD_SAMPLE_INTERVAL;
+                reactor.measure_load(now);
+            }
+            assert_eq!(reactor.counters.is_overloaded.load(Relaxed), is_overloaded);
+        }
         Ok(())
     }
 

@@ -168,6 +168,11 @@ impl TcpConnections {
         !self.ready.is_empty()
     }
 
+    /// Return whether more connections have input left than one turn can give their share. A few flooding peers delay nobody else.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.ready.len() * STEPS_PER_CONNECTION > STEPS_PER_TURN
+    }
+
     /// Read one turn's share of packets from the ready connections. Return the connections that move, each with its new shard.
     pub(crate) fn receive(
         &mut self,

@@ -7,6 +7,7 @@
 //! | writes to many sockets | io_uring | a loop of `send` |
 //! | batches of datagrams | `sendmmsg`, `recvmmsg`, UDP GSO | loops of `sendmsg` and `recvmsg` |
 //! | choice among the sockets of one port | a BPF program | the kernel's choice |
+//! | backlog and drops of a UDP socket | `SIOCGSTAMP`, `SO_MEMINFO` | none |
 //! | end of a silent TCP connection | `TCP_USER_TIMEOUT` | the kernel's own timeout |
 //! | writes to a closed socket | `MSG_NOSIGNAL` | none, because Python ignores SIGPIPE |
 //! | precise timers | `timerfd` | the timeout of the poll |
@@ -21,7 +22,7 @@ mod timer;
 pub use batch_sender::{BatchSender, MAX_BATCH, SocketWrite};
 pub use signal::Signal;
 pub use sockets::{
-    MessageHeader, UDP_SEGMENT, receive_messages, send_flags, send_messages, set_option, set_write_timeout,
-    supports_segmentation,
+    MessageHeader, UDP_SEGMENT, dropped_datagrams, last_arrival, receive_messages, send_flags, send_messages,
+    set_option, set_write_timeout, supports_segmentation,
 };
 pub use timer::{Timer, monotonic};

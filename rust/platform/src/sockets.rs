@@ -2,7 +2,7 @@
 
 use std::io;
 use std::os::fd::RawFd;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use libc::{c_int, c_uint, msghdr};
 use rustix::net::SendFlags;
@@ -13,6 +13,11 @@ use crate::selection::is_linux;
 pub const UDP_SEGMENT: c_int = 103;
 /// Option of Linux for the time that sent data may stay unacknowledged (tcp(7)).
 const TCP_USER_TIMEOUT: c_int = 18;
+/// Option of Linux for a socket's memory counters, and the position of the drops among them (`linux/sock_diag.h`).
+const SO_MEMINFO: c_int = 55;
+const SK_MEMINFO_DROPS: usize = 8;
+/// Request of Linux for the arrival time of the latest packet that was read (socket(7)).
+const SIOCGSTAMP: u16 = 0x8906;
 
 /// One message of a batch, with the layout of Linux's `mmsghdr`.
 #[repr(C)]
@@ -51,6 +56,27 @@ pub fn set_write_timeout(socket: RawFd, timeout: Duration) -> io::Result<()> {
 /// Return whether the kernel supports UDP GSO. Linux before 4.18 would ignore the segment size and send one large datagram.
 pub fn supports_segmentation(socket: RawFd) -> bool {
     is_linux() && set_option::<c_int>(socket, libc::IPPROTO_UDP, UDP_SEGMENT, 0).is_ok() // 0 is the default
+}
+
+/// Return the number of datagrams that the kernel has dropped for a socket, mostly because its buffer was full. The number wraps around.
+pub fn dropped_datagrams(socket: RawFd) -> Option<u32> {
+    let mut counters = [0_u32; SK_MEMINFO_DROPS + 1];
+    let mut size = size_of_val(&counters) as libc::socklen_t;
+    // SAFETY: the kernel writes at most `size` bytes.
+    let mut read =
+        || unsafe { libc::getsockopt(socket, libc::SOL_SOCKET, SO_MEMINFO, counters.as_mut_ptr().cast(), &mut size) };
+    (is_linux() && read() == 0).then_some(counters[SK_MEMINFO_DROPS])
+}
+
+/// Return the arrival time of the latest datagram that was read from a socket. The kernel records these times from the first call on.
+pub fn last_arrival(socket: RawFd) -> Option<SystemTime> {
+    let mut time: [libc::c_long; 2] = [0; 2];
+    // SAFETY: the kernel writes seconds and microseconds, each as a `long`.
+    if !is_linux() || unsafe { libc::ioctl(socket, SIOCGSTAMP.into(), time.as_mut_ptr()) } != 0 {
+        return None;
+    }
+    let [seconds, micros] = time.map(|number| u64::try_from(number).ok());
+    Some(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds?) + Duration::from_micros(micros?))
 }
 
 /// Send messages until one fails, and return their number. An error concerns the first message.

@@ -31,6 +31,8 @@ pub enum LayerSelectionReason {
     Publisher,
     /// The subscriber's bandwidth allows no more.
     Bandwidth,
+    /// The shard of the subscriber, or one that the track passes through, is overloaded.
+    Overload,
     /// The subscriber has not negotiated the codec of the source.
     Codec,
 }
@@ -138,6 +140,13 @@ impl Downtrack {
             return Some(LayerStatus { spatial: 0, temporal: self.temporal, reason: LayerSelectionReason::Requested });
         }
         Some(LayerStatus { spatial: -1, temporal: 0, reason: LayerSelectionReason::Codec })
+    }
+
+    /// Stop forwarding because an overloaded shard allows no layer. Return the change to report, if any.
+    pub(crate) fn pause_for_overload(&mut self) -> Option<LayerStatus> {
+        (self.target, self.is_started) = (None, false);
+        let status = LayerStatus { spatial: -1, temporal: 0, reason: LayerSelectionReason::Overload };
+        (self.reported.replace(status) != Some(status)).then_some(status)
     }
 
     /// Return whether the downtrack has a source whose codec the subscriber has negotiated.

@@ -283,8 +283,15 @@ impl Egress {
     }
 
     /// Choose the quality of each video, as a position in `VideoDemand::steps` from 1, or 0 for no video. `audio` and `needed` are the
-    /// current bitrates of all audio and of all video, in bits per second.
-    pub(crate) fn allocate(&mut self, audio: f64, needed: f64, demands: &[VideoDemand], now: Instant) -> Vec<usize> {
+    /// current bitrates of all audio and of all video, in bits per second. Unless `may_rise`, no layer rises and no probe starts.
+    pub(crate) fn allocate(
+        &mut self,
+        audio: f64,
+        needed: f64,
+        demands: &[VideoDemand],
+        may_rise: bool,
+        now: Instant,
+    ) -> Vec<usize> {
         self.has_video |= !demands.is_empty();
         let has_feedback = self.streams.values().any(OutgoingRtpStream::has_transport_feedback);
         let mut budget = if has_feedback {
@@ -294,8 +301,9 @@ impl Egress {
             self.loss_control.budget(audio + needed, now)
         };
         budget.rate -= audio;
+        budget.may_rise &= may_rise;
         let allocation = bitrate_allocator::allocate(budget, demands);
-        if let Some(next) = allocation.next {
+        if let Some(next) = allocation.next.filter(|_| may_rise) {
             if !has_feedback {
                 self.loss_control.probe_for(audio + next, now);
             } else if self.estimator.probe_for(audio + next, self.probe_padding.is_some(), now) {

@@ -10,6 +10,7 @@
 //! sfu.subscribe(source, subscriber, now);         // forward the source to this section
 //! sfu.receive(&Datagram { … }, now);              // for each datagram that has arrived
 //! sfu.wake(now);                                  // while `deadline` has passed; then send `outbox` and handle `events`
+//! sfu.record_load(sample, now);                   // ten times a second, so that video yields when the thread falls behind
 //! ```
 //!
 //! str0m does ICE, DTLS and SDP, and decrypts what publishers send. This crate rewrites, encrypts and paces the packets for subscribers:
@@ -36,12 +37,14 @@ mod frames;
 #[cfg(test)]
 #[path = "../../lab/fuzz/checks/srtp.rs"]
 mod fuzz;
+mod ingress_limit;
 mod keyframe_cache;
 mod keyframes;
 mod keys;
 mod leaky_bucket;
 mod loss_control;
 mod outbox;
+mod overload;
 mod pacer;
 mod packet;
 mod parameter_sets;
@@ -72,12 +75,13 @@ mod tracks;
 pub use data::DataMessage;
 pub use downtrack::{LayerPreference, LayerSelectionReason, LayerStatus};
 pub use outbox::{Outbox, TransportTuple};
+pub use overload::{LOAD_SAMPLE_INTERVAL, LoadSample};
 pub use peer::{PeerId, State};
 pub use pipe::{PipeTraffic, piped_source};
 pub use pipe_channel::PipeEnd;
 pub use pipe_format::{FIRST_BYTE as PIPE_FIRST_BYTE, PipeId};
 pub use quality::Quality;
-pub use sfu::{Datagram, Event, NegotiationError, Sfu};
+pub use sfu::{Datagram, Event, NegotiationError, OverloadStatus, Sfu};
 pub use shard::{RouteKey, Routes, Shard};
 pub use shard_pipes::ShardMessage;
 pub use str0m::media::{MediaKind, Mid};

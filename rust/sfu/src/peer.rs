@@ -25,6 +25,7 @@ use crate::data::{
 };
 use crate::egress::Egress;
 use crate::fingerprints::Fingerprints;
+use crate::ingress_limit::IngressLimit;
 use crate::keys::{CRYPTO, KeySlot, hmac, with_key_slot};
 use crate::leaky_bucket::LeakyBucket;
 use crate::packet::Packet;
@@ -82,6 +83,7 @@ pub(crate) struct Peer {
     /// Private addresses that a NAT has translated the advertised addresses to.
     translated: Vec<SocketAddr>,
     pub(crate) egress: Egress,
+    pub(crate) ingress_limit: IngressLimit,
     /// Fingerprints in the peer's latest SDP before the handshake.
     fingerprints: Option<Fingerprints>,
     /// DTLS handshake, until the peer's certificate has matched `fingerprints`.
@@ -152,6 +154,7 @@ impl Peer {
             advertised: candidates.iter().map(Candidate::addr).collect(),
             translated: Vec::new(),
             egress: Egress::new(keys.clone(), now),
+            ingress_limit: IngressLimit::default(),
             fingerprints: None,
             unverified: Some(keys),
             pending: None,

@@ -140,8 +140,9 @@ impl Pipes {
         sender.source
     }
 
-    pub(crate) fn has_sender(&self, source: Section) -> bool {
-        self.senders_by_source.contains_key(&source)
+    /// Return the number of senders of a track.
+    pub(crate) fn sender_count(&self, source: Section) -> usize {
+        self.senders_by_source.get(&source).map_or(0, Vec::len)
     }
 
     /// Set the local track that a sender sends.
@@ -302,7 +303,7 @@ mod tests {
         let (mut outbox, mut events, mut largest) = (Outbox::default(), Vec::new(), 0);
         let addresses = vec![([10, 0, 0, 1], 7883).into()];
         let end = PipeEnd { id: 1, key: [1; 16], local_addresses: addresses.clone(), other_addresses: addresses };
-        tracks.deliver(packet.source, Delivery::Layers(vec![0]), &mut Peers::default());
+        tracks.deliver(packet.source, Delivery::Layers(vec![0]), &mut Peers::default(), now);
         for (node, is_sender) in nodes.iter_mut().zip([true, false]) {
             node.open(7, is_sender, &end, &mut events, now);
             node.set_source(7, Some(packet.source), &mut tracks, now);

@@ -122,6 +122,8 @@ pub(crate) struct SenderStatus {
     pub(crate) is_probe: bool,
     /// Whether the publisher is an active speaker.
     pub(crate) is_speaking: bool,
+    /// Highest tier of the video that the sender passes on, from 0 to 3. Lower than 3 while the sender is overloaded.
+    pub(crate) tier: u8,
     /// Counter of the next `Media` message, which reveals the loss of the latest ones.
     pub(crate) next_counter: u64,
     /// Id of the current description, or None while there is no stream.
@@ -271,7 +273,9 @@ impl StreamDescription {
 impl SenderStatus {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (has_id, has_description) = (self.description_id.is_some(), self.description.is_some());
-        let mut out = vec![pack([self.echo.is_some(), self.is_probe, self.is_speaking, has_id, has_description])];
+        let [low, high] = unpack(!self.tier); // inverted, so that the zeros of earlier releases mean no limit
+        let mut out =
+            vec![pack([self.echo.is_some(), self.is_probe, self.is_speaking, has_id, has_description, low, high])];
         self.echo.into_iter().for_each(|echo| put_number(&mut out, echo.into()));
         put_number(&mut out, self.next_counter);
         out.extend(self.description_id.into_iter().flat_map(u32::to_be_bytes));
@@ -281,11 +285,12 @@ impl SenderStatus {
 
     pub(crate) fn parse(message: &[u8]) -> Option<Self> {
         let mut reader = Reader(message);
-        let [has_echo, is_probe, is_speaking, has_id, has_description] = unpack(reader.u8()?);
+        let [has_echo, is_probe, is_speaking, has_id, has_description, low, high] = unpack(reader.u8()?);
         Some(Self {
             echo: reader.optional(has_echo, Reader::number)?,
             is_probe,
             is_speaking,
+            tier: pack([!low, !high]),
             next_counter: reader.number()?,
             description_id: reader.optional(has_id, Reader::u32)?,
             description: reader.optional(has_description, StreamDescription::read)?,

@@ -40,6 +40,8 @@ pub(crate) enum Delivery {
     Layers(Vec<u8>),
     /// Whether the publisher is an active speaker.
     Speaking(bool),
+    /// Highest tier of the video that the sender passes on, which is limited while the sender is overloaded.
+    Tier(u8),
     /// The sending node has held back a voice, so the gap before the next packet is no loss.
     Resume,
     /// A packet, whose `layer` is still the position in the publisher's session description.
@@ -185,7 +187,9 @@ impl PipeReceiver {
                 } else {
                     channel.end_silence(now);
                     self.channels.establish(header.pipe, events);
+                    let tier = status.tier;
                     self.apply_status(status, deliveries, now);
+                    deliveries.push(Delivery::Tier(tier));
                 }
                 Some(())
             }

@@ -15,7 +15,7 @@ use crate::pipe_format::{
     CachePolicy, Header, Media, MessageType, Origin, PipeId, ReceiverStatus, SenderStatus, StreamDescription,
 };
 use crate::sfu::Datagram;
-use crate::tracks::{Section, Tracks};
+use crate::tracks::{FULL_TIER, Section, Tracks};
 
 /// Silence of the receiver after which no more media are sent.
 const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -267,6 +267,7 @@ impl PipeSender {
             echo: None,
             is_probe: false,
             is_speaking: self.source.is_some_and(|source| tracks.is_speaking(source)),
+            tier: self.source.map_or(FULL_TIER, |source| tracks.piped_tier(source)),
             next_counter: self.next_counter,
             description_id: self.stream.is_some().then_some(self.description_id),
             description: unconfirmed.map(|stream| stream.description.clone()),

@@ -3,19 +3,22 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use foldhash::HashSet;
 use str0m::change::{SdpAnswer, SdpOffer};
 use str0m::config::DtlsCert;
 use str0m::crypto::from_feature_flags;
 use str0m::media::MediaKind;
 use str0m::net::{Protocol, Receive};
+use str0m::rtp::RtpPacket;
 use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, RtcError};
 
 use crate::applied_sections::AppliedSections;
 use crate::data::{Admission, DataChannels, DataMessage};
 use crate::downtrack::{LayerPreference, LayerStatus};
 use crate::outbox::{Outbox, TransportTuple};
+use crate::overload::{LoadSample, OverloadController};
 use crate::packet::Packet;
 use crate::peer::{CHECK_COST, Peer, PeerId, REPORT_COST, State, guarded};
 use crate::peer_demux::PeerDemux;
@@ -33,6 +36,8 @@ use crate::tracks::{Section, Tracks};
 
 /// Number of datagrams in an outbox at which it must be sent before more are written. A small outbox stays in the processor's cache.
 const OUTBOX_CAPACITY: usize = 64;
+/// Interval at which publishers are told the bitrate that an overloaded shard accepts.
+const BITRATE_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A datagram that arrived at a socket.
 #[derive(Clone, Copy, Debug)]
@@ -93,6 +98,17 @@ pub enum NegotiationError {
     NothingToNegotiate,
 }
 
+/// State and counters of a shard's load shedding.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct OverloadStatus {
+    /// Whether the shard limits video, or has been behind with its work within the last seconds.
+    pub is_overloaded: bool,
+    /// Number of video tracks whose layers or bitrate are limited, or that are paused.
+    pub limited_videos: usize,
+    /// Number of incoming video packets that were dropped so far.
+    pub shed_packets: u64,
+}
+
 /// Selective forwarding unit. The crate documentation shows how to drive it.
 pub struct Sfu {
     /// Datagrams to send. The caller must send and clear them.
@@ -109,6 +125,11 @@ pub struct Sfu {
     pipes: Pipes,
     shard_pipes: ShardPipes,
     shard: Shard,
+    overload: OverloadController,
+    overload_status: OverloadStatus,
+    /// Publishers that were asked for a lower bitrate, until the end of their limit has been sent often enough.
+    limited_publishers: HashSet<PeerId>,
+    bitrates_requested_at: Option<Instant>,
 }
 
 impl Sfu {
@@ -127,6 +148,10 @@ impl Sfu {
             pipes: Pipes::new(shard.clone()),
             shard_pipes: ShardPipes::new(shard.clone()),
             shard,
+            overload: OverloadController::default(),
+            overload_status: OverloadStatus::default(),
+            limited_publishers: HashSet::default(),
+            bitrates_requested_at: None,
         })
     }
 
@@ -352,7 +377,9 @@ impl Sfu {
         if matches!(delivery, Delivery::Resume) {
             self.pipes.resume(source);
         }
-        if let Some(packet) = self.tracks.deliver(source, delivery, &mut self.peers) {
+        if let Some(packet) = self.tracks.deliver(source, delivery, &mut self.peers, now)
+            && !self.sheds(&packet, now)
+        {
             self.forward(packet, now);
         }
     }
@@ -394,12 +421,57 @@ impl Sfu {
     /// Close the pipes from other shards whose tracks have lost their last subscriber, and go to no other node.
     fn close_unused_shard_pipes(&mut self) {
         while let Some(source) = self.tracks.abandoned.pop() {
-            let is_used = self.tracks.subscriber_count(source) > 0 || self.pipes.has_sender(source);
+            let is_used = self.tracks.subscriber_count(source) > 0 || self.pipes.sender_count(source) > 0;
             if !is_used && self.shard_pipes.close(source) {
                 self.tracks.remove_piped(source);
                 self.speakers.remove_microphone(source);
             }
         }
+    }
+
+    // --- overload ---
+
+    /// Process a measurement of the thread's load. While the thread is overloaded, video is limited so that audio gets through.
+    pub fn record_load(&mut self, sample: LoadSample, now: Instant) {
+        let pipes = |source| self.pipes.sender_count(source) + self.shard_pipes.sender_count(source);
+        if let Some(budget) = self.overload.record(sample, || self.tracks.work(pipes, now), now) {
+            let limited_videos = self.tracks.shed(budget, pipes, now);
+            self.overload.record_plan(limited_videos > 0, now);
+            let is_overloaded = self.overload.is_overloaded();
+            self.overload_status = OverloadStatus { is_overloaded, limited_videos, ..self.overload_status };
+            if !is_overloaded {
+                self.tracks.end_shedding();
+            }
+        }
+        let is_due = self.bitrates_requested_at.is_some_and(|at| now >= at + BITRATE_REQUEST_INTERVAL);
+        if is_due || !self.tracks.limit_changes.is_empty() {
+            self.request_bitrates(now);
+            self.flush(now);
+        }
+    }
+
+    /// Return the state and the counters of load shedding.
+    pub fn overload_status(&self) -> OverloadStatus {
+        self.overload_status
+    }
+
+    /// Tell the publishers of limited videos their bitrates, and the publishers of formerly limited videos that the limit has ended.
+    fn request_bitrates(&mut self, now: Instant) {
+        let bitrates = self.tracks.publisher_bitrates();
+        self.limited_publishers.extend(bitrates.keys());
+        self.limited_publishers.retain(|&id| {
+            self.peers.mark_for_poll(id);
+            let peer = self.peers.get(id);
+            peer.is_some_and(|peer| peer.ingress_limit.request_bitrate(bitrates.get(&id).copied(), &mut peer.rtc))
+        });
+        self.bitrates_requested_at = (!self.limited_publishers.is_empty()).then_some(now);
+    }
+
+    /// Return whether a packet has to be dropped because the shard is overloaded, and count the packet if so.
+    fn sheds(&mut self, packet: &Packet, now: Instant) -> bool {
+        let is_shed = self.overload_status.is_overloaded && self.tracks.sheds(packet, now);
+        self.overload_status.shed_packets += u64::from(is_shed);
+        is_shed
     }
 
     // --- event loop ---
@@ -429,7 +501,12 @@ impl Sfu {
 
     fn process(&mut self, id: PeerId, is_known_source: bool, datagram: &Datagram<'_>, now: Instant) {
         let &Datagram { protocol, from, to, bytes } = datagram;
-        if !self.peers.get(id).is_some_and(|peer| peer.charge_packet(is_known_source, now)) {
+        let Some(peer) = self.peers.get(id) else { return };
+        if !is_rtcp(bytes) && peer.ingress_limit.drops(bytes, now) {
+            self.overload_status.shed_packets += 1;
+            return;
+        }
+        if !peer.charge_packet(is_known_source, now) {
             return;
         }
         if is_dtls(bytes) && self.channels.is_paused(id, now) {
@@ -539,6 +616,10 @@ impl Sfu {
                 self.shard_pipes.request_keyframe(source, layer, self.tracks.subscriber_count(source));
             }
         }
+        while let Some(source) = self.tracks.limit_changes.pop() {
+            self.shard_pipes.send_tier(source, self.tracks.piped_tier(source));
+            self.peers.get(source.peer).into_iter().for_each(|peer| peer.ingress_limit.review(now));
+        }
         let changes = self.tracks.layer_changes.drain(..);
         self.events.extend(changes.map(|(subscriber, status)| Event::Layer(subscriber, status)));
     }
@@ -588,10 +669,14 @@ impl Sfu {
                         self.report_state(id, State::Connecting);
                         self.report_state(id, State::Connected);
                     }
-                    RtcEvent::MediaIngressStats(stats) => peer.egress.quality.record_uplink(stats.loss),
+                    RtcEvent::MediaIngressStats(stats) if !peer.ingress_limit.distorts_loss(now) => {
+                        peer.egress.quality.record_uplink(stats.loss)
+                    }
                     RtcEvent::PeerStats(stats) if peer.egress.is_open() => {
                         let meter = &mut peer.egress.quality;
-                        meter.record_uplink(stats.ingress_loss_fraction);
+                        meter.record_uplink(
+                            stats.ingress_loss_fraction.filter(|_| !peer.ingress_limit.distorts_loss(now)),
+                        );
                         meter.record_round_trip(stats.rtt);
                         self.events.extend(meter.evaluate().map(|quality| Event::Quality(id, quality)));
                         peer.egress.write_padding(now, &mut self.outbox);
@@ -623,17 +708,30 @@ impl Sfu {
             }
         }
         for packet in packets {
-            if let Some(mut packet) = self.tracks.parse(id, packet, &mut self.peers) {
-                for parameter_set in self.tracks.missing_parameter_sets(&mut packet) {
-                    self.forward(parameter_set, now);
-                }
-                self.forward(packet, now);
-            }
+            self.receive_rtp(id, packet, now);
         }
         if let Some(end) = final_state {
             self.report_state(id, end);
             self.remove_peer(id);
         }
+    }
+
+    /// Forward a decrypted packet of a publisher, unless its layer is shed.
+    fn receive_rtp(&mut self, id: PeerId, packet: RtpPacket, now: Instant) {
+        let ssrc = packet.header.ssrc;
+        let Some(mut packet) = self.tracks.parse(id, packet, &mut self.peers) else { return };
+        if !packet.is_audio() {
+            let is_shed = self.sheds(&packet, now);
+            let Some(peer) = self.peers.get(id) else { return };
+            if is_shed {
+                return peer.ingress_limit.drop_stream(ssrc, &mut peer.rtc, now);
+            }
+            peer.ingress_limit.record_forwarded(ssrc, &packet, &mut peer.rtc);
+        }
+        for parameter_set in self.tracks.missing_parameter_sets(&mut packet) {
+            self.forward(parameter_set, now);
+        }
+        self.forward(packet, now);
     }
 
     /// Pass a packet on to subscribers and pipes, unless it belongs to a voice that is not among the loudest.

@@ -24,7 +24,7 @@ use crate::pipe_receiver::Delivery;
 use crate::pipe_sender::OutgoingPacket;
 use crate::shard::Shard;
 use crate::speakers::SpeakerName;
-use crate::tracks::{Section, Tracks};
+use crate::tracks::{FULL_TIER, Section, Tracks};
 
 /// Message from one shard to another.
 pub struct ShardMessage {
@@ -142,6 +142,9 @@ impl ShardPipes {
     ) {
         let mut sender = Sender { pipe, layer_count: 0, is_speaking: false, subscribers: 0 };
         sender.set_microphone(speaker, &mut self.outbox);
+        if let tier @ ..FULL_TIER = tracks.piped_tier(pipe.source) {
+            sender.deliver(Delivery::Tier(tier), &mut self.outbox);
+        }
         for packet in tracks.start_pipe(pipe.source, now) {
             sender.send(&packet, tracks, &mut self.outbox);
         }
@@ -164,6 +167,18 @@ impl ShardPipes {
         tracks.set_subscribers_elsewhere(pipe.source, senders.iter().map(|sender| sender.subscribers).sum());
     }
 
+    /// Return the number of shards that get a track.
+    pub(crate) fn sender_count(&self, source: Section) -> usize {
+        self.senders.get(&source).map_or(0, Vec::len)
+    }
+
+    /// Tell the shards that get a track the highest tier that they get from now on.
+    pub(crate) fn send_tier(&mut self, source: Section, tier: u8) {
+        for sender in self.senders.get_mut(&source).into_iter().flatten() {
+            sender.deliver(Delivery::Tier(tier), &mut self.outbox);
+        }
+    }
+
     /// Send a live packet to all shards that want its track.
     pub(crate) fn send(&mut self, packet: &Packet, tracks: &Tracks, now: Instant) {
         if let Some(senders) = self.senders.get_mut(&packet.source)
@@ -173,9 +188,9 @@ impl ShardPipes {
         }
     }
 
-    /// Pass on a delivery for a track of this shard. Skip what `send` covers, which comes after the choice of the loudest microphones.
+    /// Pass on a delivery for a track of this shard. Skip what `send` and `send_tier` cover, which come after this shard's own choices.
     pub(crate) fn relay(&mut self, source: Section, delivery: &Delivery) {
-        if !matches!(delivery, Delivery::Packet(_, Origin::Live, _) | Delivery::Speaking(_)) {
+        if !matches!(delivery, Delivery::Packet(_, Origin::Live, _) | Delivery::Speaking(_) | Delivery::Tier(_)) {
             for sender in self.senders.get_mut(&source).into_iter().flatten() {
                 sender.deliver(delivery.clone(), &mut self.outbox);
             }
@@ -213,7 +228,7 @@ impl Sender {
             Delivery::Reset => (self.layer_count, self.is_speaking) = (0, false),
             Delivery::Layers(order) => self.layer_count = order.len(),
             Delivery::Speaking(is_speaking) => self.is_speaking = *is_speaking,
-            Delivery::Resume | Delivery::Packet(..) => {}
+            Delivery::Tier(_) | Delivery::Resume | Delivery::Packet(..) => {}
         }
         outbox.push(ShardMessage { to: self.pipe.receiver, content: Content::Deliver(self.pipe, delivery) });
     }

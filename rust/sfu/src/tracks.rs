@@ -1,5 +1,7 @@
 //! Published tracks with their layers and subscribers, the layer that each subscriber receives, and key frame requests.
 
+mod shedding;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,6 +10,8 @@ use str0m::format::Codec;
 use str0m::media::{Mid, Rid, Rids};
 use str0m::rtp::{RtpPacket, Ssrc};
 
+pub(crate) use self::shedding::FULL_TIER;
+use self::shedding::VideoLimit;
 use crate::bitrate_allocator::VideoDemand;
 use crate::bitrate_meter::BitrateMeter;
 use crate::dependencies::DependencyReader;
@@ -87,6 +91,16 @@ struct Track {
     /// Index in `downtracks` at which the latest fan-out started. The index rotates, so that no subscriber is always served last.
     first: usize,
     reviewed_at: Option<Instant>,
+    /// Whether the publisher adapts its bitrate to the feedback of the node.
+    has_congestion_control: bool,
+    /// Limit of the video, or None unless this shard is overloaded.
+    limit: Option<VideoLimit>,
+    /// Highest tier that the track's pipe delivers, or None unless its sender is overloaded.
+    upstream_tier: Option<u8>,
+    /// Arrival time of the latest packet that was dropped because of `limit`.
+    shed_at: Option<Instant>,
+    /// Time of the latest change of `limit` or `upstream_tier`.
+    limit_changed_at: Option<Instant>,
 }
 
 /// One simulcast layer of a video, or an audio track.
@@ -155,6 +169,10 @@ pub(crate) struct Tracks {
     pub(crate) pipe_requests: Vec<(Section, u8)>,
     /// Sources that have lost their last subscriber. The SFU drains the list, and closes the pipes from other shards.
     pub(crate) abandoned: Vec<Section>,
+    /// Sources whose limit has changed. The SFU drains the list, and tells publishers and other shards.
+    pub(crate) limit_changes: Vec<Section>,
+    /// Whether the shard has recently been behind with its work, so that no subscriber may get a higher layer.
+    is_behind: bool,
     /// Sources that may have come to need a key frame. Checking all tracks instead would take quadratic time on a busy node.
     may_need_keyframes: HashSet<Section>,
     /// Sources that are checked again at `next_request`.
@@ -305,8 +323,14 @@ impl Tracks {
             if track.needs_dependency_descriptor && !stream.has_dependency_descriptor() {
                 preference.spatial = 0;
             }
-            let steps = track.steps(preference, now);
-            let Some(&first) = steps.first() else { continue };
+            let allowed_layers = track.allowed_layers(downtrack);
+            let steps = track.steps(preference, allowed_layers, now);
+            let Some(&first) = steps.first() else {
+                if allowed_layers != usize::MAX {
+                    self.layer_changes.extend(downtrack.pause_for_overload().map(|status| (section, status)));
+                }
+                continue;
+            };
             if track.is_audio {
                 audio += first.rate;
                 downtrack.target = Some(0);
@@ -331,15 +355,15 @@ impl Tracks {
             });
             sections.push((section, steps));
         }
-        let counts = peer.egress.allocate(audio, needed, &demands, now);
+        let counts = peer.egress.allocate(audio, needed, &demands, !self.is_behind, now);
         if peer.egress.is_busy(now) {
             peers.schedule(id, now);
         }
         let mut waits = false;
         for ((section, steps), count) in sections.into_iter().zip(counts) {
             let Some(downtrack) = self.downtracks.get_mut(&section) else { continue };
-            let top =
-                self.by_source.get(&downtrack.source).map_or(0, |track| track.choices().count().saturating_sub(1));
+            let Some(track) = self.by_source.get(&downtrack.source) else { continue };
+            let top = track.choices().count().saturating_sub(1);
             let step = count.checked_sub(1).map(|top| steps[top]);
             let target = step.map(|step| step.layer);
             waits |= target.is_some() && target != downtrack.target;
@@ -348,13 +372,15 @@ impl Tracks {
             downtrack.temporal_limit = step.map_or(u8::MAX, |step| step.temporal);
             let wanted = downtrack.preference.spatial.min(top as u8);
             let reason = match target {
+                _ if count < steps.len() && self.is_behind => LayerSelectionReason::Overload,
                 _ if count < steps.len() => LayerSelectionReason::Bandwidth,
                 Some(layer) if layer == wanted => LayerSelectionReason::Requested,
+                _ if track.withholds(wanted, downtrack, now) => LayerSelectionReason::Overload,
                 _ => LayerSelectionReason::Publisher,
             };
             if downtrack.awaits_keyframe() {
                 self.expect_keyframe(section);
-            } else if top > 0 || downtrack.reported.is_some() || reason == LayerSelectionReason::Bandwidth {
+            } else if top > 0 || downtrack.reported.is_some() || count < steps.len() {
                 let spatial = target.map_or(-1, |layer| layer as i8);
                 let status = LayerStatus { spatial, temporal: downtrack.highest_temporal(), reason };
                 if downtrack.reported.replace(status) != Some(status) {
@@ -399,7 +425,8 @@ impl Tracks {
                     && peers.get(section.peer).is_some_and(|peer| peer.egress.is_open())
             });
             let (is_scalable, request_interval) = (track.is_scalable(), track.request_interval());
-            for (index, layer) in track.layers.iter_mut().enumerate() {
+            let received_layers = (0..track.layers.len()).take_while(|&index| !track.sheds_layer(index)).count();
+            for (index, layer) in track.layers.iter_mut().enumerate().take(received_layers) {
                 let Some(sender) = layer.sender else { continue };
                 let waiting = track.waiting.iter().filter_map(|section| {
                     let downtrack = self.downtracks.get(section)?;
@@ -710,11 +737,18 @@ impl Tracks {
     }
 
     /// Apply input from a pipe to its track. Return the packet that is to be forwarded, if the input is a live one.
-    pub(crate) fn deliver(&mut self, source: Section, delivery: Delivery, peers: &mut Peers) -> Option<Packet> {
+    pub(crate) fn deliver(
+        &mut self,
+        source: Section,
+        delivery: Delivery,
+        peers: &mut Peers,
+        now: Instant,
+    ) -> Option<Packet> {
         match delivery {
             Delivery::Reset => self.reset(source, peers),
             Delivery::Layers(order) => self.add_layers(source, order.into_iter().map(usize::from)).is_piped = true,
             Delivery::Speaking(is_speaking) => self.track(source).is_speaking = is_speaking,
+            Delivery::Tier(tier) => self.set_upstream_tier(source, tier, now),
             Delivery::Resume => self.resume(source),
             Delivery::Packet(mut packet, origin, policy) => {
                 let layers = &mut self.by_source.get_mut(&source)?.layers;
@@ -764,7 +798,7 @@ impl Track {
         let index = usize::from(packet.layer);
         let frames_before = self.frames;
         self.frames += u64::from(packet.marker);
-        self.is_audio = packet.is_audio();
+        (self.is_audio, self.has_congestion_control) = (packet.is_audio(), packet.has_congestion_control);
         let layer = &mut self.layers[index];
         if let Some(dependencies) = &mut packet.dependencies {
             packet.descriptor = layer.dependencies.read(Arc::make_mut(dependencies), packet.seq, packet.time);
@@ -877,10 +911,14 @@ impl Track {
     }
 
     /// Return the qualities that a subscriber can receive now, in ascending order: the lowest layer at rising frame rates, then
-    /// the higher layers. The lowest active layer is included even if it exceeds the subscriber's preference.
-    fn steps(&self, preference: LayerPreference, now: Instant) -> Vec<VideoQualityLevel> {
-        let active: Vec<(usize, &LayerActivity)> =
-            self.choices().enumerate().filter(|(_, layer)| layer.is_active(self.frames, now)).collect();
+    /// the higher layers. The lowest active layer is included even if it exceeds the subscriber's preference, but not beyond `allowed_layers`.
+    fn steps(&self, preference: LayerPreference, allowed_layers: usize, now: Instant) -> Vec<VideoQualityLevel> {
+        let active: Vec<(usize, &LayerActivity)> = self
+            .choices()
+            .enumerate()
+            .take(allowed_layers)
+            .filter(|(_, layer)| layer.is_active(self.frames, now))
+            .collect();
         let below = active.iter().take_while(|&&(index, _)| index <= usize::from(preference.spatial)).count().max(1);
         let (mut steps, mut max_rate): (Vec<VideoQualityLevel>, f64) = (Vec::new(), 0.0);
         for &(index, LayerActivity { meter, .. }) in active.iter().take(below) {

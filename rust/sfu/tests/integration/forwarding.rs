@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use palaver_sfu::{
-    Candidate, DataMessage, Datagram, Event, LayerSelectionReason, LayerStatus, Mid, NegotiationError, Outbox, PeerId,
-    PipeEnd, Protocol, Section, Sfu, Shard, State, piped_source,
+    Candidate, DataMessage, Datagram, Event, LOAD_SAMPLE_INTERVAL, LayerSelectionReason, LayerStatus, LoadSample, Mid,
+    NegotiationError, Outbox, PeerId, PipeEnd, Protocol, Section, Sfu, Shard, State, piped_source,
 };
 use str0m::change::{SdpAnswer, SdpOffer};
 use str0m::channel::{ChannelConfig, ChannelId, Reliability};
@@ -308,6 +308,21 @@ fn red_audio_is_forwarded_only_to_subscribers_that_negotiated_it() {
             assert_eq!((*packet.header.payload_type, packet.payload.len()), (format, size));
         }
     }
+}
+
+#[test]
+fn overloaded_shard_forwards_all_audio() {
+    let mut world = World::new(&[Some((1, 1)), None]);
+    world.go_on(Duration::from_secs(1));
+    world.subscribe(0, &[1]);
+    for _ in 0..50 {
+        let sample = LoadSample { delay: Duration::from_secs(1), has_lost_input: true, busy: 1.0 };
+        world.sfu.record_load(sample, world.now);
+        world.go_on(LOAD_SAMPLE_INTERVAL);
+    }
+    assert!(world.sfu.overload_status().is_overloaded);
+    let heard = world.heard(1);
+    assert!(heard.len() >= 250 && heard.windows(2).all(|pair| *pair[1].seq_no == *pair[0].seq_no + 1));
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod forwarding;
 mod frames;
 mod layers;
 mod lines;
+mod overload;
 mod pipes;
 mod shards;
 mod studio;

@@ -9,9 +9,10 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime};
 
 use palaver_sfu::{
-    Candidate, Datagram, Event, LayerPreference, LayerStatus, Mid, PipeId, Protocol, Section, Sfu, Shard, piped_source,
+    Candidate, Datagram, Event, LOAD_SAMPLE_INTERVAL, LayerPreference, LayerStatus, LoadSample, Mid, PipeId, Protocol,
+    Section, Sfu, Shard, piped_source,
 };
-use str0m::bwe::Bitrate;
+use str0m::bwe::{Bitrate, BweKind};
 use str0m::change::{SdpAnswer, SdpApi, SdpOffer};
 use str0m::crypto::from_feature_flags;
 use str0m::ice::StunMessage;
@@ -28,6 +29,7 @@ use self::svc::{SvcDecoder, SvcEncoder};
 const STEP: Duration = Duration::from_millis(5);
 const PICTURE: Duration = Duration::from_millis(30);
 const VP8: u8 = 96;
+const VP8_RTX: u8 = 97;
 const RIDS: [&str; 3] = ["l", "m", "h"];
 /// Temporal layers of four consecutive frames.
 const PATTERN: [u8; 4] = [0, 2, 1, 2];
@@ -109,6 +111,10 @@ pub(crate) struct Studio {
     /// Interval of losses on the camera's link: every n-th datagram is lost. 0 for none.
     pub(crate) camera_loses: u32,
     camera_sent: u32,
+    /// Latest bitrate that the camera was asked to keep to (REMB), in bits per second.
+    pub(crate) camera_limit: Option<u64>,
+    /// Number of retransmissions that the camera has sent.
+    pub(crate) camera_resent: u32,
     /// Whether the node gets no further connectivity checks from the camera, as from FFmpeg 8.0.
     pub(crate) camera_omits_checks: bool,
     /// Datagrams in flight from the camera, by arrival time and number.
@@ -303,6 +309,10 @@ impl Studio {
         self.origin.as_mut().unwrap()
     }
 
+    pub(crate) fn camera_unit(&mut self) -> &mut Sfu {
+        camera_unit(&mut self.origin, &mut self.sfu)
+    }
+
     /// Open both ends of a pipe for the camera, and subscribe the viewer to it.
     pub(crate) fn watch_pipe(&mut self, id: PipeId) {
         let (source, now) = (self.source(), self.now);
@@ -365,6 +375,8 @@ impl Studio {
             origin,
             camera_loses: 0,
             camera_sent: 0,
+            camera_limit: None,
+            camera_resent: 0,
             camera_omits_checks: false,
             from_camera: BTreeMap::new(),
             begin: now,
@@ -474,6 +486,18 @@ impl Studio {
         studio.go_on(3.0);
         studio.events.clear();
         studio
+    }
+
+    /// Advance the time like `go_on`, and tell the camera's unit that its thread has this delay in milliseconds.
+    pub(crate) fn go_on_with_delay(&mut self, seconds: f64, millis: u64) -> Vec<Picture> {
+        let (until, mut pictures) = (self.now + Duration::from_secs_f64(seconds), Vec::new());
+        while self.now < until {
+            pictures.extend(self.go_on(LOAD_SAMPLE_INTERVAL.as_secs_f64()));
+            let sample = LoadSample { delay: Duration::from_millis(millis), ..LoadSample::default() };
+            let now = self.now;
+            self.camera_unit().record_load(sample, now);
+        }
+        pictures
     }
 
     /// Advance the time by `seconds`. Return the frames that the viewer could show.
@@ -610,6 +634,7 @@ impl Studio {
                     }
                     if is_camera {
                         let is_of = |encoding: &&Encoding| bytes.get(8..12) == Some(&encoding.ssrc.to_be_bytes());
+                        self.camera_resent += u32::from(is_rtp(bytes) && bytes[1] & 0x7f == VP8_RTX);
                         match self.encodings.iter().find(is_of).filter(|encoding| !encoding.delay.is_zero()) {
                             Some(late) => {
                                 let due = (now + late.delay, self.camera_sent);
@@ -633,6 +658,9 @@ impl Studio {
                     let layer = RIDS.iter().position(|&rid| request.rid == Some(rid.into())).unwrap_or(0);
                     self.encodings[layer].needs_key = true;
                     self.encodings[layer].asked += 1;
+                }
+                Output::Event(RtcEvent::EgressBitrateEstimate(BweKind::Remb { estimate, .. })) => {
+                    self.camera_limit = Some(estimate.as_u64());
                 }
                 Output::Event(_) => {}
             }
