@@ -51,6 +51,12 @@ def test_media_placement_gives_a_full_node_no_room_however_many_rooms_open() -> 
     assert {chooser.place("home", ["home", "b", "c"], {}) for _ in range(500)} == {"b", "c"}
 
 
+def test_media_placement_prefers_a_full_node_to_one_that_sheds_video() -> None:
+    shedding = status(40, is_media_overloaded=True)
+    assert choices({"home": shedding, "b": status(90, is_full=True)}, used={"home": 3}) == {"b"}
+    assert choices({"home": shedding, "b": shedding}) == {"home"}
+
+
 def test_media_placement_keeps_calls_in_the_clients_region_however_many_open() -> None:
     statuses = {"home": status(media_capacity=0, region="eu"), "eu": status(60, region="eu"), "us": status(region="us")}
     chooser = placement(statuses)

@@ -26,7 +26,8 @@ _UNKNOWN: Final = wire.NodeStatus(0, load=100)
 class MediaPlacement:
     """Chooser of media nodes for the participants of the rooms that this node owns.
 
-    Draining and full nodes are only chosen if there is no other. Among the remaining nodes, the first rule that matches wins:
+    Full nodes are only chosen if there is no other, then those with overloaded media threads, then draining ones. Among the
+    remaining nodes, the first rule that matches wins:
 
     1. In a large room: the client's home, or a node on the same machine.
     2. A node in the home's region that the room already uses.
@@ -70,8 +71,9 @@ class MediaPlacement:
         known = {node: statuses.get(node, _UNKNOWN) for node in candidates}
         loads = {node: max(status.load, LIGHT_LOAD) + self._recent_load[node] for node, status in known.items()}
         serving = [node for node, status in known.items() if status.media_capacity]
-        not_full = [node for node in serving if not known[node].is_full]
-        nodes = not_full or serving or [*known]
+        healthy = [node for node in serving if not known[node].is_media_overloaded]
+        not_full = [node for node in healthy if not known[node].is_full]
+        nodes = not_full or healthy or serving or [*known]
         nodes.sort(
             key=lambda _: self._random()
         )  # `min` returns the first of equal nodes, and all owners would agree on it
