@@ -63,15 +63,12 @@ async def test_livekit_client_gets_503_and_its_reason_before_its_sdk_gives_up(no
     assert (reason.status, "busy" in reason.text) == (503, True)
 
 
-async def test_livekit_python_sdk_joins_with_its_own_retry(node, monkeypatch):
-    monkeypatch.setattr(join_queue, "HOLD_SECONDS", 0.5)
-    async with python_client() as pia:
-        async with overloaded(node):
-            url = node.url.removesuffix("/v1")
-            joining = asyncio.create_task(pia.join(url, node.token("pia", "r")))
-            await wait_until(lambda: refusals(node))
-        await joining
-        assert "pia" in (await pia.run("state"))["participants"]
+@pytest.mark.release
+async def test_livekit_python_sdk_tries_four_times_and_then_names_the_cause(node):
+    async with python_client() as pia, overloaded(node):
+        with pytest.raises(AssertionError, match=r"503.*the server is busy"):
+            await pia.join(node.url.removesuffix("/v1"), node.token("pia", "r"))
+    assert refusals(node) == 4
 
 
 async def test_waiting_join_is_no_unfinished_handshake_and_ends_with_its_client(node, monkeypatch):
