@@ -427,6 +427,18 @@ async def test_oversized_tokens_raise_the_health_issue_and_alert_for_refused_tok
         assert ALERTS["tokens"] in firing_alerts(tmp_path, before, (await node.ask("/metrics")).text)
 
 
+async def test_doctor_blames_no_firewall_for_the_waiting_connections_of_an_overloaded_node(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("BEGIN_SECONDS", "MIN_OVERLOADED_SECONDS"):
+        monkeypatch.setattr(f"palaver.node.overload.{name}", 0)
+    with socket.create_server(("127.0.0.1", 0)) as backlog:
+        async with watched(gateway={"url": f"ws://127.0.0.1:{backlog.getsockname()[1]}/v1"}) as node, overloaded(node):
+            findings = " ".join(await diagnosis(node, tmp_path))
+    assert "the node is overloaded" in findings
+    assert "unreachable" not in findings
+
+
 def test_each_kind_of_health_issue_has_an_alert() -> None:
     assert ALERTS.keys() == ISSUE_RULES.keys()
     assert set(ALERTS.values()) <= set(re.findall(r"alert: (\w+)", RULES.read_text()))

@@ -52,7 +52,7 @@ def _check_certificate(
         yield Finding(explain_error(error.verify_code, error.verify_message, what=what, file=file, host=host))
     elif target.running is None or not target.running.reports_issues:
         yield from check_expiry(first.not_valid_after_utc, datetime.now(UTC), what)
-    if target.running is not None:
+    if target.running is not None and not target.running.is_overloaded:
         yield from _check_served_certificate(url, first.public_bytes(Encoding.DER), _reloading_process(target), what)
 
 

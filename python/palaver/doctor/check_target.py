@@ -32,6 +32,11 @@ class RunningNode(Struct, frozen=True):
         """Whether the node reports its health issues. Earlier releases do not."""
         return self.report.attention is not None
 
+    @property
+    def is_overloaded(self) -> bool:
+        """Whether the node reports an overload. New connections then wait at its gateway, so a timeout shows no other fault."""
+        return any(issue.kind == "overload" for issue in self.report.attention or ())
+
 
 class CheckTarget(Struct, frozen=True):
     """Settings and state directory to check. `running` is None if the node has not been started."""

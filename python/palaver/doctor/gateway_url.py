@@ -31,7 +31,7 @@ _ADVICE_BY_STATUS: Final = {
 
 
 async def check(target: CheckTarget) -> Iterable[Finding]:
-    """Try a WebSocket handshake at gateway.url. If no node is running, only check that the host name resolves."""
+    """Try a WebSocket handshake at gateway.url. If the node is stopped or overloaded, only resolve the host name."""
     url = target.settings.gateway.url
     if not url:
         return []
@@ -43,7 +43,7 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
         async with asyncio.timeout(target.timeout):
             # Behind a proxy, this machine may be unable to resolve outside names.
             address = (parts.hostname or "", port) if proxy else await resolve_host(parts.hostname or "", port)
-            if target.running is None:
+            if target.running is None or target.running.is_overloaded:
                 return []
             tunnel = await run_in_daemon_thread(open_tunnel, proxy, *address, target.timeout) if proxy else None
             status = await _handshake_status(parts, address, tunnel)
