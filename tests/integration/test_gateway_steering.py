@@ -20,6 +20,7 @@ from palaver.gateway import ClientGateway, upgrade
 from palaver.links.port import NodeIncarnation
 from palaver.node.worker_handoff import MAX_CLIENTS_PER_TURN, WorkerHandoff
 from palaver.settings import Worker
+from palaver.sharing.wire import ClientAttached
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, ask, frame, request, serving
 
 pytestmark = pytest.mark.uvloop
@@ -150,3 +151,15 @@ async def test_announcement_is_repeated_until_it_fits_into_the_inbox_of_a_stalle
             second._read()
         assert not second.is_sibling(FIRST)
         await wait_until(lambda: second.is_sibling(FIRST))
+
+
+async def test_client_that_is_handed_to_another_worker_process_can_still_resume_on_its_socket() -> None:
+    offer = request(extra=[("Sec-WebSocket-Protocol", "palaver.v1, palaver.reset")])
+    async with two_workers() as workers, RawWebSocket.open(workers.gateways[0], offer) as client:
+        (connection,) = workers.gateways[0].table.sockets
+        attached = ClientAttached(connection.id, "far", connection.address, connection.host, False, "s", None, None)
+        assert workers.handoffs[0].hand_over(SECOND, attached, connection, [])
+        await wait_until(lambda: workers.gateways[1].table.sockets)
+        (adopted,) = workers.gateways[1].table.sockets
+        adopted.close(4010, "resume")
+        assert b"socketReset" in await client.message()
