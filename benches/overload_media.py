@@ -152,7 +152,7 @@ def measure_full_thread(setup: Setup, _variants: Sequence[str]) -> Iterator[Resu
         percent(video.audio_share),
         percent((early_audio.audio_share + viewers.calls * early_video.audio_share) / (1 + viewers.calls)),
         percent(video.video_per_second / max(1, controls[1].video_per_second)),
-        "set up" if is_accepted else "waits",
+        "set up" if is_accepted else f"not set up within {durations.newcomer:g} s",
     )
     yield Result(cells, check_condition("≥ 99 %", min(audio.audio_share, video.audio_share) >= AUDIO_BAR), doubts)
 

@@ -27,7 +27,7 @@ CALM_FACTOR: Final = 0.5
 PROMPT_SECONDS: Final = 3
 """Longest setup of a call that has not waited behind a backlog."""
 STILL_FAILING_SECONDS: Final = 5
-"""Time before the end of the observation in which a failed call means that the node has not recovered."""
+"""Time before the end of the observation in which a failed call means that calls still fail."""
 MIN_OFFERED_SHARE: Final = 0.95
 BARS: Final = {"0.5": 0.45, "1": 0.8, "2": 0.8, "4": 0.5}
 """Lowest acceptable rate of calls that are set up by the offered load, both as multiples of the capacity."""
@@ -39,8 +39,8 @@ HEAD: Final = (
     "set up ÷ capacity",
     "median setup",
     "running calls",
+    "no call fails after",
     "recovery",
-    "backlog gone",
 )
 
 
@@ -68,6 +68,12 @@ def setup_seconds(call: ShortCall, now: float) -> float:
     return (call.settled_at or now) - call.arrived_at
 
 
+class Capacity(NamedTuple):
+    calls_per_second: float
+    doubts: Sequence[str]
+    """Reasons why the measurement shows a limit of the generator or the machine."""
+
+
 class RushedNode:
     """Node with a quota and a few running calls, at which short calls arrive."""
 
@@ -82,7 +88,7 @@ class RushedNode:
         cores = setup.cores or (LIVEKIT_CORES if "livekit" in variants else CORES)
         self._quota = stack.enter_context(CpuQuota(node.pid, cores))
 
-    def measure_capacity(self) -> float:
+    def measure_capacity(self) -> Capacity:
         """Return the number of calls per second that use up the quota."""
         self._crowd.ask("saturate", urls=self._urls, width=SATURATING_CALLS)
         time.sleep(self._durations.capacity / 4)  # until calls leave as fast as they arrive
@@ -101,14 +107,15 @@ class RushedNode:
             raise ChildProcessError("the node has set up no call")
         capacity = done / (end - start) / min(1, monitor.load())
         print_progress(f"  capacity: {capacity * CALL_SIZE:.1f} people/s, measured at a load of {monitor.load():.0%}")
-        return capacity
+        return Capacity(capacity, [f"{doubt} while the capacity was measured" for doubt in monitor.doubts()])
 
     def _wait_for_pending_calls(self) -> None:
         while any(call.settled_at is None for call in self._crowd.short_calls()):
             time.sleep(0.2)
 
-    def offer(self, factor: str, capacity: float, suffix: str) -> Result:
+    def offer(self, factor: str, measured: Capacity, suffix: str) -> Result:
         """Offer a multiple of the capacity, and return its row. The rate counts for the second half of the time."""
+        capacity = measured.calls_per_second
         rate, is_rush = float(factor) * capacity, float(factor) > 1
         print_progress(f"  {factor} times the capacity")
         self._crowd.mark()
@@ -116,8 +123,12 @@ class RushedNode:
         self._crowd.ask("arrive", urls=self._urls, rate=rate)
         monitor.wait(self._durations.rush if is_rush else self._durations.within_capacity)
         start, end = monitor.began, time.monotonic()
-        recovery, backlog = self._recover(monitor, capacity, end) if is_rush else (0.0, 0.0)
-        calls, presence, doubts = self._crowd.short_calls(), self._crowd.presence(), monitor.doubts()
+        last_failure, recovery = self._recover(monitor, capacity, end) if is_rush else (0.0, 0.0)
+        calls, presence, doubts = (
+            self._crowd.short_calls(),
+            self._crowd.presence(),
+            [*measured.doubts, *monitor.doubts()],
+        )
         offered = sum(start <= call.arrived_at < end for call in calls)
         if offered + 1 < MIN_OFFERED_SHARE * rate * (end - start):
             doubts.append(f"the generator offered only {offered / (end - start) / rate:.0%} of the calls")
@@ -133,7 +144,7 @@ class RushedNode:
             f"{share:.2f}",
             f"{median(setup_seconds(call, end) for call in served):.1f} s" if served else "",
             running,
-            *(self._format_delay(delay) if is_rush else "" for delay in (recovery, backlog)),
+            *(self._format_delay(delay) if is_rush else "" for delay in (last_failure, recovery)),
         )
         has_recovered = recovery is not None and recovery <= RECOVERY_BAR_SECONDS
         is_met = share >= BARS[factor] and has_recovered and not presence.seats_lost
@@ -163,8 +174,8 @@ class RushedNode:
         failed = [call for call in slow if not call.is_set_up and (call.settled_at or is_calm)]
         last_failed = max((call.arrived_at for call in failed), default=rush_end)
         still_fails = not is_calm and any((call.settled_at or now) > now - STILL_FAILING_SECONDS for call in failed)
-        has_recovered = not still_fails and any(call.is_set_up and call.arrived_at > last_failed for call in calls)
-        return last_failed - rush_end if has_recovered else None, last_slow - rush_end if is_calm else None
+        stopped_failing = not still_fails and any(call.is_set_up and call.arrived_at > last_failed for call in calls)
+        return last_failed - rush_end if stopped_failing else None, last_slow - rush_end if is_calm else None
 
 
 def measure(setup: Setup, variants: Sequence[str]) -> Iterator[Result]:

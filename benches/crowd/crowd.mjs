@@ -245,10 +245,8 @@ const commands = {
   /** Start `rate` short calls per second, whatever becomes of them. */
   arrive({ urls, rate }) {
     replaceArrivals(async (signal) => {
-      for (let dueAt = now(); rate && !signal.aborted; dueAt += 1 / rate) {
-        void startShortCall(urls);
-        await sleep(Math.max(0, 1000 * (dueAt + 1 / rate - now())));
-      }
+      for (let dueAt = now(); rate && !signal.aborted; await sleep(Math.max(0, 1000 * (dueAt - now()))))
+        for (const time = now(); dueAt <= time; dueAt += 1 / rate) void startShortCall(urls); // catches up after a delay
     });
   },
 
