@@ -28,6 +28,8 @@ from palaver.storage.file_owner import explain_file_error
 
 log = logging.getLogger(__name__)
 
+PROBE_SECONDS: Final = 1.0
+"""Minimum interval between checks whether a failed disk works again, in seconds."""
 VERSION: Final = 2
 """Version of the file format (PRAGMA user_version). Version 1 added a checksum to each ban, version 2 the table "changes"."""
 CHANGES_KEPT: Final = 10_000

@@ -8,11 +8,9 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
-from palaver.ledger.sqlite import SqliteDatabase
+from palaver.ledger.sqlite import PROBE_SECONDS, SqliteDatabase
 from palaver.signaling.write_queue import Write
 
-PROBE_SECONDS: Final = 1.0
-"""Minimum interval between checks whether a failed disk works again, in seconds."""
 HANG_SECONDS: Final = 10.0
 """Duration of a single write above which the disk counts as failed, in seconds. Clients give up a request after this time."""
 
