@@ -16,7 +16,7 @@ from typing import Any
 from harness.nodes import ClusterClient, MediaCluster, Node
 from harness.simulated_media import SimulatedMediaNode, VirtualFuture
 from harness.virtual_time import Processor
-from palaver.links.port import SILENCE_SECONDS, LinkListener, NodeIncarnation
+from palaver.links.port import SILENCE_SECONDS, NodeIncarnation
 from palaver.media.embedded import NEGOTIATION_SHARE_SECONDS
 from palaver.net.acceptor import AcceptPace
 from palaver.node.load_sampler import measure_pressure
@@ -90,24 +90,6 @@ class Socket(ClusterClient):
         self._stage.clock.later(0, lambda: self.on_change())  # the client may replace the callback
 
 
-class QueuedLinkListener:
-    """Listener of links whose events wait for the node's processor."""
-
-    def __init__(self, listener: LinkListener, processor: Processor) -> None:
-        self._listener = listener
-        self._processor = processor
-
-    def __getattr__(self, event: str) -> Callable[..., None]:
-        return lambda *arguments: self._processor.handle_input(partial(getattr(self._listener, event), *arguments))
-
-    def received(self, member: NodeIncarnation, messages: list[bytes]) -> None:
-        def read() -> None:
-            self._processor.spend(Cost.LINK_MESSAGE * len(messages))
-            self._listener.received(member, messages)
-
-        self._processor.handle_input(read)
-
-
 class LoadedEngine(SimulatedMediaNode):
     """Media engine whose offers use the node's processor, in the order and with the share of a turn of `EmbeddedMediaNode`."""
 
@@ -149,7 +131,7 @@ class LoadedNode(Node):
         self._is_accepting = False
         self._ticked_at = stage.now
         super().__init__(stage, name, life)
-        self.memory_links.listen(QueuedLinkListener(self.memory_links.listener, self.clock))
+        self.memory_links.handle_input = self.clock.handle_input
         self._charge_for_signaling()
 
     def _read_work_clock(self) -> float:
@@ -158,7 +140,11 @@ class LoadedNode(Node):
     def _charge_for_signaling(self) -> None:
         plane, sender, spend = self.plane, self.router.replica_sender, self.clock.spend
         call_handler, continue_room, replicate = plane.router.call_handler, plane.continue_room, sender._replicate
-        suspend = plane.sessions.suspend
+        suspend, received = plane.sessions.suspend, self.router.received
+
+        def charged_reading(member: NodeIncarnation, messages: list[bytes]) -> None:
+            spend(Cost.LINK_MESSAGE * len(messages))
+            received(member, messages)
 
         def charged_handler(message: Any) -> Any:
             spend(0.0 if message.method == "heartbeat" else Cost.REQUEST)
@@ -181,6 +167,7 @@ class LoadedNode(Node):
             spend(0.0 if state.room else Cost.REPLICATED_PARTICIPANT * len(room.participants))
             replicate(room, state, **options)
 
+        self.router.received = charged_reading
         plane.router.call_handler, plane.continue_room = charged_handler, charged_takeover
         plane.sessions.suspend, sender._replicate = charged_suspension, charged_replication
 
@@ -268,8 +255,17 @@ class LoadedCluster(MediaCluster):
     def engine_at(self, name: str, events: MediaEventListener) -> LoadedEngine:
         return LoadedEngine(name, events, self._processors[name])
 
+    def stop(self, name: str) -> None:
+        super().stop(name)
+        self._processors[name].suspend()
+
+    def resume(self, name: str, clients_first: bool = False) -> None:
+        super().resume(name, clients_first)
+        self._processors[name].resume()
+
     def kill(self, name: str, with_machine: bool = False) -> None:
         super().kill(name, with_machine)
+        self._processors[name].suspend()
         for socket in (*self.nodes[name].clients, *self.nodes[name].backlog):
             socket.closed = socket.closed or (1006, "")
             socket.notify()

@@ -191,7 +191,7 @@ class MemoryNetwork:
             elif process.runs:
                 call()
 
-        self._later(0.0, now)
+        self._later(0.0, lambda: process.handle_input(now))
 
     # --- packets ---
 
@@ -234,7 +234,7 @@ class MemoryNetwork:
                 parcel.is_held = True
             else:
                 parcel.has_arrived = True
-                self._deliver(way)
+                way.target.handle_input(lambda: self._deliver(way))
 
         delay = self.fixed_delays.get((way.source.me.node, way.target.me.node))
         self._later(self._chance.uniform(*self._delay) if delay is None else delay, arrive)
@@ -297,6 +297,8 @@ class MemoryLinks:
         self.is_lost = False
         self.missed: list[Callable[[], None]] = []
         """Listener calls postponed until the process continues."""
+        self.handle_input: Callable[[Callable[[], None]], None] = lambda read: read()
+        """Function that lets the process read from its sockets. A busy process does so later."""
 
     @property
     def is_awake(self) -> bool:

@@ -51,7 +51,7 @@ class Processor:
         self._current: deque[Callable[[], object]] = deque()
         """Remaining calls of the current phase."""
         self._busy_until = clock.now
-        self._is_awake = False
+        self._is_awake = self._is_suspended = False
 
     @property
     def now(self) -> float:
@@ -72,12 +72,22 @@ class Processor:
             self._scheduled.append(call)
             self._wake()
 
+    def suspend(self) -> None:
+        self._is_suspended = True
+
+    def resume(self) -> None:
+        self._is_suspended = False
+        self._wake()
+
     def _wake(self) -> None:
         if not self._is_awake:
             self._is_awake = True
             self._clock.later(self.now - self._clock.now, self._work)
 
     def _work(self) -> None:
+        if self._is_suspended:
+            self._is_awake = False
+            return
         self._busy_until = began = self._clock.now
         while self._busy_until == began and (self._current or self._input or self._scheduled):
             if self._current:
