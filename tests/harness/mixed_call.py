@@ -43,7 +43,7 @@ from harness.npm import installed
 from harness.settings import KEY_ID, SECRET
 from harness.venvs import python_with
 from harness.video_measurements import NATIVE, without_congestion, without_ice_timeout
-from harness.waiting import TIMEOUT_FACTOR, TIMEOUT_SECONDS, wait_until
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.whip import Player, endpoint_url, player
 from palaver.client import connect
 from palaver.rtc.patterns import TestPicture, TestTone
@@ -53,15 +53,8 @@ FIRST_HOSTS: Final = {table.OWNER: 1, table.HOME: 2, table.MEDIA: 3}
 """Host of each role, if no node has several."""
 SPARE_HOST: Final = 4
 CLIENT_HOST: Final = 5
-SETTINGS: Final = (
-    "doors.livekit=true",
-    "doors.whip=true",
-    # A dozen programs share the processor, and a starved one must not count as failed.
-    f"cluster.link_timeout_seconds={max(3.0, 1.5 * TIMEOUT_FACTOR)}",
-    "agents.silent_seconds=10",
-    "agents.failover_seconds=10",
-    f"agents.connect_seconds={AGENT_TIMEOUT_SECONDS}",
-)
+SETTINGS: Final = ("doors.livekit=true", "doors.whip=true")
+"""Settings of all nodes. The table of failures describes the default timeouts, so none may be raised here."""
 BLOCKED_SECONDS: Final = 5.0
 COLUMNS: Final = {
     "otto": "palaver",
