@@ -19,7 +19,7 @@ from harness.suites import seeds
 from palaver.rooms.rights import RANK
 from palaver.rooms.turns import SHARE_SECONDS
 from palaver.settings import Settings
-from palaver.signaling.plane import SignalingPlane
+from palaver.signaling.plane import NodePressure, SignalingPlane
 from properties.test_plane_machine import CAP, IDENTITIES, ROLES, Plane, View
 from unit.sharing.test_replica_slices import slice_every_room
 
@@ -50,6 +50,14 @@ class Moving(Cluster):
         chance = random.Random(seed)
         locations = {name: chance.choice(LOCATIONS) for name in NAMES} if seed % 4 > 1 else None
         super().__init__(*NAMES, settings=settings, seed=seed, locations=locations)
+        if seed % 7 == 5:
+            self._hold_joins()
+
+    def _hold_joins(self, is_overloaded: bool = True) -> None:
+        """Let all nodes alternate between an overload and its end, so that joins wait for admission."""
+        for node in self.nodes.values():
+            node.pressure = NodePressure(memory=float(is_overloaded))
+        self.clock.later(self.tick * (1 if is_overloaded else 3), lambda: self._hold_joins(not is_overloaded))
 
     @property
     def plane(self) -> SignalingPlane:

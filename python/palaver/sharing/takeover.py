@@ -22,6 +22,8 @@ log = logging.getLogger(__name__)
 
 REREPLICATION_SECONDS: Final = 5.0
 """Time that a reconnected member gets to replicate its rooms again before its older replicas are deleted, in seconds."""
+SEARCH_AGAIN_SECONDS: Final = 5.0
+"""Delay before the owner of an orphaned replica's room is searched again after a busy member has not answered, in seconds."""
 
 
 @dataclass(eq=False, repr=False)
@@ -56,9 +58,17 @@ class OrphanedReplicas:
         self._members = members
         orphans = [(room, replica) for room, replica in self.replicas.items() if replica.owner not in members]
         for room, replica in orphans:
-            if self._searches.get(room) is not replica:
-                self._searches[room] = replica
-                self.owner_requests.turns.call(room, partial(self._search, room, replica), is_urgent=False)
+            self._schedule_search(room, replica)
+
+    def _schedule_search(self, room: str, replica: Replica) -> None:
+        if self._searches.get(room) is not replica:
+            self._searches[room] = replica
+            self.owner_requests.turns.call(room, partial(self._search, room, replica), is_urgent=False)
+
+    def _search_again(self, room: str, replica: Replica) -> None:
+        is_orphan = self.replicas.get(room) is replica and replica.owner not in self._members
+        if is_orphan and not self.owner_requests.ownership.is_cut_off:
+            self._schedule_search(room, replica)
 
     def _search(self, room: str, replica: Replica) -> None:
         if self.replicas.get(room) is replica:
@@ -71,12 +81,12 @@ class OrphanedReplicas:
     ) -> None:
         if self._searches.get(room) is replica:
             del self._searches[room]
-        if owner is None or owner in (NO_OWNER, replica.owner) or self.replicas.get(room) is not replica:
+        if owner in (NO_OWNER, replica.owner) or self.replicas.get(room) is not replica:
             return
         # Only the owner's own answer counts, because other members may have outdated information.
-        if owner != self.me and reply is None:
-            return
-        if replica.owner == self.me:
+        if owner is None or (owner != self.me and reply is None):
+            self.later(SEARCH_AGAIN_SECONDS, partial(self._search_again, room, replica))
+        elif replica.owner == self.me:
             self.return_suspended(room, owner)
         else:
             del self.replicas[room]

@@ -8,6 +8,8 @@ import pytest
 
 from harness.nodes import Cluster, ClusterClient
 from palaver.rooms import turns
+from palaver.sharing import wire
+from palaver.sharing.takeover import SEARCH_AGAIN_SECONDS
 from palaver.signaling.plane import NodePressure
 
 ROOMS = 60
@@ -148,3 +150,25 @@ def test_join_that_waits_at_an_owner_follows_its_room_to_the_next_owner(calls):
     cluster.nodes["a"].pressure = NodePressure()
     cluster.advance(1)
     assert [each.result(request)["room"]["id"] for each, request in zip(newcomers, requests, strict=True)] == [room] * 3
+
+
+def test_outdated_replica_is_deleted_although_the_new_owner_was_too_busy_to_answer_at_first():
+    cluster = Cluster("a", "b", "c", "d", "e")
+    room = next(name for name in map(str, range(100)) if cluster.nodes["a"].router.ownership.is_first(name))
+    cluster.enter_at("a", "alice", room)
+    cluster.advance(1)
+    former = cluster.successor(room)
+    cluster.enter_at(cluster.others("a", former)[0], "bob", room)
+    cluster.stop(former)
+    cluster.advance(3)
+    cluster.kill("a")
+    cluster.advance(6)
+    owner = cluster.nodes[cluster.owner(room)].router
+    successor = cluster.successor(room)
+    owner._handlers[wire.ForwardedApiRequest] = lambda member, request: None
+    cluster.resume(former)
+    cluster.advance(2 * SEARCH_AGAIN_SECONDS)
+    assert cluster.nodes[former].router.replicas.get(room)
+    owner._handlers[wire.ForwardedApiRequest] = owner.owner_requests.handle_request
+    cluster.advance(2 * SEARCH_AGAIN_SECONDS)
+    assert cluster.successor(room) == successor
