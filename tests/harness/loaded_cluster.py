@@ -127,7 +127,7 @@ class LoadedNode(Node):
         self.cluster = stage
         self.backlog: deque[Socket] = deque()
         """Connections that wait in the kernel."""
-        self._pace = AcceptPace()
+        self.pace = AcceptPace()
         self._is_accepting = False
         self._ticked_at = stage.now
         super().__init__(stage, name, life)
@@ -181,12 +181,12 @@ class LoadedNode(Node):
         self.pressure = measure_pressure(
             roster,
             elapsed=elapsed,
-            has_waiting_connections=self._pace.take_backlog(),
+            has_waiting_connections=self.pace.take_backlog(),
             is_media_overloaded=False,
             memory=0.0,
         )
         super()._tick()
-        self._pace.is_busy = bool(admission.overload or admission.joins)
+        self.pace.is_busy = bool(admission.overload or admission.joins)
         roster.set_status(delays_resumes=self.plane.delays_resumes)
         self._accept_soon()
 
@@ -211,16 +211,16 @@ class LoadedNode(Node):
 
     def _accept(self) -> None:
         self._is_accepting, began = False, self.clock.now
-        accepted, allowed = 0, self._pace.begin_turn(began)
+        accepted, allowed = 0, self.pace.begin_turn(began)
         while self.backlog and accepted < allowed:
             socket = self.backlog.popleft()
-            if socket.closed is None or not self._pace.is_behind:
+            if socket.closed is None or not self.pace.is_behind:
                 accepted += 1
                 self.clock.handle_input(partial(self._shake_hands, socket))
         if accepted < allowed:
-            self._pace.record_empty(accepted)
+            self.pace.record_empty(accepted)
         else:
-            self._pace.record_backlog(began)
+            self.pace.record_backlog(began)
         self._accept_soon()
 
     def _shake_hands(self, socket: Socket) -> None:
@@ -245,8 +245,9 @@ class LoadedCluster(MediaCluster):
 
     def slow_down(self, factor: float) -> None:
         """Make the running nodes `factor` times slower than a real core, so that fewer people keep them as busy."""
-        for processor in self._processors.values():
-            processor.slowdown = factor
+        for node in self.nodes.values():
+            node.clock.slowdown = factor
+            node.pace = AcceptPace()  # the previous one has adapted to the previous speed
 
     def clock_at(self, name: str) -> Processor:
         self._processors[name] = Processor(self.clock)
