@@ -119,11 +119,12 @@ class ImpatientClient:
         socket.on_change = self._read
         seat = self._seat
         resume = {} if seat is None else {"resume": {"ticket": seat.ticket, "lastSeq": seat.seq}}
-        self._request(self._joined, "join", room=self.room, token=self._token, **resume)
+        last_seq = 0 if seat is None else seat.seq  # read now, because the node may still write to the old socket
+        self._request(partial(self._joined, last_seq), "join", room=self.room, token=self._token, **resume)
         timeout = JOIN_TIMEOUT_SECONDS if seat is None else RESUME_TIMEOUT_SECONDS
         self._later(timeout, lambda: None if self.is_seated else self._retry())
 
-    def _joined(self, reply: dict[str, Any]) -> None:
+    def _joined(self, last_seq: int, reply: dict[str, Any]) -> None:
         socket = self._socket
         if "error" in reply:
             data = reply["error"]["data"]
@@ -135,7 +136,7 @@ class ImpatientClient:
         if self._seat is None:
             socket._note(reply["result"])
         else:
-            socket._catch_up(self._seat.seq, reply["result"])
+            socket._catch_up(last_seq, reply["result"])
         self._seat, self.home, self.is_seated, self._round, self._untried = socket, socket.node.name, True, 0, []
         self._later(self._chance.uniform(0, IDLE_SECONDS), self._send_heartbeat)
         if self._has_media and not self.has_media:
