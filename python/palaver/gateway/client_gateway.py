@@ -203,10 +203,6 @@ class ClientGateway:
         """Return whether connections have waited in the kernel all the time since the previous call."""
         return self._acceptor.pace.take_backlog()
 
-    def set_busy(self, is_busy: bool) -> None:
-        """Set whether the node cannot admit everybody. A busy gateway spends less of its time on new connections."""
-        self._acceptor.pace.is_busy = is_busy
-
     @property
     def is_serving(self) -> bool:
         return self._address is not None and not self.table.closing

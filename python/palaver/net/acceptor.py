@@ -20,14 +20,13 @@ BACKLOG: Final = 1024
 """Maximum number of connections that wait in the kernel, enough for a storm of reconnects. Limited by net.core.somaxconn."""
 MAX_ACCEPTS_PER_TURN: Final = 64
 """Maximum number of connections accepted per iteration of the event loop, so that a burst does not delay existing clients."""
-MIN_ACCEPTS_PER_TURN: Final = 2
+MIN_ACCEPTS_PER_TURN: Final = 4
 FIRST_ACCEPTS_PER_TURN: Final = 8
 """Number of connections accepted in the first iteration of a burst. Their handshakes cost time only in later ones."""
-TURN_SECONDS: Final = 0.15
-"""Length of an iteration of the event loop above which fewer connections are accepted, in seconds. The others wait in the kernel,
-where they cost nothing, while the node answers the heartbeats of its clients."""
-BUSY_TURN_SECONDS: Final = 0.05
-"""Replacement of TURN_SECONDS while the node cannot admit everybody, so that admitted work gets most of the time."""
+TURN_SECONDS: Final = 0.35
+"""Length of an iteration of the event loop above which fewer connections are accepted, in seconds, so that heartbeats are still
+answered in time. About twice what an overloaded node spends on other work: connections that stay in the kernel's queue may be
+resumes, and their clients give up and return."""
 RESERVED_DESCRIPTORS: Final = 32
 """Number of file descriptors that clients cannot use: for the database, certificates, key sets, and the admin HTTP port."""
 RESERVED_FOR_FILES: Final = 16
@@ -65,8 +64,6 @@ class AcceptPace:
     """
 
     def __init__(self) -> None:
-        self.is_busy = False
-        """Whether the process has more work than it can do, so that new connections get a smaller part of its time."""
         self._accepts_per_turn = FIRST_ACCEPTS_PER_TURN
         self._left_backlog_at: float | None = None
         """Start of the latest iteration, if that iteration has left connections waiting."""
@@ -81,8 +78,8 @@ class AcceptPace:
         """Return how many connections to accept now: fewer after a long iteration, and more after a short one."""
         if self._left_backlog_at is None:
             return self._accepts_per_turn
-        if now - self._left_backlog_at > (BUSY_TURN_SECONDS if self.is_busy else TURN_SECONDS):
-            self._accepts_per_turn = max(MIN_ACCEPTS_PER_TURN, self._accepts_per_turn * 2 // 3)
+        if now - self._left_backlog_at > TURN_SECONDS:
+            self._accepts_per_turn = max(MIN_ACCEPTS_PER_TURN, self._accepts_per_turn * 3 // 4)
         else:
             self._accepts_per_turn = min(MAX_ACCEPTS_PER_TURN, self._accepts_per_turn * 5 // 4 + 1)
         return self._accepts_per_turn

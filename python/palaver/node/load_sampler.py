@@ -126,7 +126,6 @@ class LoadSampler:
         sessions, gateway = node.plane.sessions, node.gateway
         self._stalled_seconds += stalled_seconds(elapsed, self._tick_seconds)
         node.plane.update_pressure(self._pressure(elapsed))
-        gateway.set_busy(bool(node.plane.admission.overload or node.plane.admission.joins))
         node.load.record_overload(bool(node.plane.admission.overload), elapsed)
         if node.rooms is not None:
             node.rooms.router.roster.set_status(

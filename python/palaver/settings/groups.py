@@ -388,7 +388,7 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
     grace_ms: Annotated[
         GraceMillis,
         "How long a session is kept after its connection is lost, in milliseconds. During this time, the client can resume, and "
-        "the participant remains visible.",
+        "the participant remains visible. While a node is too busy to accept resumes, sessions are kept up to 60 s longer.",
     ] = 10_000
     flap_ms: Annotated[
         FlapMillis,

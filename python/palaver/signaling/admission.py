@@ -15,7 +15,7 @@ from msgspec import Struct
 from palaver.native import RateLimit
 from palaver.observe.logs import remove_secrets
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import NodeBusyError, ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessage
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.types import MAX_ATTRIBUTES, Role, Source
@@ -578,7 +578,7 @@ class RefusedJoins:
 
     def record_failure(self, message: Message, error: ProtocolError) -> None:
         """Record a failed request if its method is `auth`, `join` or `refreshToken`."""
-        if message.method not in JOIN_METHODS:
+        if message.method not in JOIN_METHODS or isinstance(error, NodeBusyError):  # a rush would displace all others
             return
         params = message.params
         if getattr(params, "resume", None) is not None and error.reason == "not_found":

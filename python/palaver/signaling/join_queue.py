@@ -24,13 +24,13 @@ in a lasting overload, the oldest are about to give up, and the work for their c
 MIN_RETRY_SECONDS: Final = 1.0
 MAX_RETRY_SECONDS: Final = 10.0
 
-MIN_JOINS_PER_SECOND: Final = 20.0
+MIN_JOINS_PER_SECOND: Final = 10.0
 """Lowest pace of admissions while the node is not overloaded."""
 AVERAGED_SECONDS: Final = 3.0
 """Time constant of the average rate of admissions, in seconds. Covers the setup of a call."""
 DOUBLING_SECONDS: Final = 1.0
-"""Time in which the pace of admissions doubles while the node keeps up, in seconds. A client's offers follow its join by up to
-this long, so a faster increase would admit too many before their work shows."""
+"""Time in which the pace of admissions doubles while joins wait and the node keeps up, in seconds. A client's offers follow its
+join by up to this long, so a faster increase would admit too many before their work shows."""
 CALM_SECONDS: Final = 5.0
 """Time without overload and waiting joins after which admissions are no longer paced, in seconds."""
 
@@ -128,7 +128,7 @@ class JoinQueue:
         elif now - self._needed_at >= CALM_SECONDS:
             self._pace = self._credit = math.inf
             return
-        else:
+        elif self._waiting:
             self._pace *= 2 ** (seconds / DOUBLING_SECONDS)
         self._credit = min(self._credit + self._pace * seconds, 0.0 if blocked else self._pace * DOUBLING_SECONDS / 4)
 

@@ -172,14 +172,14 @@ def test_newest_rooms_go_first_once_the_oldest_have_waited_long(stage):
 
 def test_waiting_crowd_is_admitted_at_a_growing_pace_and_pacing_ends_afterwards(stage):
     stage.run(TICK, NO_JOINS)
-    for number in range(200):
+    for number in range(100):
         stage.ask(f"person {number}", f"room {number}")
     counts = []
     for _ in range(3):
         stage.run(1, IDLE)
         counts.append(len(stage.seated))
-    assert 20 <= counts[0] <= 40
-    assert 2 * counts[0] < counts[1] < counts[2] == 200
+    assert 10 <= counts[0] <= 20
+    assert 2 * counts[0] < counts[1] < counts[2] == 100
     stage.run(join_queue.CALM_SECONDS + 0.5, IDLE)
     assert all(stage.ask(f"later {number}", f"later {number}").replies for number in range(200))
 
