@@ -177,7 +177,7 @@ class LoadedNode(Node):
             return
         elapsed, self._ticked_at = self.clock.now - self._ticked_at, self.clock.now
         self.cluster.clock.later(SILENCE_SECONDS, partial(self._check_silence, self._ticked_at))
-        roster, admission = self.router.roster, self.plane.admission
+        roster = self.router.roster
         self.pressure = measure_pressure(
             roster,
             elapsed=elapsed,
@@ -186,7 +186,6 @@ class LoadedNode(Node):
             memory=0.0,
         )
         super()._tick()
-        self.pace.is_busy = bool(admission.overload or admission.joins)
         roster.set_status(delays_resumes=self.plane.delays_resumes)
         self._accept_soon()
 

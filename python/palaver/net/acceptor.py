@@ -20,10 +20,10 @@ BACKLOG: Final = 1024
 """Maximum number of connections that wait in the kernel, enough for a storm of reconnects. Limited by net.core.somaxconn."""
 MAX_ACCEPTS_PER_TURN: Final = 64
 """Maximum number of connections accepted per iteration of the event loop, so that a burst does not delay existing clients."""
-MIN_ACCEPTS_PER_TURN: Final = 4
+MIN_ACCEPTS_PER_TURN: Final = 2
 FIRST_ACCEPTS_PER_TURN: Final = 8
 """Number of connections accepted in the first iteration of a burst. Their handshakes cost time only in later ones."""
-TURN_SECONDS: Final = 0.35
+TURN_SECONDS: Final = 0.3
 """Length of an iteration of the event loop above which fewer connections are accepted, in seconds, so that heartbeats are still
 answered in time. About twice what an overloaded node spends on other work: connections that stay in the kernel's queue may be
 resumes, and their clients give up and return."""

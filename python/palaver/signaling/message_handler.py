@@ -155,7 +155,7 @@ class SignalingMessageHandler:
         turns = self._turns
         for index, message in enumerate(messages):
             if turns.queues or turns.is_budget_spent:
-                room = _room_of(caller, message)
+                room = self._queue_for(caller, message)
                 if caller.backlog is not None or turns.must_wait(room):
                     if len(messages) > 1 or not self._answer_heartbeat(caller, message):
                         self._add_to_backlog(caller, room, messages[index:])
@@ -269,6 +269,20 @@ class SignalingMessageHandler:
 
     # --- input that waits for a later turn ---
 
+    def _queue_for(self, caller: ClientConnectionState, message: bytes) -> str:
+        """Return the room in whose queue a client's message waits if the message cannot be handled now.
+
+        Newcomers who only lack budget share one queue, so that a rush takes few turns from running calls.
+        """
+        if caller.session.room is not None:
+            return caller.session.room.id
+        request = (MSGPACK if caller.connection.binary else JSON).request(message)
+        if request is None or type(request.params) is not Join:
+            return caller.wanted_room
+        join = request.params
+        is_newcomer = join.resume is None and self._turns.is_budget_spent and join.room not in self._turns.queues
+        return NO_ROOM if is_newcomer else join.room
+
     def _answer_heartbeat(self, caller: ClientConnectionState, message: bytes) -> bool:
         """Answer a heartbeat ahead of the work that waits for its room. Return False for any other message."""
         session, connection = caller.session, caller.connection
@@ -305,6 +319,8 @@ class SignalingMessageHandler:
         try:
             if backlog.last_seq is not None:
                 self._attach_to_moved_session(caller, backlog.last_seq)
+            if backlog.close_code is not None and backlog.room == NO_ROOM:
+                backlog.messages.clear()  # a newcomer who has given up must not take a seat
             while backlog.messages:
                 message, was_open = backlog.take(), connection.is_open
                 try:
@@ -648,14 +664,6 @@ class SignalingMessageHandler:
 
 def _ask_again() -> ProtocolError:
     return ProtocolError("unavailable", "ask again", after_ms=100)
-
-
-def _room_of(caller: ClientConnectionState, message: bytes) -> str:
-    """Return the room whose share of a turn a client's message uses."""
-    if caller.session.room is not None:
-        return caller.session.room.id
-    request = (MSGPACK if caller.connection.binary else JSON).request(message)
-    return request.params.room if request is not None and type(request.params) is Join else caller.wanted_room
 
 
 def _needs_replication_first(message: Message) -> bool:

@@ -172,3 +172,20 @@ def test_outdated_replica_is_deleted_although_the_new_owner_was_too_busy_to_answ
     owner._handlers[wire.ForwardedApiRequest] = owner.owner_requests.handle_request
     cluster.advance(2 * SEARCH_AGAIN_SECONDS)
     assert cluster.successor(room) == successor
+
+
+def test_rush_of_newcomers_delays_a_running_call_by_one_turn_and_those_who_give_up_take_no_seat(calls):
+    cluster, owner = calls.cluster, calls.cluster.nodes["a"]
+    cluster.step_seconds = turns.SHARE_SECONDS / 4
+    names = (f"new {number}" for number in range(100 * ROOMS))
+    rooms = [room for room in names if owner.router.ownership.is_first(room)][:ROOMS]
+    newcomers = [cluster.connect_at("a") for _ in rooms]
+    for room, newcomer in zip(rooms, newcomers, strict=True):
+        newcomer.request("join", room=room, token=cluster.token(room))
+    newcomers[-1].lose()
+    client = calls.people[calls.rooms[0]][0]
+    request = client.request("roomInfo")
+    cluster.advance(1.5 * TURN)
+    assert request in client.replies
+    cluster.advance(1)
+    assert [room in owner.plane.sessions.rooms for room in rooms] == [True] * (ROOMS - 1) + [False]
