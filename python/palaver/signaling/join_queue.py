@@ -24,7 +24,7 @@ in a lasting overload, the oldest are about to give up, and the work for their c
 MIN_RETRY_SECONDS: Final = 1.0
 MAX_RETRY_SECONDS: Final = 10.0
 
-MIN_JOINS_PER_SECOND: Final = 10.0
+MIN_JOINS_PER_SECOND: Final = 5.0
 """Lowest pace of admissions while the node is not overloaded."""
 AVERAGED_SECONDS: Final = 3.0
 """Time constant of the average rate of admissions, in seconds. Covers the setup of a call."""
@@ -87,6 +87,11 @@ class JoinQueue:
     def __len__(self) -> int:
         return len(self._waiting)
 
+    @property
+    def is_limiting(self) -> bool:
+        """Whether joins are blocked or paced, so that a burst of them would mostly be added to this queue."""
+        return self._pace < math.inf
+
     def admit(self, message: Message, room: str, kind: JoinKind) -> None:
         """Count a join as admitted. Raise JoinMustWait if it must first be passed to `add`."""
         if message is not self._released and (self._order[kind] or not self._may_admit(kind)):
@@ -128,7 +133,7 @@ class JoinQueue:
         elif now - self._needed_at >= CALM_SECONDS:
             self._pace = self._credit = math.inf
             return
-        elif self._waiting:
+        elif self._waiting and self._credit < 1:
             self._pace *= 2 ** (seconds / DOUBLING_SECONDS)
         self._credit = min(self._credit + self._pace * seconds, 0.0 if blocked else self._pace * DOUBLING_SECONDS / 4)
 

@@ -61,6 +61,8 @@ log = logging.getLogger(__name__)
 
 FAST_PATH_METHODS: Final = RELAYED | {"heartbeat"}
 """Methods that the native fast path can handle. A connection gets the fast path once one of these has succeeded in Python."""
+NEWCOMERS: Final = "\0newcomers"
+"""Name of the queue of the joins that arrive when the budget of a turn is spent. No room has such a name."""
 WAITING_JOINS: Final = "\0joins"
 """Name of the share of a turn for the joins that have waited for admission. No room has such a name."""
 MAX_REQUESTS_BEHIND_JOIN: Final = 32
@@ -156,7 +158,7 @@ class SignalingMessageHandler:
         for index, message in enumerate(messages):
             if turns.queues or turns.is_budget_spent:
                 room = self._queue_for(caller, message)
-                if caller.backlog is not None or turns.must_wait(room):
+                if caller.backlog is not None or self._must_wait(room):
                     if len(messages) > 1 or not self._answer_heartbeat(caller, message):
                         self._add_to_backlog(caller, room, messages[index:])
                     return
@@ -281,7 +283,11 @@ class SignalingMessageHandler:
             return caller.wanted_room
         join = request.params
         is_newcomer = join.resume is None and self._turns.is_budget_spent and join.room not in self._turns.queues
-        return NO_ROOM if is_newcomer else join.room
+        return NEWCOMERS if is_newcomer else join.room
+
+    def _must_wait(self, room: str) -> bool:
+        """Return whether a message must wait in a room's queue. Newcomers wait for admission instead, which costs little."""
+        return self._turns.must_wait(room) and not (room == NEWCOMERS and self.admission.joins.is_limiting)
 
     def _answer_heartbeat(self, caller: ClientConnectionState, message: bytes) -> bool:
         """Answer a heartbeat ahead of the work that waits for its room. Return False for any other message."""
@@ -319,7 +325,7 @@ class SignalingMessageHandler:
         try:
             if backlog.last_seq is not None:
                 self._attach_to_moved_session(caller, backlog.last_seq)
-            if backlog.close_code is not None and backlog.room == NO_ROOM:
+            if backlog.close_code is not None and backlog.room == NEWCOMERS:
                 backlog.messages.clear()  # a newcomer who has given up must not take a seat
             while backlog.messages:
                 message, was_open = backlog.take(), connection.is_open

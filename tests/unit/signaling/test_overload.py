@@ -51,7 +51,7 @@ def test_new_room_waits_on_its_socket_while_an_open_room_admits_people(stage):
     newcomer, _ = stage.ask("carol", "new"), stage.ask("bob", "room")
     stage.run(1, NO_NEW_ROOMS)
     assert (stage.seated, newcomer.replies, newcomer.authenticated) == (["alice", "bob"], {}, True)
-    stage.run(0.2, IDLE)
+    stage.run(0.3, IDLE)
     assert newcomer.result(1)["room"]["id"] == "new"
 
 
@@ -99,7 +99,7 @@ def test_waiting_join_is_checked_again_when_it_is_admitted(stage):
     stage.run(TICK, NO_JOINS)
     bob = stage.ask("bob", "room")
     host.call("lockRoom")
-    stage.run(0.2, IDLE)
+    stage.run(0.3, IDLE)
     with pytest.raises(Refusal, match="room_locked"):
         bob.result(1)
 
@@ -108,7 +108,7 @@ def test_waiting_join_of_a_client_that_has_gone_takes_no_seat(stage):
     stage.run(TICK, NO_JOINS)
     stage.ask("alice", "first").lose()
     stage.ask("bob", "second")
-    stage.run(0.2, IDLE)
+    stage.run(0.3, IDLE)
     assert (stage.seated, [*stage.plane.sessions.rooms]) == (["bob"], ["second"])
 
 
@@ -120,7 +120,7 @@ def test_second_join_of_a_waiting_client_is_refused_and_a_batch_waits_for_its_jo
         json.dumps([{"jsonrpc": "2.0", "id": id, "method": "join", "params": params} for id in "ab"]).encode()
     )
     assert len(stage.plane.admission.joins) == 1
-    stage.run(0.2, IDLE)
+    stage.run(0.3, IDLE)
     assert client.replies["a"]["result"]["you"]["identity"] == "alice"
     assert "already in progress" in client.replies["b"]["error"]["message"]
 
@@ -137,7 +137,7 @@ def test_requests_that_follow_a_waiting_join_are_handled_after_it_in_order(stage
     bob = stage.connect()
     bob.receive(*(json.dumps(message).encode() for message in ([requests] if is_batch else requests)))
     assert bob.replies == {}
-    stage.run(0.2, IDLE)
+    stage.run(0.3, IDLE)
     assert ["result" in bob.replies[id] for id in range(3)] == [True] * 3
     assert [event["data"] for event in alice.take("message")] == ["one", "two"]
 
@@ -172,14 +172,14 @@ def test_newest_rooms_go_first_once_the_oldest_have_waited_long(stage):
 
 def test_waiting_crowd_is_admitted_at_a_growing_pace_and_pacing_ends_afterwards(stage):
     stage.run(TICK, NO_JOINS)
-    for number in range(100):
+    for number in range(50):
         stage.ask(f"person {number}", f"room {number}")
     counts = []
     for _ in range(3):
         stage.run(1, IDLE)
         counts.append(len(stage.seated))
-    assert 10 <= counts[0] <= 20
-    assert 2 * counts[0] < counts[1] < counts[2] == 100
+    assert 5 <= counts[0] <= 10
+    assert 2 * counts[0] < counts[1] < counts[2] == 50
     stage.run(join_queue.CALM_SECONDS + 0.5, IDLE)
     assert all(stage.ask(f"later {number}", f"later {number}").replies for number in range(200))
 
