@@ -23,6 +23,8 @@ SAMPLE_SECONDS: Final = 1.0
 """Interval at which CPU times and the counters of the media engine are read, in seconds."""
 TIMER_SLACK_SECONDS: Final = 0.005
 """Delay of a timer that also occurs in an idle process, in seconds."""
+SATURATED_SECONDS: Final = 0.07
+"""Interval of the timer from which the event loop counts as fully used, in seconds."""
 LATE_SECONDS: Final = 0.25
 """Interval of the timer from which the event loop counts as behind, in seconds."""
 RESUMING_SECONDS: Final = 30.0
@@ -99,6 +101,7 @@ def measure_pressure(
         has_lost_node = roster.clock() < roster.disconnects_until + RESUMING_SECONDS
         does_member_delay = any(status.delays_resumes for status in statuses)
     return NodePressure(
+        is_saturated=elapsed >= SATURATED_SECONDS,
         is_late=elapsed >= LATE_SECONDS,
         has_waiting_connections=has_waiting_connections,
         has_lost_node=has_lost_node,

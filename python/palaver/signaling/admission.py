@@ -260,13 +260,13 @@ class AdmissionController:
             self._logged_shedding = level
             log.warning(SHEDDING[level], extra={"lag_seconds": round(seconds, 3)})
 
-    def update_pressure(self, now: float, measured: Mapping[OverloadCause, float]) -> None:
+    def update_pressure(self, now: float, measured: Mapping[OverloadCause, float], *, is_saturated: bool) -> None:
         """Decide which joins must wait, from measurements in the units of OVERLOAD_LIMITS. A missing one counts as 0."""
         self.overload = tuple(cause for cause, (limit, _) in OVERLOAD_LIMITS.items() if measured.get(cause, 0) >= limit)
         blocked: set[JoinKind] = {"new_room"} if self.overload else set()
         if any(measured[cause] >= OVERLOAD_LIMITS[cause][1] for cause in self.overload):
             blocked.add("open_room")
-        self.joins.update(now, frozenset(blocked))
+        self.joins.update(now, frozenset(blocked), is_saturated=is_saturated)
 
     def admit_join(self, message: Message, room: str, *, is_open: bool, needs_media: bool) -> None:
         """Admit a new participant. Raise JoinMustWait if the node is busy. `is_open`: the room has participants."""

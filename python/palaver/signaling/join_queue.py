@@ -29,8 +29,12 @@ MIN_JOINS_PER_SECOND: Final = 5.0
 AVERAGED_SECONDS: Final = 3.0
 """Time constant of the average rate of admissions, in seconds. Covers the setup of a call."""
 DOUBLING_SECONDS: Final = 1.0
-"""Time in which the pace of admissions doubles while joins wait and the node keeps up, in seconds. A client's offers follow its
-join by up to this long, so a faster increase would admit too many before their work shows."""
+"""Time in which the pace of admissions doubles while joins wait and the event loop has time to spare, in seconds."""
+SATURATED_DOUBLING_SECONDS: Final = 4.0
+"""Replacement of DOUBLING_SECONDS for a fully used event loop. A client's offers follow its join by up to a second, so a faster
+increase would admit too many before their work shows."""
+BURST_SECONDS: Final = 0.25
+"""Time of unused pace that joins can use up at once, in seconds."""
 CALM_SECONDS: Final = 5.0
 """Time without overload and waiting joins after which admissions are no longer paced, in seconds."""
 
@@ -119,8 +123,11 @@ class JoinQueue:
                 self._order[wait.kind].move_to_end(message, last=False)
         message.caller.was_held = True
 
-    def update(self, now: float, blocked: frozenset[JoinKind]) -> None:
-        """Adapt the pace of admissions. Joins of the `blocked` kinds wait until the next call."""
+    def update(self, now: float, blocked: frozenset[JoinKind], *, is_saturated: bool) -> None:
+        """Adapt the pace of admissions. Joins of the `blocked` kinds wait until the next call.
+
+        `is_saturated`: the event loop has had no time to spare since the previous call.
+        """
         seconds, self._updated_at = min(now - self._updated_at, AVERAGED_SECONDS), now
         self._average_rate = (
             self._average_rate * math.exp(-seconds / AVERAGED_SECONDS) + self._admitted / AVERAGED_SECONDS
@@ -134,8 +141,8 @@ class JoinQueue:
             self._pace = self._credit = math.inf
             return
         elif self._waiting and self._credit < 1:
-            self._pace *= 2 ** (seconds / DOUBLING_SECONDS)
-        self._credit = min(self._credit + self._pace * seconds, 0.0 if blocked else self._pace * DOUBLING_SECONDS / 4)
+            self._pace *= 2 ** (seconds / (SATURATED_DOUBLING_SECONDS if is_saturated else DOUBLING_SECONDS))
+        self._credit = min(self._credit + self._pace * seconds, 0.0 if blocked else 1 + self._pace * BURST_SECONDS)
 
     def finish_next(self, now: float) -> bool:
         """Admit or refuse one waiting join whose time has come. Return False if there is none."""
@@ -173,5 +180,5 @@ class JoinQueue:
 
     def _retry_ms(self, message: Message) -> int:
         """Return a retry delay that grows with the queue. The golden ratio spreads the delays of different connections."""
-        seconds = min(MIN_RETRY_SECONDS + 2 * len(self._waiting) / self._pace, MAX_RETRY_SECONDS)
-        return int(1000 * seconds * (0.5 + message.caller.connection.id * 0.618034 % 0.5))
+        seconds = min(MIN_RETRY_SECONDS + 4 * len(self._waiting) / self._pace, MAX_RETRY_SECONDS)
+        return int(1000 * seconds * (0.7 + message.caller.connection.id * 0.618034 % 1 * 0.3))

@@ -69,6 +69,8 @@ RESUME_DELAY_SECONDS: Final = 1.0
 class NodePressure(Struct, frozen=True, kw_only=True):
     """Measurements from outside signaling that decide about admission and grace periods."""
 
+    is_saturated: bool = False
+    """Whether the event loop has had no time to spare since its previous tick."""
     is_late: bool = False
     """Whether the latest turn of the event loop was long."""
     has_waiting_connections: bool = False
@@ -280,7 +282,7 @@ class SignalingPlane:
             "takeover": now - self._recovered_at,
             "media_threads": float(pressure.is_media_overloaded),
         }
-        self.admission.update_pressure(now, measured)
+        self.admission.update_pressure(now, measured, is_saturated=pressure.is_saturated)
 
     def _set_up_room(self, room: Room) -> None:
         self.prepared.apply_to_new_room(room)
