@@ -54,7 +54,7 @@ export interface ClientEvents extends Events {
   changed: object;
 }
 
-export interface JoinRequest extends Omit<Join, "token" | "resume" | "room"> {
+export interface JoinRequest extends Omit<Join, "token" | "resume" | "room" | "keepWaiting"> {
   /** Name of the room. The default is the room of the token or invitation. */
   room?: string | undefined;
   /** A token, or the code of an invitation. */
@@ -71,6 +71,8 @@ const MEDIA_SETUP = ["sdpOffer", "createProducer", "createConsumer", "resumeCons
 const MEDIA_SETUP_MS = 60_000;
 /** Delay before an offer is repeated that the media node has not answered in time, in ms. */
 const OFFER_RETRY_MS = 1000;
+/** Time for which a busy node may hold a join with `keepWaiting`, in ms. */
+const KEEP_WAITING_MS = 60_000;
 const PEER_REQUEST_MS = 10_000;
 /** Close codes of a socket that has been without a session for too long, or for too many requests. A bad token gets an error reply. */
 const UNAUTHENTICATED = [4501, 4505];
@@ -336,11 +338,11 @@ export class Palaver extends Emitter<ClientEvents> {
   /** Join for the first time. Follow redirects, retry while a node is unavailable, and with `shouldWait` also after transient refusals. */
   async #joinFirstTime({ room, ...request }: Omit<JoinRequest, "token">, shouldWait: boolean): Promise<void> {
     let expiresAt = Date.now() + REQUEST_MS;
-    for (let redirects = 0, wasRefused = false; ; ) {
+    for (let redirects = 0, wasRefused = false, isQueued = false; ; ) {
       try {
         await this.#connect(room);
         this.#joinParams ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
-        await this.#joinOrResume();
+        await this.#joinOrResume(isQueued);
         return;
       } catch (error: any) {
         // Only these reasons are retried quickly. A full room gives no delay, and a banned client must report the ban at once.
@@ -348,7 +350,7 @@ export class Palaver extends Emitter<ClientEvents> {
         if (wasRefused && UNAUTHENTICATED.includes(error.code)) quickRetryMs = 0;
         wasRefused = error instanceof RequestRefused;
         const waitMs = shouldWait ? joinRetryMs(error) : null;
-        const isQueued = shouldWait && error.data?.busy;
+        isQueued = shouldWait && Boolean(error.data?.busy);
         if (quickRetryMs !== null && !isQueued && Date.now() + quickRetryMs < expiresAt) {
           await this.#sleep(quickRetryMs);
         } else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
@@ -374,14 +376,14 @@ export class Palaver extends Emitter<ClientEvents> {
     });
   }
 
-  async #joinOrResume(): Promise<void> {
+  async #joinOrResume(keepWaiting = false): Promise<void> {
     const [socket, ticket] = [this.#socket, this.#ticket];
     const call = this.room?.call; // a room that has to be created again keeps its kind of call
     const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
-    const params = { ...this.#joinParams, ...(call && { call }), token };
+    const params = { ...this.#joinParams, ...(call && { call }), ...(keepWaiting && { keepWaiting }), token };
     const join = async (params: object): Promise<void> => {
       if (!socket || socket !== this.#socket) throw new ConnectionLost(1006);
-      const reply = this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this));
+      const reply = this.#call("join", params, REQUEST_MS + (keepWaiting ? KEEP_WAITING_MS : 0), true, this.#onJoined.bind(this));
       if (this.#silent) {
         this.#mayReplaceItself = true;
         this.#announceSilence();

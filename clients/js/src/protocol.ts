@@ -568,6 +568,8 @@ export interface Join {
   traits?: Record<string, string> | null | undefined;
   /** Whether the client takes data packets from LiveKit's data channels instead of messages. */
   dataPackets?: boolean | undefined;
+  /** Whether a busy node may hold this join for 60 s, which saves both sides the retries. */
+  keepWaiting?: boolean | undefined;
 }
 
 /** @deprecated Use `JoinSdpAnswer`. */

@@ -28,6 +28,7 @@ from palaver.client.reconnector import UNAUTHENTICATED, Reconnector, join_retry_
 from palaver.client.room import Room
 from palaver.client.websocket import SessionSocket
 from palaver.protocol.close_codes import RESET_METHOD, CloseCode
+from palaver.protocol.methods.session import KEEP_WAITING_SECONDS
 
 if TYPE_CHECKING:
     from aiortc import RTCDataChannel, RTCPeerConnection
@@ -182,15 +183,16 @@ class Session:
         """Join for the first time. Follow redirects, wait for an unavailable node, and with `wait` outlast transient errors."""
         now = asyncio.get_running_loop().time
         deadline, redirects, was_refused = now() + self._timeout, 0, False
+        is_queued = False
         while True:
             try:
-                await self.attempt()
+                await self.attempt(keep_waiting=is_queued)
                 return
             except ClientError as error:
                 quick_delay = _quick_retry_seconds(error, was_refused=was_refused)
                 delay = join_retry_seconds(error, self._rng) if wait else None
                 was_refused = isinstance(error, RequestRefused)
-                is_queued = wait and isinstance(error, RequestRefused) and error.data.get("busy")
+                is_queued = wait and isinstance(error, RequestRefused) and bool(error.data.get("busy"))
                 if quick_delay is not None and not is_queued and now() + quick_delay < deadline:
                     await self._sleep(quick_delay)
                 elif isinstance(error, ConnectionLost) and redirects < MAX_REDIRECTS and self._nodes.sent(error):
@@ -212,8 +214,11 @@ class Session:
         with suppress(TimeoutError):
             await asyncio.wait_for(self._ended.wait(), seconds)
 
-    async def attempt(self) -> None:
-        """Make one attempt to connect and join, resuming the previous session if possible."""
+    async def attempt(self, *, keep_waiting: bool = False) -> None:
+        """Make one attempt to connect and join, resuming the previous session if possible.
+
+        With `keep_waiting`, a busy node may hold the join for a minute.
+        """
         await self.open()
         params = self.join_params | {"token": await self.token()}
         if self.room is not None:  # A room that has to be created again keeps its kind of call.
@@ -230,7 +235,7 @@ class Session:
                     raise self._replacement from None
                 if self.url == self._ticket_url and error.reason == "not_found":  # another node may not know the ticket
                     self._ticket = None  # the ticket was used already, or has expired
-        await self._join(params)
+        await self._join(params | {"keepWaiting": True} if keep_waiting else params)
 
     async def _join(self, params: dict[str, Any]) -> None:
         if self._socket is None:
@@ -238,7 +243,8 @@ class Session:
         if self._silent is not None:
             self._may_replace_itself = True
             self._announce_silence(self._silent)
-        await self.call_now("join", params, self._on_joined)
+        held_seconds = KEEP_WAITING_SECONDS if params.get("keepWaiting") else 0.0
+        await self.call_now("join", params, self._on_joined, seconds=self._timeout + held_seconds)
 
     async def token(self) -> str:
         return await self._credentials.token()

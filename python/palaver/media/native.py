@@ -250,9 +250,9 @@ class NativeMediaNode(EmbeddedMediaNode):
             "busyMicros": sum(busy_micros) // len(busy_micros),  # the mean, because new rooms go to the lightest thread
             "shards": len(busy_micros),
             "overloadedShards": sum(self._engine.overloaded()),
-            "videosLimited": getattr(engine, "limited_videos", 0),
-            "videoPacketsShed": getattr(engine, "shed_packets", 0),
-            "socketDrops": getattr(engine, "socket_drops", 0),
+            "videosLimited": engine.limited_videos,
+            "videoPacketsShed": engine.shed_packets,
+            "socketDrops": engine.socket_drops,
             "datagramsRedirected": engine.redirected,
             "bytesSent": engine.bytes_sent,
             "pipes": len(self._pipes),
@@ -287,7 +287,7 @@ class AsyncEngineWrapper:
 
     def overloaded(self) -> list[bool]:
         """Return for each shard whether it sheds video or is behind with its work."""
-        return getattr(self.engine, "overloaded", None) or [False] * len(self.engine.busy_micros)
+        return self.engine.overloaded
 
     def start_reading(self) -> None:
         """Dispatch the engine's events on the running loop from now on."""

@@ -10,14 +10,17 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from palaver.protocol.errors import NodeBusyError
+from palaver.protocol.methods.session import KEEP_WAITING_SECONDS
 from palaver.signaling.message import Message
 
 JoinKind = Literal["open_room", "new_room"]
 
 HOLD_SECONDS: Final = 4.0
-"""Maximum time that a join waits before it is refused, in seconds. Some LiveKit SDKs give up a join after 5 s."""
-MAX_WAITING: Final = 2000
-"""Maximum number of waiting joins. Further ones are refused at once."""
+"""Maximum wait of a join without `keepWaiting`, in seconds. Some LiveKit SDKs give up a join after 5 s."""
+MAX_KEPT_BYTES: Final = 8 << 10
+"""Size of the largest join for which `keepWaiting` applies, in bytes. Bounds the memory of a full queue."""
+MAX_WAITING: Final = 10_000
+"""Maximum number of waiting joins: a minute of arrivals at twice a core's capacity. Further ones are refused at once."""
 FAIR_SECONDS: Final = 2.0
 """Wait of the oldest join up to which new rooms are admitted in order of arrival, in seconds. Beyond that the newest go first:
 in a lasting overload, the oldest are about to give up, and the work for their calls would be wasted."""
@@ -68,9 +71,11 @@ class JoinQueue:
         self.held: Counter[JoinKind] = Counter()
         """Number of joins that had to wait, for metrics."""
         self.refused: Counter[JoinKind] = Counter()
-        """Number of joins that were refused because they had waited for HOLD_SECONDS, or the queue was full."""
+        """Number of joins that were refused because they had waited too long, or the queue was full."""
         self._waiting: OrderedDict[Message, _WaitingJoin] = OrderedDict()
         """All waiting joins, oldest first."""
+        self._impatient: OrderedDict[Message, None] = OrderedDict()
+        """Joins that may wait only for HOLD_SECONDS, oldest first."""
         self._order: dict[JoinKind, OrderedDict[Message, None]] = {
             "open_room": OrderedDict(),
             "new_room": OrderedDict(),
@@ -117,11 +122,18 @@ class JoinQueue:
         self.held[wait.kind] += 1
         self._waiting[message] = _WaitingJoin(wait.room, wait.kind, message.now, finish)
         self._order[wait.kind][message] = None
+        if not message.params.keep_waiting or message.size > MAX_KEPT_BYTES:
+            self._impatient[message] = None
         if wait.kind == "new_room":
             self._by_new_room.setdefault(wait.room, {})[message] = None
             if message.caller.was_held:  # a repeated join is not among the newest
                 self._order[wait.kind].move_to_end(message, last=False)
         message.caller.was_held = True
+
+    def discard(self, message: Message) -> None:
+        """Forget a request of a client that has gone, if the request is a waiting join."""
+        if message in self._waiting:
+            self._remove(message)
 
     def update(self, now: float, blocked: frozenset[JoinKind], *, is_saturated: bool) -> None:
         """Adapt the pace of admissions. Joins of the `blocked` kinds wait until the next call.
@@ -157,8 +169,10 @@ class JoinQueue:
                 self._remove(message).finish(None)
                 self._released = None
                 return True
-        if waited < HOLD_SECONDS:
-            return False
+        if waited < KEEP_WAITING_SECONDS:
+            oldest = next(iter(self._impatient), oldest)
+            if oldest not in self._impatient or now - self._waiting[oldest].since < HOLD_SECONDS:
+                return False
         join = self._remove(oldest)
         self.refused[join.kind] += 1
         join.finish(NodeBusyError(self._retry_ms(oldest)))
@@ -172,6 +186,7 @@ class JoinQueue:
     def _remove(self, message: Message) -> _WaitingJoin:
         join = self._waiting.pop(message)
         del self._order[join.kind][message]
+        self._impatient.pop(message, None)
         if join.kind == "new_room":
             del self._by_new_room[join.room][message]
             if not self._by_new_room[join.room]:

@@ -222,6 +222,8 @@ class SignalingMessageHandler:
     def _release_session(self, caller: ClientConnectionState, code: int) -> None:
         """Suspend or end the session of a connection that has closed with this code."""
         session = caller.session
+        for request in caller.pending:
+            self.admission.joins.discard(request)
         if session.sink is not caller.connection:
             return  # another socket has resumed the session, or the session has ended
         if session.state == "joined":

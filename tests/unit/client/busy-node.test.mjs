@@ -247,6 +247,15 @@ test("a waiting join stays on the socket of a busy node without limit, and sends
   assert.equal(client.state, "joined");
 });
 
+test("after the first refusal, a waiting join lets a busy node hold it for a minute", async (t) => {
+  const { client, sockets, answers, pass, join } = setUp(t);
+  const asked = [];
+  answers.join = ({ keepWaiting }) => (asked.push(keepWaiting), keepWaiting ? undefined : BUSY);
+  await join({ wait: true });
+  await pass(61_000);
+  assert.deepEqual([client.state, sockets.length, asked], ["waiting", 1, [undefined, true]]);
+});
+
 test("a join without `wait` reports a busy node when its timeout is over", async (t) => {
   const { client, sockets, states, answers, pass } = setUp(t);
   answers.join = () => BUSY;

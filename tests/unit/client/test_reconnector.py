@@ -239,6 +239,7 @@ async def test_waiting_join_is_in_the_state_waiting_from_the_first_refusal_of_a_
         await client.join("r", wait=True)
         assert [*states, client.state] == ["open", "waiting", "waiting", "joined"]
         assert [[method for method, _ in socket.seen] for socket in node.sockets] == [3 * ["join"]]
+        assert [params.get("keepWaiting") for _, params in node.sockets[0].seen] == [None, True, True]
 
 
 async def test_join_without_wait_reports_a_busy_node_that_asks_for_more_than_its_timeout(node: ScriptedNode) -> None:

@@ -9,6 +9,7 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage
 from palaver.protocol.errors import ProtocolError
+from palaver.protocol.methods.session import KEEP_WAITING_SECONDS
 from palaver.rooms.session_manager import MAX_GRACE_EXTENSION_SECONDS
 from palaver.signaling import join_queue
 from palaver.signaling.media import SLOW_REQUESTS, MediaNegotiator
@@ -77,6 +78,20 @@ def test_join_that_has_waited_too_long_is_refused_and_can_be_repeated_on_the_sam
     assert 500 <= data["afterMs"] <= 10_000
     stage.run(1, IDLE)
     assert client.join()["you"]["identity"] == "alice"
+
+
+def test_join_that_keeps_waiting_is_held_for_a_minute_unless_it_is_large_or_its_client_goes(stage):
+    stage.run(TICK, NO_JOINS)
+    patient, gone = (stage.ask(name, "room", keepWaiting=True) for name in ("alice", "bob"))
+    large = stage.ask("carol", "room", keepWaiting=True, padding="x" * join_queue.MAX_KEPT_BYTES)
+    hasty = stage.ask("dave", "room")
+    gone.lose()
+    stage.run(KEEP_WAITING_SECONDS - 1, NO_JOINS)
+    assert [bool(client.replies) for client in (patient, large, hasty)] == [False, True, True]
+    assert len(stage.plane.admission.joins) == 1
+    stage.run(2, NO_JOINS)
+    with pytest.raises(Refusal, match="unavailable"):
+        patient.result(1)
 
 
 def test_join_is_refused_at_once_when_the_queue_is_full(stage, monkeypatch):

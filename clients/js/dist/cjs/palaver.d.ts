@@ -47,7 +47,7 @@ export interface ClientEvents extends Events {
     /** `you`, `room`, `peers` or `producers` may have changed, through an event or one of your requests. */
     changed: object;
 }
-export interface JoinRequest extends Omit<Join, "token" | "resume" | "room"> {
+export interface JoinRequest extends Omit<Join, "token" | "resume" | "room" | "keepWaiting"> {
     /** Name of the room. The default is the room of the token or invitation. */
     room?: string | undefined;
     /** A token, or the code of an invitation. */

@@ -23,6 +23,7 @@ const REQUEST_MS = 15_000;
 const MEDIA_SETUP = ["sdpOffer", "createProducer", "createConsumer", "resumeConsumer"];
 const MEDIA_SETUP_MS = 60_000;
 const OFFER_RETRY_MS = 1000;
+const KEEP_WAITING_MS = 60_000;
 const PEER_REQUEST_MS = 10_000;
 const UNAUTHENTICATED = [4501, 4505];
 const MAX_REDIRECTS = 4;
@@ -205,11 +206,11 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     async #joinFirstTime({ room, ...request }, shouldWait) {
         let expiresAt = Date.now() + REQUEST_MS;
-        for (let redirects = 0, wasRefused = false;;) {
+        for (let redirects = 0, wasRefused = false, isQueued = false;;) {
             try {
                 await this.#connect(room);
                 this.#joinParams ??= { ...request, room: room ?? String((await this.#authenticate()).grants.room) };
-                await this.#joinOrResume();
+                await this.#joinOrResume(isQueued);
                 return;
             }
             catch (error) {
@@ -218,7 +219,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                     quickRetryMs = 0;
                 wasRefused = error instanceof palaver_errors_js_1.RequestRefused;
                 const waitMs = shouldWait ? (0, palaver_reconnector_js_1.joinRetryMs)(error) : null;
-                const isQueued = shouldWait && error.data?.busy;
+                isQueued = shouldWait && Boolean(error.data?.busy);
                 if (quickRetryMs !== null && !isQueued && Date.now() + quickRetryMs < expiresAt) {
                     await this.#sleep(quickRetryMs);
                 }
@@ -246,15 +247,15 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await (0, palaver_errors_js_1.diagnoseHandshake)(lost, this.url) : lost;
         });
     }
-    async #joinOrResume() {
+    async #joinOrResume(keepWaiting = false) {
         const [socket, ticket] = [this.#socket, this.#ticket];
         const call = this.room?.call;
         const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
-        const params = { ...this.#joinParams, ...(call && { call }), token };
+        const params = { ...this.#joinParams, ...(call && { call }), ...(keepWaiting && { keepWaiting }), token };
         const join = async (params) => {
             if (!socket || socket !== this.#socket)
                 throw new palaver_errors_js_1.ConnectionLost(1006);
-            const reply = this.#call("join", params, REQUEST_MS, true, this.#onJoined.bind(this));
+            const reply = this.#call("join", params, REQUEST_MS + (keepWaiting ? KEEP_WAITING_MS : 0), true, this.#onJoined.bind(this));
             if (this.#silent) {
                 this.#mayReplaceItself = true;
                 this.#announceSilence();

@@ -40,6 +40,8 @@ class Empty(Result):
 EMPTY: Final = Empty()
 MAX_NODES: Final = 8
 """Maximum number of alternative nodes whose URLs a client receives for failover."""
+KEEP_WAITING_SECONDS: Final = 60.0
+"""Maximum time that a busy node holds a join with `keepWaiting`, in seconds."""
 
 
 class Resume(Params):
@@ -73,6 +75,9 @@ class Join(Params):
     data_packets: Annotated[
         bool,
         Meta(description="Whether the client takes data packets from LiveKit's data channels instead of messages."),
+    ] = False
+    keep_waiting: Annotated[
+        bool, Meta(description="Whether a busy node may hold this join for 60 s, which saves both sides the retries.")
     ] = False
 
 
