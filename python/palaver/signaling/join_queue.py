@@ -154,7 +154,7 @@ class JoinQueue:
             return
         elif self._waiting and self._credit < 1:
             self._pace *= 2 ** (seconds / (SATURATED_DOUBLING_SECONDS if is_saturated else DOUBLING_SECONDS))
-        self._credit = min(self._credit + self._pace * seconds, 0.0 if blocked else 1 + self._pace * BURST_SECONDS)
+        self._credit = min(self._credit + self._pace * seconds, 1 + (0.0 if blocked else self._pace * BURST_SECONDS))
 
     def finish_next(self, now: float) -> bool:
         """Admit or refuse one waiting join whose time has come. Return False if there is none."""

@@ -199,6 +199,15 @@ def test_waiting_crowd_is_admitted_at_a_growing_pace_and_pacing_ends_afterwards(
     assert all(stage.ask(f"later {number}", f"later {number}").replies for number in range(200))
 
 
+def test_new_room_is_admitted_in_the_short_gaps_of_a_flickering_overload(stage):
+    stage.run(TICK, NO_JOINS)
+    stage.ask("alice", "room")
+    for _ in range(5):
+        stage.run(TICK, NO_JOINS)
+        stage.run(TICK, IDLE)
+    assert stage.seated == ["alice"]
+
+
 def test_overloaded_media_nodes_delay_only_new_rooms_that_would_use_them(stage):
     stage.plane.streams.expects_media = True
     stage.enter("alice")
