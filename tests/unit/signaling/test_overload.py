@@ -94,6 +94,15 @@ def test_join_that_keeps_waiting_is_held_for_a_minute_unless_it_is_large_or_its_
         patient.result(1)
 
 
+def test_join_is_not_kept_waiting_until_its_token_has_expired(stage):
+    stage.run(TICK, NO_JOINS)
+    client = stage.connect()
+    client.request("join", room="room", token=stage.token("alice", ttl_seconds=30), keepWaiting=True)
+    stage.run(join_queue.HOLD_SECONDS + 0.1, NO_JOINS)
+    with pytest.raises(Refusal, match="unavailable"):
+        client.result(1)
+
+
 def test_join_is_refused_at_once_when_the_queue_is_full(stage, monkeypatch):
     monkeypatch.setattr(join_queue, "MAX_WAITING", 3)
     stage.run(TICK, NO_JOINS)

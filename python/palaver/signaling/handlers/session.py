@@ -16,6 +16,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinAuthorizationRequest
 from palaver.protocol.methods.session import (
     EMPTY,
+    KEEP_WAITING_SECONDS,
     MAX_NODES,
     Disconnect,
     DisconnectResult,
@@ -255,6 +256,8 @@ class SessionHandler:
             self.admission.admit_join(message, request.room, is_open=is_open, needs_media=call == "node")
         except JoinMustWait:
             self._authenticate_while_waiting(message, request.token_claims)
+            if request.token_claims.expires_at < self.wall() + KEEP_WAITING_SECONDS:
+                message.params = replace(message.params, keep_waiting=False)  # lets the client get a new token in time
             raise
 
     def check_entry(self, claims: Claims, room: str) -> None:
