@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
+from itertools import starmap
 from pathlib import Path
 from typing import Final
 
 from palaver.observe.cpu_usage import PROC, find_cgroups, read_stat
 
+_PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 GROWTH: Final = 0.01
-"""Increase of the used fraction that shows that the process has no freed memory left to reuse."""
+"""Growth of the process, as a fraction of its limit, that halves the number of clients for which it seems to have memory."""
 
 
 class MemoryGauge:
-    """Estimate of the memory that a node's clients occupy. Without /proc and cgroups, the estimate is 0.
+    """Estimate of the memory that is not available to new clients. Without /proc and cgroups, the estimate is 0.
 
-    The allocators keep most of what departed clients have freed. The measured fraction is therefore scaled down by the part of
-    the clients that have left since memory last grew, or else an empty node would stay full.
+    The allocators keep most of what departed clients have freed. That part of the process's growth counts as available, or else
+    an empty node would stay full.
     """
 
     def __init__(self, proc: Path = PROC) -> None:
@@ -25,40 +27,44 @@ class MemoryGauge:
         self._cgroups: list[tuple[Path, bool]] = []
         with suppress(OSError, ValueError):
             self._cgroups = [*find_cgroups(proc, "memory")]
-        self._peak_fraction = 0.0
-        self._peak_occupants = 0
+        self._initial_bytes = self._previous_bytes = self._process_bytes()
+        self._places = 0.0
+        """Number of occupants for which the process has memory without growing."""
 
     def read(self, occupants: int) -> float:
         """Return the occupied fraction of the scarcest memory limit. `occupants` counts the sessions and media connections."""
-        fraction = max([self._machine_fraction(), *(_cgroup_fraction(*cgroup) for cgroup in self._cgroups)])
-        if abs(fraction - self._peak_fraction) >= GROWTH:
-            is_growing, self._peak_fraction = fraction > self._peak_fraction, fraction
-            if is_growing:
-                self._peak_occupants = occupants
-        if occupants >= self._peak_occupants:
-            return fraction
-        return fraction * occupants / self._peak_occupants
+        own = self._process_bytes()
+        # On a machine without limits, the memory of other programs is no reason to refuse clients.
+        usages = [
+            (own, os.sysconf("SC_PHYS_PAGES") * _PAGE_BYTES),
+            *filter(None, starmap(_cgroup_usage, self._cgroups)),
+        ]
+        growth = (own - self._previous_bytes) / min(limit for _, limit in usages)
+        self._previous_bytes = own
+        self._places = max(occupants, self._places / 2 ** (max(growth, 0) / GROWTH))
+        vacant = 1 - occupants / self._places if occupants else 1
+        reusable = max(own - self._initial_bytes, 0) * vacant
+        return max(max(used - reusable, 0) / limit for used, limit in usages)
 
-    def _machine_fraction(self) -> float:
-        """Return this process's part of the machine's memory. That of other programs is no reason to refuse clients."""
+    def _process_bytes(self) -> int:
         try:
             _, resident, shared, *_ = map(int, (self._proc / "self/statm").read_text().split())
         except (OSError, ValueError):
-            return 0.0
-        return (resident - shared) / os.sysconf("SC_PHYS_PAGES")
+            return 0
+        return (resident - shared) * _PAGE_BYTES
 
 
-def _cgroup_fraction(directory: Path, is_v2: bool) -> float:
-    """Return the used fraction of a cgroup's limit, without the page cache, which the kernel reclaims. 0 without a limit."""
+def _cgroup_usage(directory: Path, is_v2: bool) -> tuple[int, int] | None:
+    """Return a cgroup's usage and limit in bytes, or None without a limit. The page cache does not count."""
     limit_file, usage_file, prefix = (
         ("memory.max", "memory.current", "") if is_v2 else ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_")
     )
     try:
         limit = int((directory / limit_file).read_text())
-        if limit >= 1 << 62:  # cgroup v1 writes "no limit" as a huge number, v2 as "max"
-            return 0.0
+        if not 0 < limit < 1 << 62:  # cgroup v1 writes "no limit" as a huge number, v2 as "max"
+            return None
         stat = read_stat(directory / "memory.stat")
         cached = stat[f"{prefix}active_file"] + stat[f"{prefix}inactive_file"] + stat.get("slab_reclaimable", 0)
-        return (int((directory / usage_file).read_text()) - cached) / limit
-    except (OSError, ValueError, KeyError, ZeroDivisionError):
-        return 0.0
+        return int((directory / usage_file).read_text()) - cached, limit
+    except (OSError, ValueError, KeyError):
+        return None

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import mmap
+
 import pytest
 
 from palaver.observe.memory_usage import MemoryGauge
 
 LIMIT = 1000
+AT_START = 100
+"""Sizes of the container and of the process at its start, in pages."""
 
 
 @pytest.fixture(params=[1, 2], ids=["cgroup v1", "cgroup v2"])
@@ -18,27 +22,42 @@ def container(request, tmp_path):
     (proc / "cgroup").write_text("0::/node\n" if is_v2 else "4:memory:/node\n1:cpu:/\n")
     source = "cgroup2 cgroup2 rw" if is_v2 else "cgroup cgroup rw,memory"
     (proc / "mountinfo").write_text(f"30 25 0:26 / {cgroup.parent} rw - {source}\n")
+    (proc / "statm").write_text(f"0 {AT_START} 0")
     gauge = MemoryGauge(proc.parent)
 
-    def read(used, occupants, cached=0, limit=LIMIT):
+    def read(own, occupants, others=0, cached=0, limit=LIMIT):
+        (proc / "statm").write_text(f"0 {own + 50} 50")
+        used, cached = (own + others + 2 * cached) * mmap.PAGESIZE, cached * mmap.PAGESIZE
         prefix, unlimited = ("", "max") if is_v2 else ("total_", 9223372036854771712)
-        (cgroup / ("memory.max" if is_v2 else "memory.limit_in_bytes")).write_text(f"{limit or unlimited}\n")
-        (cgroup / ("memory.current" if is_v2 else "memory.usage_in_bytes")).write_text(f"{used + 2 * cached}\n")
+        limit = limit * mmap.PAGESIZE if limit else unlimited
+        (cgroup / ("memory.max" if is_v2 else "memory.limit_in_bytes")).write_text(f"{limit}\n")
+        (cgroup / ("memory.current" if is_v2 else "memory.usage_in_bytes")).write_text(f"{used}\n")
         (cgroup / "memory.stat").write_text(f"{prefix}active_file {cached}\n{prefix}inactive_file {cached}\n")
-        return gauge.read(occupants)
+        return round(gauge.read(occupants), 2)
 
     return read
 
 
 def test_page_cache_does_not_count_and_neither_does_a_cgroup_without_limit(container):
     assert container(300, 10, cached=350) == 0.3
-    assert container(300, 10, limit=None) == 0
+    assert container(300, 10, others=600, limit=None) == 0
 
 
 def test_memory_that_departed_clients_have_freed_counts_as_available(container):
     assert container(900, 100) == 0.9
-    assert container(900, 50) == 0.45
+    assert container(900, 50) == 0.5
     assert container(900, 100) == 0.9
+
+
+@pytest.mark.parametrize("occupants", [0, 2])
+def test_small_growth_of_an_emptied_node_does_not_make_it_full_for_good(container, occupants):
+    container(850, 400)
+    assert container(870, occupants) < 0.15
+
+
+def test_memory_of_others_in_the_container_counts_in_full(container):
+    container(300, 400)
+    assert container(300, 0, others=650) == 0.75
 
 
 def test_fewer_but_larger_clients_fill_the_memory_again(container):
