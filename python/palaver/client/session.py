@@ -188,6 +188,10 @@ class Session:
             try:
                 await self.attempt(keep_waiting=is_queued)
                 return
+            except asyncio.CancelledError:
+                if self.state == "open":
+                    self._abandon_socket(CloseCode.NORMAL, "")  # withdraws a join that the node holds
+                raise
             except ClientError as error:
                 quick_delay = _quick_retry_seconds(error, was_refused=was_refused)
                 delay = join_retry_seconds(error, self._rng) if wait else None

@@ -242,6 +242,19 @@ async def test_waiting_join_is_in_the_state_waiting_from_the_first_refusal_of_a_
         assert [params.get("keepWaiting") for _, params in node.sockets[0].seen] == [None, True, True]
 
 
+async def test_cancelled_join_is_withdrawn_by_closing_its_socket_and_can_be_repeated(node: ScriptedNode) -> None:
+    is_held = asyncio.Event()
+    node.answers["join"] = lambda params: is_held.set()
+    async with node.client() as client:
+        joining = asyncio.create_task(client.join("r", wait=True))
+        await is_held.wait()
+        joining.cancel()
+        await asyncio.wait([joining])
+        node.answers["join"] = lambda params: node.join()
+        await client.join("r")
+        assert [[method for method, _ in socket.seen] for socket in node.sockets] == [["join"], ["join"]]
+
+
 async def test_join_without_wait_reports_a_busy_node_that_asks_for_more_than_its_timeout(node: ScriptedNode) -> None:
     node.answers["join"] = lambda params: Refusal("unavailable", "same", afterMs=10_000, busy=True)
     async with node.client(timeout=9) as client:
