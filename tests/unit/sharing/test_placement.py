@@ -9,8 +9,10 @@ import pytest
 from harness.nodes import Cluster, ClusterClient, DelayedCluster, MediaCluster
 from harness.plane import SDP, Refusal
 from harness.settings import node_settings
+from harness.virtual_time import VirtualFuture
 from palaver.links.port import NodeIncarnation
 from palaver.sharing import placement, wire
+from palaver.signaling.ports import MediaUnavailable
 
 TWO_ZONES = {"a": ("eu", "1"), "b": ("eu", "1"), "c": ("eu", "2"), "d": ("eu", "2")}
 ZONE_PER_REGION = {"a": ("eu", "1"), "b": ("eu", "1"), "c": ("us", "1"), "d": ("us", "1")}
@@ -244,6 +246,30 @@ def test_join_pending_at_the_media_node_succeeds_when_its_room_moves_off_a_full_
     cluster.advance(1.0)
     assert "answer" in bob.result(request)
     assert cluster.owner() == home
+
+
+def test_join_follows_its_room_although_the_move_has_closed_its_transport() -> None:
+    cluster = MediaCluster("a", "b")
+    cluster.enter_at("a", "alice")
+    owner = cluster.nodes[cluster.owner()]
+    (home,) = cluster.others(owner.name)
+    closed = VirtualFuture(cluster.clock.later)
+
+    async def wait_until_closed(*_):
+        await closed
+
+    for node in cluster.nodes.values():
+        node.engine.accept_offer = wait_until_closed
+    bob = cluster.connect_at(home)
+    offer = {"transport": "t", "direction": "send", "sdp": SDP, "generation": 1}
+    request = bob.request("join", room="room", token=cluster.token("bob"), offer=offer)
+    cluster.advance(0.1)
+    for node in cluster.nodes.values():
+        del node.engine.accept_offer
+    assert owner.router.rooms.hand_over("room")
+    closed.set_exception(MediaUnavailable("the transport was closed in the meantime"))
+    cluster.advance(1.0)
+    assert "answer" in bob.result(request)
 
 
 def test_full_cluster_advises_to_retry_and_admits_the_client_once_any_node_has_capacity() -> None:

@@ -521,6 +521,8 @@ class SessionHandler:
                 result = self._add_participant(message, request, params, media)
             except (ProtocolError, RoomOwnedByOtherNode):
                 media.close_transport(handle)
+                if not self.is_here(request.room):  # the room's move may have closed the transport
+                    raise RoomOwnedByOtherNode(request.room) from None
                 raise
             room, participant = message.room_and_participant
             transport = self.publishing.transport(room, participant, offer.transport)
