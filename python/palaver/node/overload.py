@@ -19,7 +19,7 @@ CAUSES: Final[dict[ReportedCause, tuple[str, str]]] = {
     "memory": ("memory is nearly used up", "raise the memory limit of the container or service, or add nodes"),
     "requests": ("requests wait for the event loop", _MORE_LOOPS),
     "offers": ("calls arrive faster than they can be set up", _MORE_LOOPS),
-    "takeover": ("rooms and clients of a lost node are waiting", "if this lasts, replace the lost node"),
+    "takeover": ("rooms or connections wait after a node has failed or stopped", "if this lasts, add a node"),
     "media_threads": ("all media nodes are overloaded", _MORE_MEDIA),
     "media_thread": ("a media thread is behind or reduces video", _MORE_MEDIA),
     "socket_drops": ("the kernel drops media packets", "raise net.core.rmem_max, or add media nodes"),
