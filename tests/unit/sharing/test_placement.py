@@ -9,7 +9,7 @@ import pytest
 from harness.nodes import Cluster, ClusterClient, DelayedCluster, MediaCluster
 from harness.plane import SDP, Refusal
 from harness.settings import node_settings
-from harness.virtual_time import VirtualFuture
+from harness.simulated_media import VirtualFuture
 from palaver.links.port import NodeIncarnation
 from palaver.sharing import placement, wire
 from palaver.signaling.ports import MediaUnavailable
