@@ -172,7 +172,7 @@ class ClientGateway:
             may_write=may_write,
         )
         self._receive = batch_receiver(handler)
-        self._acceptor = Acceptor(self._accepted, self._is_abandoned)
+        self._acceptor = Acceptor(self._accepted, self._is_abandoned, lambda: self.table.is_write_blocked)
         self._local_acceptor = Acceptor(self._accepted_locally)
         self._local_listener: socket.socket | None = None
         self._steering: Steering | None = None

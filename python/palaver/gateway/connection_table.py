@@ -165,6 +165,8 @@ class ConnectionTable:
         """Other tables that get the same settings at a reload."""
         self.closing = False
         self.draining = False
+        self.is_write_blocked = False
+        """Whether queued frames wait because `may_write` has returned False."""
         self.loop: asyncio.AbstractEventLoop
         self.keepalive_seconds = settings.ping_ms / 1000 / CHECKS_PER_PING
         """Interval between two keepalive checks of a connection, in seconds."""
@@ -230,7 +232,8 @@ class ConnectionTable:
             reader.feed_deferred(data)
 
     def flush(self) -> None:
-        if self.may_write is not None and not self.may_write():
+        self.is_write_blocked = self.may_write is not None and not self.may_write()
+        if self.is_write_blocked:
             return
         # One native call writes directly to all sockets. Writing through each transport would take 1 µs per socket.
         for socket, rest in self.outboxes.flush():

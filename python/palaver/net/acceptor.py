@@ -115,8 +115,13 @@ class Acceptor:
         self,
         on_accept: Callable[[socket.socket, Address], None],
         is_abandoned: Callable[[socket.socket], bool] = lambda client: False,
+        needs_short_turns: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Create an acceptor. A connection that has waited is closed without a handshake if it `is_abandoned` by its client."""
+        """Create an acceptor. A connection that has waited is closed without a handshake if it `is_abandoned` by its client.
+
+        While the process `needs_short_turns`, only MIN_ACCEPTS_PER_TURN connections are accepted in each iteration.
+        """
+        self._needs_short_turns = needs_short_turns
         self._on_accept = on_accept
         self._is_abandoned = is_abandoned
         self._loop: asyncio.AbstractEventLoop
@@ -173,6 +178,8 @@ class Acceptor:
         kind = _SOCKET_CLASSES[family]
         began = time.monotonic()
         accepted, allowed = 0, min(self.pace.begin_turn(began), self.max_accepts_per_turn)
+        if self._needs_short_turns():
+            allowed = MIN_ACCEPTS_PER_TURN
         for _ in range(BACKLOG):
             if accepted >= allowed:
                 break

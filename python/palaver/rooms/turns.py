@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, TypeVar
@@ -65,6 +66,7 @@ class TurnScheduler:
         """Unfinished bulk operations by room."""
         self.is_budget_spent = False
         """Whether the urgent work of all rooms must wait for the next turn."""
+        self.is_paused = False
         self.delay_seconds = 0.0
         """Longest wait of a room that the latest turn has skipped for lack of budget, in seconds."""
         self._soon = soon
@@ -137,6 +139,17 @@ class TurnScheduler:
         if self.queues and not self._is_scheduled:
             self._schedule()
 
+    def pause(self) -> None:
+        """Make all new and waiting work wait until `resume`."""
+        self.is_paused = self.is_budget_spent = True
+        self._urgent_seconds = self._background_seconds = math.inf
+
+    def resume(self) -> None:
+        """End a pause with the next turn."""
+        self.is_paused = False
+        if not self._is_scheduled:
+            self._schedule()
+
     # --- bulk operations ---
 
     def begin_operation(self, room: str, steps: Steps, *, is_urgent: bool = True) -> None:
@@ -188,6 +201,9 @@ class TurnScheduler:
         self._soon(self._begin_turn)
 
     def _begin_turn(self) -> None:
+        if self.is_paused:
+            self._is_scheduled = False
+            return
         self._spent.clear()
         self._urgent_seconds = self._background_seconds = self.delay_seconds = 0.0
         self.is_budget_spent = False

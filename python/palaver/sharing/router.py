@@ -49,6 +49,8 @@ from palaver.signaling.ports import SOCKET_LOST, SOCKET_NODE_LOST, Connection, F
 
 log = logging.getLogger(__name__)
 
+MAX_BLOCKED_SECONDS: Final = 0.1
+"""Time for which writes to clients may wait for replication before the rooms stop making further changes, in seconds."""
 CLIENT_MESSAGES: Final = (
     wire.MessagesFromClient,
     wire.ClientAttached,
@@ -103,6 +105,8 @@ class RoomRouter:
         """Equivalent of `may_read` that runs Python code only after a stall."""
         self._buffered: list[tuple[NodeIncarnation, wire.Message]] | None = None
         """Messages about clients received since a stall. None while this node knows which rooms it owns."""
+        self._blocked_since: float | None = None
+        """Time since which `may_write` has returned False because of replication, or None."""
         self._pieces: dict[NodeIncarnation, bytearray] = {}
         """Received parts of messages that are too long for a link, by sender."""
 
@@ -191,6 +195,8 @@ class RoomRouter:
         self.ownership.census.tick()
         self.rooms.announce_space()
         self.replica_sender.send_changes()
+        if self._blocked_since is not None:
+            self._resume_writing()
         self.bans.tick()
         self.room_setup.tick()
         self.links.search_relays(self.roster.missing)
@@ -266,7 +272,24 @@ class RoomRouter:
                 self.remote_clients.flush()
         if may_write := self.replica_sender.flush():
             self.remote_clients.flush()
+        if not may_write or self._blocked_since is not None:
+            self._track_blocked_writes(may_write)
         return may_write
+
+    def _track_blocked_writes(self, may_write: bool) -> None:
+        """Pause the rooms while writes to clients have waited long for replication.
+
+        Over NATS, every change blocks the writes for a round trip. Without a pause, steady changes would block them for good.
+        """
+        turns = self._plane.sessions.turns
+        if may_write:
+            self._blocked_since = None
+            if turns.is_paused:
+                turns.resume()
+        elif self._blocked_since is None:
+            self._blocked_since = self._clock()
+        elif self._clock() - self._blocked_since > MAX_BLOCKED_SECONDS:
+            turns.pause()
 
     # --- interface for the links ---
 

@@ -296,7 +296,7 @@ class SignalingMessageHandler:
         session, connection = caller.session, caller.connection
         if (heartbeat := as_heartbeat(connection, message)) is None:
             return False
-        if session.room is not None and session.room.id not in self._turns.operations:
+        if session.room is not None and session.room.id not in self._turns.operations and not self._turns.is_paused:
             self._handle_message(caller, message)
         elif session.room is not None:
             answer_heartbeat(connection, heartbeat, session.last_seq, self.wall())

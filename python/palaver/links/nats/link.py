@@ -68,6 +68,8 @@ class NatsLink:
         self.is_complete = False
         """Whether everything that the other side had sent was received before the end."""
         self.must_report_drained = False
+        self._flushed: int | None = None
+        """Value of `_last_published` at the latest `flush`; None if that has left data queued."""
         self._max_piece = min(self.max_payload, MAX_SEALED_BYTES) - SEAL_BYTES - HEADER.size
         self._queued = bytearray()
         self._sent = self._acknowledged = self._packets_sent = 0
@@ -106,6 +108,15 @@ class NatsLink:
             del self._queued[: len(piece)]
             self._sent += len(piece)
             self._last_published = self._send_packet(DATA, piece)
+
+    def flush(self) -> None:
+        """Publish queued bytes, and make `is_flushed` wait for them."""
+        self.send_queued()
+        self._flushed = None if self._queued else self._last_published
+
+    def is_flushed(self, confirmed: int) -> bool:
+        """Return whether the NATS server has the data up to the latest `flush`. On a busy link, it never has all data."""
+        return self.is_confirmed(confirmed) or (self._flushed is not None and self._flushed <= confirmed)
 
     def is_confirmed(self, confirmed: int) -> bool:
         """Return whether the NATS server has all data of this link, given that it has the first `confirmed` messages."""

@@ -120,8 +120,8 @@ class NatsLinks(OpenLinks[NatsLink]):
         if link is None:
             return True
         if not link.end_reason:
-            link.send_queued()
-            if link.is_confirmed(self.connection.confirmed):
+            link.flush()
+            if link.is_flushed(self.connection.confirmed):
                 return True
         link.must_report_drained = True
         self.connection.request_confirmation()
@@ -169,7 +169,7 @@ class NatsLinks(OpenLinks[NatsLink]):
 
     def messages_confirmed(self) -> None:
         for link in list(self._links.values()):
-            if link.must_report_drained and not link.end_reason and link.is_confirmed(self.connection.confirmed):
+            if link.must_report_drained and not link.end_reason and link.is_flushed(self.connection.confirmed):
                 link.must_report_drained = False
                 self._notify(self._listener.drained, link.member)
 
