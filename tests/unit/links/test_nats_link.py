@@ -127,3 +127,13 @@ def test_nats_link_data_is_confirmed_only_after_the_server_has_received_it() -> 
     here.link.send_queued()
     assert not here.link.is_confirmed(1)
     assert here.link.is_confirmed(2)
+
+
+def test_flush_waits_for_the_confirmation_of_its_own_data_but_not_of_later_messages() -> None:
+    link = End().link
+    link.queue(b"replica")
+    link.flush()
+    link.queue(b"later")
+    link.send_queued()
+    assert [link.is_flushed(confirmed) for confirmed in (0, 1)] == [False, True]
+    assert not link.is_confirmed(1)

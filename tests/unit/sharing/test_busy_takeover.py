@@ -189,3 +189,30 @@ def test_rush_of_newcomers_delays_a_running_call_by_one_turn_and_those_who_give_
     assert request in client.replies
     cluster.advance(1)
     assert [room in owner.plane.sessions.rooms for room in rooms] == [True] * (ROOMS - 1) + [False]
+
+
+def test_steady_changes_do_not_silence_a_node_whose_replication_needs_a_round_trip():
+    cluster = Cluster("a", "b")
+    cluster.enter_at("a", "first")
+    name = cluster.owner()
+    router, sender, receiver = (
+        cluster.nodes[name].router,
+        cluster.enter_at(name, "alice"),
+        cluster.enter_at(name, "bob"),
+    )
+    flush, flushes = router.links.flush, []
+
+    def flush_over_nats(member):
+        flushes.append(flush(member))
+        count = len(flushes)
+        cluster.clock.later(0.07, lambda: router.drained(member) if len(flushes) == count else None)
+        return False
+
+    router.links.flush, router.client_links.flush = flush_over_nats, lambda member: False
+    for number in range(40):
+        sender.request("sendMessage", topic="chat", data=number)
+        cluster.advance(0.025)
+    early = [event["data"] for event in receiver.take("message")]
+    assert len(early) >= 20
+    cluster.advance(1)
+    assert early + [event["data"] for event in receiver.take("message")] == [*range(40)]
