@@ -48,7 +48,7 @@ MIN_QUOTA_SHARE: Final = 0.85
 PROGRESS_SECONDS: Final = 5
 
 Media = Literal["none", "silent", "audio", "video"]
-"""What people publish. `silent` negotiates audio and video with Chromium's offers, and sends no packets."""
+"""Kind of media that people publish. `silent` negotiates audio and video with Chromium's offers, and sends no packets."""
 CLIENTS: Final = {"old-client": "clients of 0.4.0", "livekit": "LiveKit's clients"}
 """Labels of the variants that replace the installation's browser client."""
 
@@ -212,7 +212,7 @@ def wait_until_linked(side_ports: Sequence[str]) -> None:
 
 
 class Presence(Struct, frozen=True, rename="camel"):
-    """What has happened to the people in running calls since `Crowd.mark`. Times are in seconds."""
+    """Statistics of the people in running calls since `Crowd.mark`. Times are in seconds."""
 
     people: int
     away: int

@@ -107,7 +107,7 @@ export class Palaver extends Emitter<ClientEvents> {
   #silent: SilentSocket | null = null;
   /** Whether a resume was sent beside a silent socket. The node then closes that socket with 4504, even if its reply gets lost. */
   #mayReplaceItself = false;
-  /** Such a close with 4504, which ends the client only if the session turns out to be gone. */
+  /** Error of a silent socket closed with 4504 during a resume. Ends the client only if the session is gone. */
   #replacement: ConnectionLost | null = null;
   #reconnector: Reconnector | null = null;
   #requests = new PendingRequests();

@@ -121,7 +121,7 @@ class Session:
         self._may_replace_itself = False
         """Whether a resume was sent beside a silent socket. The node closes that socket with 4504, even if its reply is lost."""
         self._replacement: ConnectionLost | None = None
-        """Such a close with 4504, which ends the client only if the session turns out to be gone."""
+        """Error of a silent socket closed with 4504 during a resume. Ends the client only if the session is gone."""
         self._sockets: set[SessionSocket] = set()
         self._requests = PendingRequests(traceparent, self._codec)
         self.peer_requests = PeerRequests(self.call)

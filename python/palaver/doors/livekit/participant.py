@@ -78,7 +78,7 @@ CANDIDATE_SECONDS: Final = 2.0
 """Longest wait for the first ICE candidate of the Go SDK, in seconds. The SDK gives up its join after 5 s."""
 JAVASCRIPT_JOINS: Final = 3
 """Number of times that the join of the JavaScript SDK waits at a busy node. That SDK waits 15 s, but makes only one attempt.
-Those based on Rust make four attempts of 5 s, and the Go SDK one."""
+The SDKs based on Rust make four attempts of 5 s, and the Go SDK one."""
 RECOUNT_SECONDS: Final = 1.0
 """Delay before a client is told new numbers of participants and publishers, in seconds, so that many joins share one message."""
 COUNTED: Final = (events.PeerJoined, events.PeerLeft, events.ProducerAdded, events.ProducerClosed)

@@ -58,7 +58,7 @@ export class Palaver extends Emitter {
     #silent = null;
     /** Whether a resume was sent beside a silent socket. The node then closes that socket with 4504, even if its reply gets lost. */
     #mayReplaceItself = false;
-    /** Such a close with 4504, which ends the client only if the session turns out to be gone. */
+    /** Error of a silent socket closed with 4504 during a resume. Ends the client only if the session is gone. */
     #replacement = null;
     #reconnector = null;
     #requests = new PendingRequests();
