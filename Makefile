@@ -133,8 +133,8 @@ CLIPPY := PYO3_NO_PYTHON=1 cargo clippy -q --features pyo3/extension-module
 
 .PHONY: .lint-python .lint-rust
 .lint-python:
-	$(BIN)/ruff check python tests tools benches docs deploy
-	$(BIN)/ruff format --check python tests tools benches docs deploy
+	$(BIN)/ruff check python tests tools benches docs deploy examples
+	$(BIN)/ruff format --check python tests tools benches docs deploy examples
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 	$(BIN)/python -m mypy.stubtest palaver.core._native palaver.media._engine
@@ -263,7 +263,7 @@ client: $(VENV)/.tools ## build the npm package and the pages and scripts that a
 	rm -rf python/palaver/http/static
 	mv clients/js/served python/palaver/http/static
 
-docs: $(VENV)/.tools ## update the generated tables in the documentation
+docs: $(VENV)/.tools ## update the generated tables and the copies of examples/ in the documentation
 	@$(BIN)/python docs/generate.py
 
 pictures: $(VENV)/.tools ## update the screenshot of the meeting page (needs Chromium)
@@ -276,8 +276,8 @@ site: $(VENV)/.tools ## build the documentation as a web site in site/
 	@$(BIN)/python docs/site.py site
 
 format: $(VENV)/.tools ## format the code, and apply ruff's fixes
-	$(BIN)/ruff check -q --fix python tests tools benches docs deploy
-	$(BIN)/ruff format -q python tests tools benches docs deploy
+	$(BIN)/ruff check -q --fix python tests tools benches docs deploy examples
+	$(BIN)/ruff format -q python tests tools benches docs deploy examples
 	cargo fmt --all
 
 clean: ## remove the virtual environment and target/

@@ -1,4 +1,7 @@
-"""Generator of the tables and lists in the documentation (make docs)."""
+"""Generator of the tables, lists and example programs in the documentation (make docs).
+
+A page shows a file of examples/ between the lines `<!-- examples/folder/name.py -->` and `<!-- /examples/folder/name.py -->`.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,8 @@ import re
 import sys
 import textwrap
 from collections.abc import Callable, Iterable
+from functools import partial
+from os.path import relpath
 from pathlib import Path
 from typing import Final
 
@@ -27,6 +32,11 @@ from harness import failure_table
 from harness.livekit.scenarios import BROWSER_FEATURES, FEATURES
 from harness.livekit.server_scenarios import SERVER_FEATURES
 from harness.livekit.server_sdks import SERVER_SDKS
+
+DOCS: Final = Path(__file__).resolve().parent
+
+LANGUAGES: Final = {".py": "python", ".js": "js", ".mjs": "js", ".cjs": "javascript", ".jsx": "jsx", ".html": "html"}
+"""Language of an example's code block, by the suffix of its file."""
 
 CLIENT_SDKS: Final = ("livekit-client", "livekit")
 """Packages of npm and PyPI that run the scenarios of FEATURES."""
@@ -90,6 +100,22 @@ def livekit_features() -> str:
     return "\n".join(lines)
 
 
+def example(page: str, name: str) -> str:
+    """Return a file of examples/ as a code block, followed by a link from the page to the file."""
+    file = DOCS.parent / name
+    link = relpath(file, (DOCS / page).parent)
+    return f"```{LANGUAGES[file.suffix]}\n{file.read_text('utf-8')}```\n\nFile: [{name}]({link})"
+
+
+def example_marks() -> list[tuple[str, str]]:
+    """Return the page and the file of each example that the manual shows."""
+    return [
+        (relpath(page, DOCS), name)
+        for page in (DOCS.parent / "README.md", *sorted(DOCS.rglob("*.md")))
+        for name in re.findall(r"^<!-- (examples/\S+) -->$", page.read_text("utf-8"), re.MULTILINE)
+    ]
+
+
 GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("protocol.md", "tables"): tables,
     ("load-testing.md", "table"): capacity.table,
@@ -103,22 +129,23 @@ GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("guarantees.md", "failures"): failure_table.markdown,
     ("coming-from-livekit.md", "features"): livekit_features,
     ("internals/rooms-across-nodes.md", "messages"): node_messages,
+    **{(page, name): partial(example, page, name) for page, name in example_marks()},
 }
 """Functions that generate a part of a page, by page and name of the part's marks."""
 
 
 def parts(page: str, name: str) -> tuple[str, str, str]:
     """Split a page at the marks of a name: the text before, between and after the marks."""
-    before, rest = (Path(__file__).parent / page).read_text().split(f"<!-- {name} -->\n")
-    between, after = rest.split(f"\n<!-- /{name} -->")
-    return before, between, after
+    before, rest = (DOCS / page).read_text().split(f"<!-- {name} -->\n")
+    between, after = rest.split(f"<!-- /{name} -->")
+    return before, between.removesuffix("\n"), after
 
 
 def main() -> None:
     for (page, name), text in GENERATED.items():
         before, _, after = parts(page, name)
         whole = f"{before}<!-- {name} -->\n{text()}\n<!-- /{name} -->{after}"
-        (Path(__file__).parent / page).write_text(whole)
+        (DOCS / page).write_text(whole)
     headlines.CHART.write_text(headlines.chart(), "utf-8")
 
 

@@ -9,6 +9,7 @@ import importlib
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 import pytest
@@ -25,6 +26,7 @@ ROOT = Path(__file__).parent.parent
 PAGES = [
     *(ROOT / f"{name}.md" for name in ("README", "CONTRIBUTING", "SECURITY")),
     *sorted((ROOT / "docs").rglob("*.md")),
+    ROOT / "examples/README.md",
 ]
 GROUPS = {each.group for each in all_settings()}
 SETTINGS = {each.path for each in all_settings()}
@@ -48,6 +50,12 @@ EVERY_PAGE = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
 @pytest.fixture(scope="module")
 def palaver() -> Any:
     return typer.main.get_command(build_app())
+
+
+@pytest.fixture
+def generate(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
+    monkeypatch.syspath_prepend(ROOT / "docs")
+    return importlib.import_module("generate")
 
 
 def code(page: Path) -> Iterator[str]:
@@ -195,9 +203,22 @@ def test_every_documented_test_file_exists(page: Path) -> None:
         ("internals/rooms-across-nodes.md", "messages"),
     ],
 )
-def test_generated_documentation_is_up_to_date(page: str, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_generated_documentation_is_up_to_date(page: str, name: str, generate: ModuleType) -> None:
     """To mend: `make docs`."""
-    monkeypatch.syspath_prepend(ROOT / "docs")
-    generate = importlib.import_module("generate")
     _, shown, _ = generate.parts(page, name)
     assert shown == generate.GENERATED[page, name]()
+
+
+def test_pages_show_the_current_text_of_their_examples(generate: ModuleType) -> None:
+    """To mend: edit the file in examples/, then `make docs`."""
+    for page, name in generate.example_marks():
+        _, shown, _ = generate.parts(page, name)
+        assert shown == generate.example(page, name), page
+
+
+def test_every_example_is_shown_in_a_page_and_listed_in_the_index(generate: ModuleType) -> None:
+    files = [path for path in (ROOT / "examples").rglob("*") if path.suffix in generate.LANGUAGES]
+    names = {path.relative_to(ROOT).as_posix() for path in files}
+    assert names == {name for _, name in generate.example_marks()}
+    listed = re.findall(r"\]\(([^)]+)\)", (ROOT / "examples/README.md").read_text("utf-8"))
+    assert names - {f"examples/{link}" for link in listed} == set()

@@ -1,4 +1,4 @@
-"""Code that README.md and docs/ show. Tests run it as printed, so that the pages are its only copy."""
+"""Code that README.md and docs/ show. Tests run it as printed. `make docs` copies whole programs there from examples/."""
 
 from __future__ import annotations
 
@@ -26,12 +26,6 @@ def code_blocks(page: str, language: str, section: str = "") -> list[str]:
     if section:
         (text,) = re.findall(rf"^##+ {re.escape(section)}\n(.*?)(?=^## |\Z)", text, re.DOTALL | re.MULTILINE)
     return re.findall(rf"^```{language}\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
-
-
-def shown_files(page: str) -> dict[str, str]:
-    """Return the files that a page shows, by name: the paragraph before such a block begins with the name."""
-    shown = r"^`([\w./-]+\.\w+)`(?:.+\n)+\n```\w+\n(.*?)^```$"
-    return dict(re.findall(shown, (ROOT / page).read_text("utf-8"), re.DOTALL | re.MULTILINE))
 
 
 @asynccontextmanager

@@ -1,0 +1,5 @@
+import os
+
+from palaver.server import make_token
+
+print(make_token("prod", os.environ["SECRET"], "alice", room="demo"))
