@@ -209,6 +209,7 @@ class SignalingNode:
         for task in self._background_tasks:
             task.cancel()
         await asyncio.gather(parts.tasks.close(), *self._background_tasks, return_exceptions=True)
+        await parts.app_calls.close()
         self._end_rooms(replicated)
         if self.media is not None:
             await self.media.close()

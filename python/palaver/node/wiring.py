@@ -27,6 +27,7 @@ from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.ledger.writer import LedgerWriter
 from palaver.node.admin import NodeAdminService, create_admin
 from palaver.node.agents import AgentDispatcher
+from palaver.node.app_calls import AppCalls
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.drain import NodeDrain
 from palaver.node.engine_switch import EngineBuild, EngineSwitch
@@ -178,6 +179,7 @@ class NodeComponents(NodeParts):
         self.load = LoadMeter()
         self.overload = OverloadMonitor()
         tasks = self.tasks = MediaRequestTasks()
+        self.app_calls = AppCalls()
 
         # Persistent state, and the delivery of events.
         state_dir = settings.node.state_dir
@@ -233,6 +235,7 @@ class NodeComponents(NodeParts):
             observer=None if webhooks is None else webhooks.observe,
             tracer=self.spans,
             forwarding=None if rooms is None else rooms.forwarding,
+            run_app=self.app_calls.run,
             within=wait_for_media_node,
             join_policy=self.join_authorizer,
             expects_media=expects_media,

@@ -246,6 +246,15 @@ class Codec(ABC):
         """Decode and validate data from another source than a client request, with the rules and errors of `decode_params`."""
         return self.decode_params(Raw(replace_lone_surrogates(data, self._is_msgpack)), kind)
 
+    def decode_data(self, raw: Raw) -> dict[Any, Any]:
+        """Decode params whose type only the application knows. Raise ProtocolError invalid_params unless they are an object."""
+        data = bytes(raw)
+        try:
+            params: dict[Any, Any] = self._decode(data if data and data != self._null else self._empty, dict)
+        except (*_DECODE_ERRORS, TypeError, ValueError) as error:
+            raise ProtocolError("invalid_params", split_path(str(error))[0], path="$") from None
+        return params
+
     def reply(self, request: int | str, result: Any) -> bytes:
         return self._encode(_Reply("2.0", request, result))
 

@@ -6,6 +6,7 @@ field would cost 0.5 to 0.9 µs per string.
 
 from __future__ import annotations
 
+import math
 import re
 import unicodedata
 from collections.abc import Callable, Iterator
@@ -17,6 +18,7 @@ from msgspec import Struct, UnsetType, inspect
 from msgspec.inspect import DictType, ListType, Metadata, StructType, Type, UnionType, type_info
 from msgspec.structs import force_setattr
 
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import FREE_TEXT
 
 Normalizer = Callable[[Any], Any]
@@ -181,3 +183,27 @@ def _violations(value: Any, path: str) -> Iterator[tuple[str, str | None]]:
     elif isinstance(value, list):
         for index, item in enumerate(value):
             yield from _violations(item, f"{path}[{index}]")
+
+
+_CONTROL_IN_PROSE: Final = re.compile("[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1f\\x7f-\\x9f]")
+"""Control characters except tab, line feed and carriage return."""
+
+
+def normalized_data(value: Any, path: str = "$") -> Any:
+    """Return a decoded value with all strings in Unicode NFC, for params whose fields only the application knows.
+
+    Raise ProtocolError invalid_params for control characters except tabs and line breaks, and for values that JSON does not have.
+    """
+    if isinstance(value, str):
+        if _CONTROL_IN_PROSE.search(value):
+            raise ProtocolError("invalid_params", "text must have no control characters", path=path)
+        return in_nfc(value)
+    if isinstance(value, list):
+        return [normalized_data(item, f"{path}[{index}]") for index, item in enumerate(value)]
+    if isinstance(value, dict) and all(isinstance(key, str) for key in value):
+        return {normalized_data(key, path): normalized_data(item, f"{path}.{key[:64]}") for key, item in value.items()}
+    if value is None or isinstance(value, int) or (isinstance(value, float) and math.isfinite(value)):
+        return value
+    raise ProtocolError(
+        "invalid_params", "the value is not valid JSON: encode bytes as text, such as base64", path=path
+    )

@@ -182,6 +182,7 @@ class AdmissionController:
         """Reasons why new rooms must wait right now, in the order of OVERLOAD_LIMITS."""
         self.joins = JoinQueue()
         self._settings = settings
+        self._rules = dict(_RULES)
         self._addresses = RateLimitTable(len(RATE_CLASSES), settings.limits.remembered_callers)
         self._identities = RateLimitTable(_RECEIVED_BYTES + 1, settings.limits.remembered_callers)
         self.configure()
@@ -200,6 +201,10 @@ class AdmissionController:
         self._burst_seconds = limits.told_burst_bytes * self._byte_seconds + 1e-9
         self._received = RateLimit((limits.received_bytes_per_second, limits.received_burst_bytes))
         self._addresses.idle = self._identities.idle = limits.remembered_callers
+
+    def add_app_method(self, name: str) -> None:
+        """Admit a method of the application like `updateRoom`: its params may end up in events to the whole room."""
+        self._rules[name] = _RULES["updateRoom"]
 
     def new_caller(self, connection: Connection, session: SignalingSession) -> ClientConnectionState:
         own, address = RateLimitState(len(RATE_CLASSES)), self._state_of_address(connection.address)
@@ -276,7 +281,7 @@ class AdmissionController:
     def validate(self, message: Message) -> None:
         """Check whether a request is admitted. Raise ProtocolError rate_limited, unauthenticated, wrong_state or forbidden."""
         caller = message.caller
-        rule = _RULES[message.method]
+        rule = self._rules[message.method]
         state = caller.session.state
         if state == "new":
             self._limit_unauthenticated(message)
@@ -367,7 +372,7 @@ class AdmissionController:
 
     def charge_work(self, message: Message) -> None:
         """Charge an expensive request to the rate limits as several, according to the `work` that its handler reported."""
-        self._charge_extra(self.meters_of(message.caller), _RULES[message.method].rate, message.work)
+        self._charge_extra(self.meters_of(message.caller), self._rules[message.method].rate, message.work)
 
     def _charge_extra(self, meters: list[RateLimitState], rate: int, items: int) -> None:
         for meter, interval in zip(meters, self._rate_limits[rate].intervals, strict=False):
@@ -385,7 +390,7 @@ class AdmissionController:
         caller.early += 1
         if caller.early > self._settings.limits.requests_before_auth:
             message.close_after_reply = (CloseCode.TOO_MANY_ERRORS, "too many requests before authentication")
-            self._refuse(_RULES[message.method].rate, "newcomer", 0.0)
+            self._refuse(self._rules[message.method].rate, "newcomer", 0.0)
 
     def _refuse(self, rate: int, account: str, wait: float) -> NoReturn:
         self.refused[RATE_CLASSES[rate], account] += 1

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 from weakref import WeakValueDictionary
@@ -15,7 +15,6 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.room_admin import LockRoom, RoomVersionResult, UnlockRoom
 from palaver.protocol.methods.session import MAX_NODES, Heartbeat, HeartbeatResult
-from palaver.protocol.methods.table import METHODS
 from palaver.protocol.request import Request
 from palaver.rooms.participant import Participant, request_key
 from palaver.rooms.room import Room
@@ -233,9 +232,9 @@ class Message(Struct, eq=False, gc=False):
     def session(self) -> SignalingSession:
         return self.caller.session
 
-    def begin_span(self, tracer: Tracer, traceparent: str | UnsetType | None) -> None:
-        """Start a trace span. Unknown methods share the name "unknown", so that clients cannot create span names."""
-        method = self.method if self.method in METHODS else "unknown"
+    def begin_span(self, tracer: Tracer, traceparent: str | UnsetType | None, methods: Container[str]) -> None:
+        """Start a trace span. Methods outside `methods` share the name "unknown", so that clients cannot create span names."""
+        method = self.method if self.method in methods else "unknown"
         parent = None if traceparent is UNSET else traceparent
         self.span = tracer.begin(method, parent, self.session.room_id)
 

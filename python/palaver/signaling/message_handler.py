@@ -14,14 +14,13 @@ import msgspec
 from msgspec import UNSET, Raw
 
 from palaver.observe import Histogram
-from palaver.observe.histogram import JOIN_SECONDS, REQUEST_SECONDS
+from palaver.observe.histogram import JOIN_SECONDS
 from palaver.observe.logs import trace_context
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import JSON, MSGPACK, Codec
 from palaver.protocol.errors import NodeBusyError, ProtocolError
 from palaver.protocol.methods.conversation import SendMessage
 from palaver.protocol.methods.session import Join
-from palaver.protocol.methods.table import METHODS
 from palaver.protocol.methods.transport import IceCandidate, SdpAnswer, SdpOffer
 from palaver.protocol.request import Envelope, Request, UndecodableRequest
 from palaver.protocol.types import Params
@@ -99,8 +98,8 @@ class SignalingMessageHandler:
         self._error_limiter = ClientErrorLimiter(self.settings)
         self.errors = self._error_limiter.by_reason
         """Number of error replies by reason, for metrics."""
-        self.seconds = {method: Histogram(REQUEST_SECONDS) for method in METHODS}
-        """Histograms of request durations by method, from decoding to reply, including the wait for media nodes."""
+        self.seconds = self.router.seconds
+        self._methods = self.router.methods
         self.join_seconds = Histogram(JOIN_SECONDS)
         """Durations from connecting to having joined a room."""
         self._turns = self.sessions.turns
@@ -419,7 +418,7 @@ class SignalingMessageHandler:
         else:
             message = Message(caller, codec, request.method, request.id, now, size, request.params)
         if self.tracer is not None:
-            message.begin_span(self.tracer, request.traceparent)
+            message.begin_span(self.tracer, request.traceparent, self._methods)
         if request.traceparent is UNSET:
             self._route(message, batch)
         else:
@@ -460,7 +459,7 @@ class SignalingMessageHandler:
         if type(outcome) is CoroutineType:
             message.caller.pending[message] = batch
             self.spawn(self._await_outcome(message, outcome, batch))
-        elif self.forwarding is not None and _needs_replication_first(message):
+        elif self.forwarding is not None and self._needs_replication_first(message):
             message.caller.pending[message] = batch
             self._reply_after_replication(message, outcome, batch, self.forwarding)
         else:
@@ -484,7 +483,7 @@ class SignalingMessageHandler:
             self._succeed_after_wait(message, result, batch)
 
     def _succeed_after_wait(self, message: Message, result: Any, batch: BatchReplies | None) -> None:
-        if self.forwarding is not None and _needs_replication_first(message):
+        if self.forwarding is not None and self._needs_replication_first(message):
             self._reply_after_replication(message, result, batch, self.forwarding)
         else:
             self._complete(message, result, batch)
@@ -560,6 +559,14 @@ class SignalingMessageHandler:
         """Forward a request to the owner of the room and reply with the owner's answer."""
         query_owner(self.forwarding, room, message, lambda result: self._complete(message, result, batch))
 
+    def _needs_replication_first(self, message: Message) -> bool:
+        """Return whether the reply to a request must wait until its change is replicated to the room's standby node.
+
+        A `join` that repeats an earlier one changes nothing and need not wait.
+        """
+        method = message.method
+        return self._methods[method].copied == "first" and (message.reply_precedes_events or method != "join")
+
     def _reply_after_replication(
         self, message: Message, result: Any, batch: BatchReplies | None, forwarding: ClientForwarder
     ) -> None:
@@ -599,7 +606,7 @@ class SignalingMessageHandler:
         caller = message.caller
         self.seconds[message.method].observe(self.clock() - message.now)
         caller.refusals = 0
-        if METHODS[message.method].copied == "soon":
+        if self._methods[message.method].copied == "soon":
             caller.session.mark_changed()
         if message.method in FAST_PATH_METHODS and self.tracer is None and caller.backlog is None:
             # With a tracer, every request must take the slow path to be traced.
@@ -672,11 +679,3 @@ class SignalingMessageHandler:
 
 def _ask_again() -> ProtocolError:
     return ProtocolError("unavailable", "ask again", after_ms=100)
-
-
-def _needs_replication_first(message: Message) -> bool:
-    """Return whether the reply to a request must wait until its change is replicated to the room's standby node.
-
-    A `join` that repeats an earlier one changes nothing and need not wait.
-    """
-    return METHODS[message.method].copied == "first" and (message.reply_precedes_events or message.method != "join")

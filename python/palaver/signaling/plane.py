@@ -20,6 +20,7 @@ from palaver.settings import LiveSettings, Settings
 from palaver.settings.groups import SILENT_PINGS
 from palaver.signaling.administration import ModerationService, RecordingController
 from palaver.signaling.admission import AdmissionController, OverloadCause, RefusedJoins
+from palaver.signaling.app_methods import AppCallRunner, run_without_limits
 from palaver.signaling.bans import BanStore
 from palaver.signaling.handlers.agent import AgentHandler
 from palaver.signaling.handlers.auth import AuthHandler, RefetchKeys
@@ -120,6 +121,7 @@ class SignalingPlane:
         why_no_recording: Callable[[], str] = lambda: "",
         turns: TurnScheduler | None = None,
         disk_writer: DiskWriter | None = None,
+        run_app: AppCallRunner = run_without_limits,
     ) -> None:
         """Create the components that handle client messages, and connect them.
 
@@ -238,7 +240,7 @@ class SignalingPlane:
                 drain=drain,
             ),
         )
-        self.router = SignalingRouter(handlers, self.admission)
+        self.router = SignalingRouter(handlers, self.admission, run_app)
         self.messages = SignalingMessageHandler(
             router=self.router,
             admission=self.admission,

@@ -12,13 +12,16 @@ from msgspec import UNSET, Raw, Struct
 
 from palaver.native import FastPath, FastPathContext
 from palaver.observe import Histogram
+from palaver.observe.histogram import REQUEST_SECONDS
 from palaver.protocol.codec import MSGPACK
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.methods.table import METHODS
+from palaver.protocol.methods.table import METHODS, Method
+from palaver.protocol.types import Params, Role
 from palaver.rooms.rights import Claims
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, WORK_PER_REQUEST, AdmissionController
+from palaver.signaling.app_methods import DEFAULT_SECONDS, AppCallRunner, AppHandler, AppMethod, run_without_limits
 from palaver.signaling.message import ClientConnectionState, Message
 from palaver.signaling.ports import (
     ClientForwarder,
@@ -41,8 +44,16 @@ class Handler(Protocol):
     def routes(self) -> Mapping[str, HandlerMethod]: ...
 
 
+_APP_METHOD: Final = Method("App", Params, dict, "Call the application.", copied="never")
+"""Table row of every method of an application. AppMethod decodes the params, and admin operations replicate their own changes."""
+
+
 class SignalingRouter:
-    def __init__(self, handlers: Iterable[Handler], admission: AdmissionController) -> None:
+    """Table of a node's methods, which directs each request to its handler."""
+
+    def __init__(
+        self, handlers: Iterable[Handler], admission: AdmissionController, run_app: AppCallRunner = run_without_limits
+    ) -> None:
         """Build the routing table. Raise ValueError unless each method of METHODS has exactly one handler."""
         self._admission = admission
         self._handlers: dict[str, HandlerMethod] = {}
@@ -53,7 +64,27 @@ class SignalingRouter:
                 self._handlers[method] = function
         if missing := METHODS.keys() - self._handlers.keys():
             raise ValueError(f"no handler for {', '.join(sorted(missing))}")
+        self._run_app = run_app
+        self.methods = dict(METHODS)
+        """Built-in methods and those of the application, by name."""
         self.calls = dict.fromkeys(METHODS, 0)
+        self.seconds = {method: Histogram(REQUEST_SECONDS) for method in METHODS}
+        """Histograms of request durations by method, from decoding to reply, including the wait for media nodes."""
+
+    def register(
+        self, name: str, handler: AppHandler, *, params: Any, role: Role, seconds: float = DEFAULT_SECONDS
+    ) -> None:
+        """Add a method `app.…`, which participants with `role` or a higher one may call. `App.method` is the usual way to do so.
+
+        `handler(caller, params)` is awaited for at most `seconds`, with params of the type `params`. Raise ValueError or
+        TypeError for an invalid argument, and ValueError if the name is taken.
+        """
+        method = AppMethod(name, handler, params=params, role=role, seconds=seconds)
+        if name in self.methods:
+            raise ValueError(f"{name} is declared twice")
+        self._admission.add_app_method(name)
+        self._handlers[name] = partial(method.handle, self._run_app)
+        self.methods[name], self.calls[name], self.seconds[name] = _APP_METHOD, 0, Histogram(REQUEST_SECONDS)
 
     def route(self, message: Message) -> Outcome:
         """Admit a request, decode its params and call its handler. Raise ProtocolError, with nothing changed."""
@@ -63,7 +94,7 @@ class SignalingRouter:
         self.calls[method] += 1
         self._admission.validate(message)
         if message.params is None:
-            message.params = message.codec.decode_params(message.raw, METHODS[method].params)
+            message.params = message.codec.decode_params(message.raw, self.methods[method].params)
         room = message.session.room
         before = 0 if room is None else room.dispatcher.work
         if room is not None and room.dispatcher.audience is not None and message.session.participant is not None:

@@ -1,0 +1,9 @@
+"""A node inside a Python program, and the program's own methods, join decisions and event handlers (docs/embedding.md)."""
+
+from palaver.app.application import App
+from palaver.app.embedded import embed
+from palaver.app.running_node import RunningNode
+from palaver.protocol.errors import ProtocolError
+from palaver.signaling.app_methods import Caller
+
+__all__ = ["App", "Caller", "ProtocolError", "RunningNode", "embed"]

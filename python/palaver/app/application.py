@@ -1,0 +1,123 @@
+"""App, the collection of an application's methods and callbacks."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints
+
+from palaver.app.running_node import RunningNode
+from palaver.protocol.types import Role
+from palaver.signaling.app_methods import APP_PREFIX, DEFAULT_SECONDS, Caller, check_method
+
+if TYPE_CHECKING:
+    from palaver.signaling.router import SignalingRouter
+
+JoinCallback = Callable[[RunningNode, Any], Awaitable[Any]]
+EventCallback = Callable[[RunningNode, Any], Awaitable[None]]
+MethodHandler = (
+    Callable[[RunningNode, Caller, Any], Awaitable[object]] | Callable[[RunningNode, Caller], Awaitable[object]]
+)
+
+J = TypeVar("J", bound=JoinCallback)
+E = TypeVar("E", bound=EventCallback)
+M = TypeVar("M", bound=MethodHandler)
+
+
+class _Method(NamedTuple):
+    handler: Callable[..., Awaitable[object]]
+    params: Any
+    """Type of the handler's params, or None if the handler takes none."""
+    role: Role
+    seconds: float
+
+
+class App:
+    """Methods and callbacks of an application, for `embed` or `palaver serve --app`.
+
+    All of them are `async def` functions that get the node first, and run on the node's event loop. They must be added before a
+    node starts with the App. Several nodes can share one App.
+    """
+
+    def __init__(self) -> None:
+        self._join_callback: JoinCallback | None = None
+        self._event_callback: EventCallback | None = None
+        self._methods: dict[str, _Method] = {}
+        self._is_in_use = False
+
+    def on_join(self, callback: J) -> J:
+        """Decorate the function `(node, join)` that decides on each join, with the request and the answer of `auth.ask`."""
+        self._check_new("on_join", callback, ("node", "join"), is_taken=self._join_callback is not None)
+        self._join_callback = callback
+        return callback
+
+    def on_event(self, callback: E) -> E:
+        """Decorate the function `(node, event)` that receives the events of the node's rooms, in the format of webhooks."""
+        self._check_new("on_event", callback, ("node", "event"), is_taken=self._event_callback is not None)
+        self._event_callback = callback
+        return callback
+
+    def method(self, name: str = "", *, role: Role, seconds: float = DEFAULT_SECONDS) -> Callable[[M], M]:
+        """Decorate a function `(node, caller, params)` that participants with `role` or a higher one call as `app.<name>`.
+
+        The default name is that of the function. Params are validated by the annotation of the third argument, which a method
+        without params leaves out. The function is cancelled after `seconds`. Raise TypeError or ValueError for a mistake in the
+        declaration.
+        """
+
+        def add(handler: M) -> M:
+            method = APP_PREFIX + (name or getattr(handler, "__name__", "")).removeprefix(APP_PREFIX)
+            arguments = [*inspect.signature(handler).parameters]
+            expected = ("node", "caller") if len(arguments) == 2 else ("node", "caller", "params")
+            self._check_new(method, handler, expected, is_taken=method in self._methods)
+            params = None if len(expected) == 2 else _annotation(method, handler, arguments[2])
+            check_method(method, params, role, seconds)
+            self._methods[method] = _Method(handler, params, role, seconds)
+            return handler
+
+        return add
+
+    def _check_new(
+        self, what: str, function: Callable[..., object], arguments: tuple[str, ...], *, is_taken: bool
+    ) -> None:
+        if self._is_in_use:
+            raise RuntimeError(f"{what} comes too late: a node has already started with this App")
+        if is_taken:
+            raise ValueError(f"{what} is declared twice")
+        if not inspect.iscoroutinefunction(function):
+            raise TypeError(f"{what} must be an `async def` function, because it runs on the node's event loop")
+        try:
+            inspect.signature(function).bind(*arguments)
+        except TypeError:
+            raise TypeError(f"{what} must take the arguments ({', '.join(arguments)})") from None
+
+    def _register_methods(self, router: SignalingRouter, node: RunningNode) -> None:
+        """Add the methods to the router of a node. The App cannot be changed afterwards, because the node would not notice."""
+        self._is_in_use = True
+        for name, (handler, params, role, seconds) in self._methods.items():
+            bound = partial(_call_without_params, handler, node) if params is None else partial(handler, node)
+            router.register(name, bound, params=params, role=role, seconds=seconds)
+
+
+def _call_without_params(
+    handler: Callable[[RunningNode, Caller], Awaitable[object]], node: RunningNode, caller: Caller, _: None
+) -> Awaitable[object]:
+    return handler(node, caller)
+
+
+def _annotation(method: str, handler: Callable[..., object], argument: str) -> Any:
+    """Return the type of one argument. Other annotations are not evaluated, so they may name types that only mypy imports."""
+    annotation = inspect.signature(handler).parameters[argument].annotation
+    if annotation is inspect.Parameter.empty:
+        raise TypeError(f"{method}: the argument {argument} needs a type annotation, by which params are validated")
+
+    def holder() -> None: ...
+
+    holder.__annotations__ = {argument: annotation}
+    try:
+        return get_type_hints(holder, getattr(inspect.unwrap(handler), "__globals__", {}), include_extras=True)[
+            argument
+        ]
+    except NameError as error:
+        raise TypeError(f"{method}: the type of {argument} must be defined above, at module level: {error}") from None

@@ -1,0 +1,63 @@
+"""Execution of an application's handlers, so that none of them can hold up or end the node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
+
+from palaver.protocol.errors import NodeBusyError
+from palaver.signaling.app_methods import AppCallTimeout
+from palaver.signaling.media import BUSY_RETRY_MS
+
+T = TypeVar("T")
+
+MAX_RUNNING_CALLS: Final = 1_000
+"""Maximum number of handlers that run at once, including those that have been cancelled but have not ended yet."""
+CLOSE_SECONDS: Final = 1.0
+"""Time for which a stopping node waits for the cleanup of cancelled handlers, in seconds."""
+
+
+class AppCalls:
+    """Running handlers of an application. Each has its own task, so its time limit holds even if it ignores the cancellation."""
+
+    def __init__(self) -> None:
+        self._running: set[asyncio.Task[object]] = set()
+
+    async def run(self, handler: Callable[[], Awaitable[T]], seconds: float) -> T:
+        """Return the result of a handler or raise its exception. Raise AppCallTimeout, or NodeBusyError if too many run."""
+        if len(self._running) >= MAX_RUNNING_CALLS:
+            raise NodeBusyError(BUSY_RETRY_MS)
+        task = asyncio.create_task(_without_exit(handler), name="application")
+        self._running.add(task)
+        task.add_done_callback(self._forget)
+        try:
+            await asyncio.wait([task], timeout=seconds)
+        finally:
+            is_late = task.cancel()
+        if is_late:
+            raise AppCallTimeout
+        try:
+            return task.result()
+        except asyncio.CancelledError as error:
+            raise RuntimeError("the handler was cancelled, or has awaited something that was cancelled") from error
+
+    async def close(self) -> None:
+        """Cancel all handlers, and wait briefly for their ends."""
+        for task in self._running:
+            task.cancel()
+        if self._running:
+            await asyncio.wait(self._running, timeout=CLOSE_SECONDS)
+
+    def _forget(self, task: asyncio.Task[object]) -> None:
+        self._running.discard(task)
+        if not task.cancelled():
+            task.exception()  # otherwise asyncio reports the exception of a handler whose caller has stopped waiting
+
+
+async def _without_exit(handler: Callable[[], Awaitable[T]]) -> T:
+    """Run a handler. SystemExit in a task would stop the event loop, and with it every room."""
+    try:
+        return await handler()
+    except SystemExit as error:
+        raise RuntimeError("the handler has called sys.exit") from error

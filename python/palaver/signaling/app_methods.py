@@ -1,0 +1,180 @@
+"""Methods that an application adds to the protocol under `app.`: their callers, params, results and errors."""
+
+from __future__ import annotations
+
+import inspect
+import logging
+import math
+import re
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+from msgspec.inspect import AnyType, CustomType, DataclassType, DictType, Metadata, StructType, TypedDictType, type_info
+
+from palaver.protocol.codec import MSGPACK, floats_to_integers, split_path
+from palaver.protocol.errors import ProtocolError
+from palaver.protocol.methods.conversation import MAX_DATA
+from palaver.protocol.text import normalized_data
+from palaver.protocol.types import Role
+from palaver.rooms.rights import RANK
+from palaver.signaling.message import Message
+
+log = logging.getLogger(__name__)
+
+APP_PREFIX: Final = "app."
+_NAME: Final = re.compile(r"app\.[A-Za-z_][A-Za-z0-9_.]{0,59}")
+"""Name of an application's method. Requests have method names of at most 64 characters."""
+DEFAULT_SECONDS: Final = 5.0
+"""Default time limit of a handler, in seconds: half of the time for which clients wait for a reply."""
+MAX_PARAMS_BYTES: Final = MAX_DATA
+"""Maximum size of the params of one call, in bytes. The same as for a chat message, because params are checked in Python."""
+MAX_RESULT_BYTES: Final = 64 << 10
+"""Maximum size of a result or an error as JSON, in bytes. Larger replies could fill the caller's send queue."""
+MAX_CALLS_PER_CLIENT: Final = 32
+"""Maximum number of waiting requests with which a client may start another call, which is the size of a batch."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Caller:
+    """Participant who has called a method of the application, as of the arrival of the request."""
+
+    room: str
+    identity: str
+    """Identity from the participant's token."""
+    peer: str
+    """Id of the participant in the room, which admin operations take as `peer`."""
+    role: Role
+    name: str
+    attributes: Mapping[str, str]
+
+
+AppHandler = Callable[[Caller, Any], Awaitable[object]]
+AppCallRunner = Callable[[Callable[[], Awaitable[object]], float], Awaitable[object]]
+"""Function that runs a handler for at most a number of seconds. Raises AppCallTimeout, or NodeBusyError if too many run."""
+
+
+class AppCallTimeout(Exception):
+    """Error for a handler that has not returned within its time limit, and has been cancelled."""
+
+
+async def run_without_limits(handler: Callable[[], Awaitable[object]], seconds: float) -> object:
+    return await handler()
+
+
+class AppMethod:
+    """One method of an application. Checks role and params, runs the application's handler, and checks the result."""
+
+    def __init__(self, name: str, handler: AppHandler, *, params: Any, role: Role, seconds: float) -> None:
+        check_method(name, params, role, seconds)
+        self.name = name
+        self._handler = handler
+        self._params = params
+        self._role = role
+        self._seconds = seconds
+
+    def handle(self, run: AppCallRunner, message: Message, _: object) -> Coroutine[Any, Any, Any]:
+        """Check a request and return the coroutine that handles it. Raise ProtocolError without calling the application."""
+        room, participant = message.room_and_participant
+        if participant.rank < RANK[self._role]:
+            rule = f"{self.name} needs the role {self._role} or a higher one"
+            raise ProtocolError("forbidden", rule, need="role", role=self._role)
+        params = self._decode_params(message)
+        if len(message.caller.pending) >= MAX_CALLS_PER_CLIENT:
+            rule = f"at most {MAX_CALLS_PER_CLIENT} requests of a client can wait for their replies"
+            raise ProtocolError("unavailable", rule, after_ms=200)
+        caller = Caller(
+            room=room.id,
+            identity=participant.identity,
+            peer=participant.peer,
+            role=participant.role,
+            name=participant.name,
+            attributes=dict(participant.attributes),
+        )
+        return self._call(run, partial(self._handler, caller, params))
+
+    def _decode_params(self, message: Message) -> Any:
+        if len(memoryview(message.raw)) > MAX_PARAMS_BYTES:
+            raise ProtocolError("too_large", f"params can have at most {MAX_PARAMS_BYTES} bytes", path="$")
+        data = normalized_data(message.codec.decode_data(message.raw))
+        if self._params is None:
+            return None
+        try:
+            try:
+                return self._convert(data)
+            except msgspec.ValidationError as error:
+                if "got `float`" not in str(error):
+                    raise
+                floats_to_integers(data)
+                return self._convert(data)
+        except msgspec.ValidationError as error:
+            rule, path = split_path(str(error))
+            raise ProtocolError("invalid_params", rule, path=path) from None
+
+    def _convert(self, data: dict[str, Any]) -> Any:
+        return msgspec.convert(data, self._params, dec_hook=_to_model, str_keys=True)
+
+    async def _call(self, run: AppCallRunner, handler: Callable[[], Awaitable[object]]) -> dict[str, Any]:
+        try:
+            result = await run(handler, self._seconds)
+        except AppCallTimeout:
+            log.warning("a method of the application took too long", extra={"method": self.name})
+            raise ProtocolError("timeout", f"{self.name} has not finished within {self._seconds:g} s") from None
+        except ProtocolError as error:
+            error.extra = self._to_json(error.body())["data"]
+            raise
+        return {} if result is None else self._to_json(result)
+
+    def _to_json(self, value: object) -> dict[str, Any]:
+        """Return a result or an error as data that both codecs can encode. Raise an exception if there is no such data."""
+        encoded = msgspec.json.encode(value, enc_hook=_from_model)
+        if len(encoded) > MAX_RESULT_BYTES:
+            raise ValueError(f"the reply of {self.name} has {len(encoded)} bytes, more than {MAX_RESULT_BYTES}")
+        data = msgspec.json.decode(encoded)
+        if not isinstance(data, dict):
+            raise TypeError(f"{self.name} must return an object, such as a dict, or None, not {type(value).__name__}")
+        MSGPACK.reply(0, data)  # raises OverflowError for integers above 64 bits
+        return data
+
+
+def _is_model(kind: object) -> bool:
+    """Return whether a type is a model of Pydantic, which applications may use without Palaver depending on it."""
+    return inspect.isclass(kind) and hasattr(kind, "model_validate")
+
+
+def check_method(name: str, params: Any, role: Role, seconds: float) -> None:
+    """Raise ValueError for an invalid name, role or time limit, and TypeError unless `params` is None or an object type."""
+    if not _NAME.fullmatch(name):
+        rule = f"after {APP_PREFIX!r}, use up to 60 ASCII letters, digits, dots and underscores"
+        raise ValueError(f"{name!r} is no method name: {rule}")
+    if role not in RANK:
+        raise ValueError(f"{name}: {role!r} is no role; the roles are {', '.join(RANK)}")
+    if not 0 < seconds < math.inf:
+        raise ValueError(f"{name}: the time limit must be a positive number of seconds, not {seconds!r}")
+    info = type_info(Any if params is None else params)
+    while isinstance(info, Metadata):
+        info = info.type
+    is_model = isinstance(info, CustomType) and _is_model(info.cls)
+    if not is_model and not isinstance(info, StructType | DataclassType | TypedDictType | DictType | AnyType):
+        raise TypeError(
+            f"{name}: params must be a dataclass, TypedDict, msgspec.Struct, Pydantic model or dict, not {params!r}"
+        )
+
+
+def _to_model(kind: Any, data: object) -> object:
+    if not _is_model(kind):
+        raise NotImplementedError(f"params cannot contain the type {kind!r}")
+    try:
+        return kind.model_validate_json(msgspec.json.encode(data))
+    except ValueError as error:
+        first = error.errors()[0]  # type: ignore[attr-defined]
+        path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in first["loc"])
+        raise ProtocolError("invalid_params", first["msg"], path=f"${path}") from None
+
+
+def _from_model(value: Any) -> object:
+    if not _is_model(type(value)):
+        raise TypeError(f"a result cannot contain {type(value).__name__}")
+    return value.model_dump(mode="json", by_alias=True)
