@@ -1,4 +1,4 @@
-"""Generator of the tables, lists and example programs in the documentation (make docs).
+"""Generator of the tables, lists and example programs in the documentation, and of the generated Python modules (make docs).
 
 A page shows a file of examples/ between the lines `<!-- examples/folder/name.py -->` and `<!-- /examples/folder/name.py -->`.
 """
@@ -17,6 +17,7 @@ from typing import Final
 
 import capacity
 import headlines
+import server_code
 
 from palaver import core, native
 from palaver.core import aliases
@@ -142,6 +143,7 @@ def parts(page: str, name: str) -> tuple[str, str, str]:
 
 
 def main() -> None:
+    server_code.write()
     for (page, name), text in GENERATED.items():
         before, _, after = parts(page, name)
         whole = f"{before}<!-- {name} -->\n{text()}\n<!-- /{name} -->{after}"

@@ -9,8 +9,10 @@ import base64
 import hmac
 import json
 import re
+import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
 from difflib import get_close_matches
 from enum import Enum
 from typing import Any, Final, Literal, TypedDict, get_args
@@ -121,7 +123,34 @@ def _given_grants(options: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
 
 
 def encode_json(value: Mapping[str, Any]) -> bytes:
-    return replace_surrogates(json.dumps(value, ensure_ascii=False)).encode()
+    """Encode a dict, with datetimes as Unix time, timedeltas as seconds, and UUIDs as strings."""
+    return replace_surrogates(json.dumps(value, ensure_ascii=False, default=_to_json_value)).encode()
+
+
+def _to_json_value(value: object) -> object:
+    if isinstance(value, datetime) and value.utcoffset() is None:
+        # Python reads such a value as local time, but `utcnow()` and many databases mean UTC.
+        raise ValueError("a datetime needs a time zone, as in datetime.now(UTC)")
+    if isinstance(value, datetime | timedelta):
+        seconds = value.timestamp() if isinstance(value, datetime) else value.total_seconds()
+        return int(seconds) if seconds.is_integer() else seconds
+    if isinstance(value, Mapping):
+        return dict(value)
+    if _is_uuid(value):
+        return str(value)
+    raise TypeError(f"a value of the type {type(value).__name__} cannot be encoded as JSON")
+
+
+def id_to_text(value: Any) -> Any:
+    """Return an integer or a UUID as the string that nodes need for an identity or a room, and other values unchanged."""
+    if isinstance(value, int) and not isinstance(value, bool):
+        return str(int(value))
+    return str(value) if _is_uuid(value) else value
+
+
+def _is_uuid(value: object) -> bool:
+    # The module uuid is slow to import, and a program that has a UUID has imported it.
+    return "uuid" in sys.modules and isinstance(value, sys.modules["uuid"].UUID)
 
 
 def sign(signed: str, secret: str) -> str:

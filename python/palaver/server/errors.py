@@ -1,0 +1,50 @@
+"""Errors and warnings of `palaver.server`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from palaver.errors import PalaverError
+
+if TYPE_CHECKING:
+    from palaver.server.types import NodeRef
+
+
+class TokenWarning(UserWarning):
+    """Warning about a call of `make_token` whose token may allow more than intended, or that has an argument without effect."""
+
+
+class PartialListWarning(UserWarning):
+    """Warning that a list of the whole cluster lacks the items of the `silent` nodes. `items` is the list that has arrived."""
+
+    def __init__(self, subject: str, items: list[Any], silent: list[NodeRef]) -> None:
+        super().__init__(subject, items, silent)
+        self.items = items
+        self.silent = silent
+
+    def __str__(self) -> str:
+        names = ", ".join(node["name"] or node["id"] for node in self.silent)
+        return f"the list lacks the {self.args[0]} of nodes that have not answered: {names}"
+
+
+class BadSignature(PalaverError):
+    """Error for a token or webhook with a wrong signature, a modified body, or an expired or future validity."""
+
+
+class AdminError(PalaverError):
+    """Error response of the admin API. `reason` is a stable error code, such as `not_found` (protocol.md § 3)."""
+
+    def __init__(self, status: int, reason: str, message: str) -> None:
+        self.status = status
+        self.reason = reason
+        self.message = message
+        super().__init__(f"{message} ({reason})")
+
+
+class AdminUnreachable(AdminError, OSError):
+    """Error raised when no node answers at the URL of the admin API."""
+
+    def __init__(self, url: str, cause: OSError) -> None:
+        self.cause = cause
+        reason = getattr(cause, "reason", cause)
+        AdminError.__init__(self, 0, "unreachable", f"no node answers at {url}: {reason}")

@@ -1,0 +1,96 @@
+"""Tokens for participants, and the signed requests of nodes: webhooks and join authorization."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import hmac
+import json
+import time
+import warnings
+from collections.abc import Mapping
+from typing import Any, Final, Unpack
+
+from palaver.server.errors import BadSignature, TokenWarning
+from palaver.text.shared_secrets import secret_variants
+from palaver.token_issuing import ANY_ROOM, RoomScope, TokenOptions, find_mistakes, issue_token, sign
+
+LEEWAY_SECONDS: Final = 60
+"""Clock skew tolerated when the validity period of a token is checked, in seconds."""
+
+
+def make_token(
+    key_id: str,
+    secret: str,
+    identity: str,
+    room: str | RoomScope = "",
+    *,
+    seconds: int = 3600,
+    **options: Unpack[TokenOptions],
+) -> str:
+    """Return a token that lets a participant join `room` within `seconds`. With `room=ANY_ROOM`, the token opens every room.
+
+    `options` are the claims of docs/tokens.md, such as `name`, `role` and `attributes`, and grants by name, such as
+    `can_publish=False` or `recorder=True`. `video` can contain grants as well. `claims={…}` is for your own use, and `read_token`
+    returns it under "claims".
+
+    Issue a TokenWarning if the room is missing, which also opens every room, and for names and values that nodes ignore. Raise
+    ValueError without a secret or identity, and for a name that looks like a misspelled grant or claim.
+    """
+    token = issue_token(key_id, secret, identity, "" if room is ANY_ROOM else room, seconds, options)
+    for mistake in find_mistakes(room, options, json.loads(_decode_base64(token.split(".")[1]))):
+        warnings.warn(f"make_token: {mistake}", TokenWarning, stacklevel=2)
+    return token
+
+
+def read_token(token: str, keys: Mapping[str, str]) -> dict[str, Any]:
+    """Verify a token and return its claims. `keys` maps key ids to secrets. Raise BadSignature if the token is invalid."""
+    signed, _, signature = token.strip().removeprefix("Bearer ").rpartition(".")
+    try:
+        header, claims = (json.loads(_decode_base64(part)) for part in signed.split("."))
+        algorithm, secret = header["alg"], keys[claims["iss"]]
+        # This addition raises TypeError for values that are not numbers.
+        expiry, valid_from = claims["exp"] + 0, (claims.get("nbf") or 0) + 0
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
+        raise BadSignature("this is no token of a known key") from error
+    if algorithm != "HS256" or not any(_equals(signature, sign(signed, key)) for key in secret_variants(secret)):
+        raise BadSignature("the signature is another key's")
+    if not valid_from - LEEWAY_SECONDS <= time.time() <= expiry + LEEWAY_SECONDS:
+        raise BadSignature("the token has expired, or does not hold yet: see that both clocks are right")
+    return dict(claims)
+
+
+def read_question(body: bytes, authorization: str, keys: Mapping[str, str]) -> dict[str, Any]:
+    """Verify the request with which a node asks your server (`auth.ask`) to authorize a join, and return its content.
+
+    Raise BadSignature if the verification fails. Answer with JSON: {"admit": true}, or {"admit": false, "reason": "…"}.
+    docs/events.md describes all options.
+    """
+    return _read_signed(body, authorization, keys)
+
+
+def read_webhook(body: bytes, authorization: str, keys: Mapping[str, str]) -> dict[str, Any]:
+    """Verify a webhook request to your server, and return its event.
+
+    Raise BadSignature. `body` is the unmodified body of the request. An event can be delivered more than once, with the
+    same `id`.
+    """
+    return _read_signed(body, authorization, keys)
+
+
+def _read_signed(body: bytes, authorization: str, keys: Mapping[str, str]) -> dict[str, Any]:
+    claims = read_token(authorization, keys)
+    digest = base64.b64encode(hashlib.sha256(body).digest()).decode()
+    if not _equals(str(claims.get("sha256")), digest):
+        raise BadSignature("the body is not the one that was signed")
+    content: dict[str, Any] = json.loads(body)
+    return content
+
+
+def _equals(received: str, expected: str) -> bool:
+    """Compare two signatures in constant time. `received` is untrusted and may contain any characters."""
+    return hmac.compare_digest(received.encode(errors="replace"), expected.encode())
+
+
+def _decode_base64(text: str) -> bytes:
+    return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
