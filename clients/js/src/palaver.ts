@@ -208,8 +208,8 @@ export class Palaver extends Emitter<ClientEvents> {
 
   /**
    * Send a protocol request and return the result. The request is queued while the client connects, and is sent again after a resume, which
-   * is safe because all methods are idempotent if the caller chooses the `id` of created objects. If the node asks for a retry after a
-   * delay, the client retries within `timeoutMs`.
+   * is safe because all built-in methods are idempotent if the caller chooses the `id` of created objects. A method of the application
+   * (`app.…`) may then run twice. If the node asks for a retry after a delay, the client retries within `timeoutMs`.
    */
   call<Verb extends KeyOrString<Verbs>>(method: Verb, ...args: CallArguments<Verb>): Promise<Result<Verb>>;
   async call(method: string, params: any = {}, { timeoutMs }: CallOptions = {}): Promise<any> {
@@ -224,7 +224,7 @@ export class Palaver extends Emitter<ClientEvents> {
         return await this.#call(method, params, expiresAt - Date.now(), maySend, (result) => {
           this.#room.applyReply(method, params, result);
           if (method === "refreshToken") this.#credentials.storeRenewed(result.token ?? params.token);
-          if (result.iceServers) this.iceServers = result.iceServers;
+          if (result.iceServers && !method.startsWith("app.")) this.iceServers = result.iceServers;
           this.emit("changed", {});
           return result;
         });

@@ -48,6 +48,7 @@ def check_config(
     if settings is not None:
         warnings += [*remarks(settings, environ), *_expiry_warnings(settings)]
         errors = [*_invitation_errors(settings, state_dir, environ), *_key_set_errors(settings.auth, warnings)]
+        errors += _app_errors(settings.node.app)
         problems = [Problem(str(file), None, message) for message in errors]
     if problems:
         warnings = []
@@ -85,6 +86,18 @@ def _invitation_errors(settings: Settings, state_dir: Path | None, environ: Mapp
         IdentityStore(directory / "cluster").invitation(settings.cluster.invitation)
     except SettingsError as error:
         yield f"cluster.invitation: {error}"
+
+
+def _app_errors(reference: str) -> Iterator[str]:
+    """Yield the error that importing node.app would cause when the node starts, if any."""
+    if not reference:
+        return
+    from palaver.app.loading import load_app
+
+    try:
+        load_app(reference)
+    except SettingsError as error:
+        yield str(error)
 
 
 def _key_set_errors(auth: AuthSettings, warnings: list[str]) -> Iterator[str]:

@@ -19,6 +19,7 @@ import typer
 from palaver.cli.native_build import BackgroundEngineBuild, can_be_built
 from palaver.cli.node_process import gateway_url, gossip_information, local_address, run_node, side_port_url
 from palaver.cli.options import (
+    AppName,
     Assignments,
     GossipPort,
     Host,
@@ -67,6 +68,7 @@ def dev(
     gossip_port: GossipPort = None,
     room: Annotated[str, typer.Option(help="Room of the join links.")] = "demo",
     state_dir: StateDir = None,
+    app: AppName = None,
     assign: Assignments = None,
     json: Json = False,
     verbose: Verbose = False,
@@ -99,7 +101,7 @@ def dev(
 
     room = protocol_name("--room", room)
     flags = overrides(
-        assign, host=host, port=port, http_port=http_port, join=join, gossip_port=gossip_port, verbose=verbose
+        assign, host=host, port=port, http_port=http_port, join=join, gossip_port=gossip_port, app=app, verbose=verbose
     )
     settings = dev_settings(state=state_dir, environ=os.environ, overrides=flags, lan=lan)
     if settings.gateway.workers > 1:

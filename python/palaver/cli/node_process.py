@@ -10,6 +10,7 @@ import signal
 import socket
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -71,6 +72,7 @@ def run_node(
     notifier = SystemdNotifier(os.environ)
     raise_file_limit()
     release_free_memory()
+    attach_app = _load_app(settings.node.app) if settings.node.app else None
 
     async def run() -> None:
         loop, main_task = asyncio.get_running_loop(), asyncio.current_task()
@@ -82,6 +84,8 @@ def run_node(
         trim_task = asyncio.create_task(HeapTrimmer().run(), name="heap trimmer")
         collect_garbage_rarely()
         try:
+            if attach_app is not None:
+                attach_app(node)
             try:
                 await node.start(listeners)
             except OSError as error:
@@ -130,7 +134,18 @@ def run_node(
         except asyncio.CancelledError:  # the node was stopped during its start
             if not process_stop.urgency:
                 raise
-        process_stop.exit_process()
+        if (
+            attach_app is None
+        ):  # an application needs a normal exit, which flushes its files and runs its atexit functions
+            process_stop.exit_process()
+
+
+def _load_app(reference: str) -> Callable[[SignalingNode], object]:
+    """Import an application, and return the function that attaches it to a node. Raise SettingsError."""
+    from palaver.app.embedded import attach
+    from palaver.app.loading import load_app
+
+    return partial(attach, load_app(reference))
 
 
 def collect_garbage_rarely() -> None:

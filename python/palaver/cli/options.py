@@ -67,6 +67,9 @@ Workers = Annotated[
     int | None,
     typer.Option(help="Number of processes that serve the port together, as one cluster."),
 ]
+AppName = Annotated[
+    str | None, typer.Option("--app", metavar="MODULE:NAME", help="Run this palaver.app.App in the node.")
+]
 HttpPort = Annotated[
     int | None, typer.Option(help="Port for health, metrics and the admin API (7881); 0 picks a free one.")
 ]
@@ -81,6 +84,7 @@ def overrides(
     join: Iterable[str] | None = None,
     gossip_port: int | None = None,
     workers: int | None = None,
+    app: str | None = None,
     verbose: bool = False,
 ) -> list[Override]:
     """Return the options as overrides of settings. Specific options have priority over --set."""
@@ -99,6 +103,7 @@ def overrides(
         ("--http-port", "http.port", http_port),
         ("--gossip-port", "cluster.port", gossip_port),
         ("--workers", "gateway.workers", workers),
+        ("--app", "node.app", app),
         ("--join", "cluster.enabled", True if join else None),
         ("--join", "cluster.seeds", list(join) if join else None),
         ("--verbose", "log.level", "debug" if verbose else None),

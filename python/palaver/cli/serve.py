@@ -10,6 +10,7 @@ import typer
 
 from palaver.cli.node_process import gateway_url, gossip_information, run_node, side_port_url
 from palaver.cli.options import (
+    AppName,
     Assignments,
     Config,
     GossipPort,
@@ -42,6 +43,7 @@ def serve(
     gossip_port: GossipPort = None,
     state_dir: StateDir = None,
     workers: Workers = None,
+    app: AppName = None,
     assign: Assignments = None,
     json: Json = False,
     verbose: Verbose = False,
@@ -59,12 +61,13 @@ def serve(
       palaver serve -c palaver.toml --port 8443 --set log.level=debug
       palaver serve -c palaver.toml --join 192.0.2.1:7882
       palaver serve -c palaver.toml --workers 4
+      palaver serve -c palaver.toml --app clinic:app
     """
     from msgspec.structs import replace
 
     from palaver import settings as sources
     from palaver.cli.service_manager import inherited_sockets, open_sockets, with_socket_address
-    from palaver.cli.workers import end_with_supervisor, parse_worker, receive_invitation, supervise
+    from palaver.cli.workers import SupervisorPipe, end_with_supervisor, parse_worker, receive_invitation, supervise
     from palaver.gossip.identity import node_name
     from palaver.settings.load import secret_files
 
@@ -76,11 +79,13 @@ def serve(
         join=join,
         gossip_port=gossip_port,
         workers=workers,
+        app=app,
         verbose=verbose,
     )
     this_worker = receive_invitation(parse_worker(worker)) if worker is not None else None
     if this_worker is not None:
         process_stop.handle_supervisor_signals()
+        supervisor = SupervisorPipe()
     listeners = inherited_sockets(os.environ) if this_worker is None else open_sockets(this_worker.listeners)
 
     def load_settings() -> Settings:
@@ -105,10 +110,10 @@ def serve(
         gateway = gateway_url(settings, node.gateway_address)
         http = side_port_url(settings, node.http_address)
         cluster = gossip_information(node)
-        if json and this_worker is not None:  # the supervisor reads this line
+        if this_worker is not None:
             own_address = node.gateway_address[0], this_worker.own_ports[this_worker.number - 1]
             addresses = {"gateway": gateway, "ownGateway": gateway_url(settings, own_address), "http": http}
-            print_json(addresses if this_worker.invitation else addresses | cluster)
+            supervisor.announce(addresses if this_worker.invitation else addresses | cluster)
             end_with_supervisor()
         elif json:
             print_json({"gateway": gateway, "http": http, **cluster})

@@ -375,6 +375,21 @@ def receive_invitation(worker: Worker) -> Worker:
     return replace(worker, invitation=sys.stdin.readline().strip())
 
 
+class SupervisorPipe:
+    """Pipe on which a worker tells its supervisor that it is ready. Takes the pipe from stdout, which then goes to stderr.
+
+    The supervisor reads a single line. An application's output would corrupt that line, or fill the pipe and block the worker.
+    """
+
+    def __init__(self) -> None:
+        self._descriptor = os.dup(1)
+        os.dup2(2, 1)
+        sys.stdout = sys.stderr
+
+    def announce(self, addresses: dict[str, str]) -> None:
+        os.write(self._descriptor, f"{json.dumps(addresses)}\n".encode())
+
+
 def end_with_supervisor() -> None:
     """Raise SIGTERM in this worker when stdin closes, which means that the supervisor has ended. Needs a running event loop."""
     loop = asyncio.get_running_loop()

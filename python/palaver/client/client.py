@@ -181,14 +181,16 @@ class Client:
 
     # --- requests ---
 
-    async def call(self, method: str, /, *, seconds: float | None = None, **params: Any) -> dict[str, Any]:
-        """Send a request and return its result. Omit params that are None.
+    async def call(
+        self, method: str, params: Mapping[str, Any] | None = None, /, *, seconds: float | None = None, **named: Any
+    ) -> dict[str, Any]:
+        """Send a request and return its result. Params are given by name or as a dict, which can also have the key `seconds`.
 
-        `seconds` is the timeout. While the client reconnects, the request waits; after a resume it is sent again,
-        which is safe for all methods (pass an `id` when creating something). Raise RequestRefused,
-        RequestTimeout, SessionLost or ConnectionLost.
+        `seconds` is the timeout. Params that are None are omitted, except for an application's methods (`app.…`). While the
+        client reconnects, the request waits; after a resume it is sent again, which is safe for all built-in methods (pass an
+        `id` when creating something). Raise RequestRefused, RequestTimeout, SessionLost or ConnectionLost.
         """
-        return await self._session.call(method, params, seconds)
+        return await self._session.call(method, named if params is None else {**params, **named}, seconds)
 
     async def say(
         self,

@@ -42,7 +42,8 @@ class PendingRequests:
         Raise the codec's exception for params that cannot be encoded; then nothing is registered.
         """
         self._last_id += 1
-        present_params = {key: value for key, value in params.items() if value is not None}
+        keeps_null = method.startswith("app.")  # only the application knows whether null differs from a missing field
+        present_params = {key: value for key, value in params.items() if value is not None or keeps_null}
         # A heartbeat does not belong to the trace in which its task was started.
         traceparent = None if method == "heartbeat" or self._traceparent is None else self._traceparent()
         message = self._codec.request(self._last_id, method, present_params, traceparent)

@@ -53,6 +53,11 @@ class NodeSettings(Struct, frozen=True, forbid_unknown_fields=True):
     state_dir: Annotated[
         str, "Directory for keys and durable state. Empty: $XDG_STATE_HOME/palaver, else ~/.local/state/palaver."
     ] = ""
+    app: Annotated[
+        str,
+        "Python application that runs in the node, as module:name of a palaver.app.App. The module is installed or in the "
+        "working directory. Empty: none.",
+    ] = ""
 
 
 SILENT_PINGS: Final = 2.5

@@ -175,6 +175,8 @@ def _broken_text_rules(settings: Settings) -> Iterator[InvalidSetting]:
     for path in ("auth.ask", "tracing.endpoint"):
         if (url := _value(settings, path)) and not _HTTP_URL.fullmatch(url):
             yield invalid_value(path, "an http:// or https:// URL", url)
+    if settings.node.app and not re.fullmatch(r"\w+(\.\w+)*:\w+", settings.node.app):
+        yield invalid_value("node.app", "module:name, such as clinic:app or my_package.calls:app", settings.node.app)
     if gateway.url and not _is_websocket_url(gateway.url):
         yield invalid_value("gateway.url", "a ws:// or wss:// URL", gateway.url)
     for index, url in enumerate(gateway.alternatives):

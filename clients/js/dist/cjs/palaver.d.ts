@@ -95,8 +95,8 @@ export declare class Palaver extends Emitter<ClientEvents> {
     setToken(token: Token): void;
     /**
      * Send a protocol request and return the result. The request is queued while the client connects, and is sent again after a resume, which
-     * is safe because all methods are idempotent if the caller chooses the `id` of created objects. If the node asks for a retry after a
-     * delay, the client retries within `timeoutMs`.
+     * is safe because all built-in methods are idempotent if the caller chooses the `id` of created objects. A method of the application
+     * (`app.…`) may then run twice. If the node asks for a retry after a delay, the client retries within `timeoutMs`.
      */
     call<Verb extends KeyOrString<Verbs>>(method: Verb, ...args: CallArguments<Verb>): Promise<Result<Verb>>;
     /**

@@ -118,7 +118,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                     this.#room.applyReply(method, params, result);
                     if (method === "refreshToken")
                         this.#credentials.storeRenewed(result.token ?? params.token);
-                    if (result.iceServers)
+                    if (result.iceServers && !method.startsWith("app."))
                         this.iceServers = result.iceServers;
                     this.emit("changed", {});
                     return result;

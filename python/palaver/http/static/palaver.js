@@ -161,7 +161,7 @@ export class Palaver extends Emitter {
                     this.#room.applyReply(method, params, result);
                     if (method === "refreshToken")
                         this.#credentials.storeRenewed(result.token ?? params.token);
-                    if (result.iceServers)
+                    if (result.iceServers && !method.startsWith("app."))
                         this.iceServers = result.iceServers;
                     this.emit("changed", {});
                     return result;
