@@ -21,6 +21,7 @@ PAGES = {
     ROOT / "CHANGELOG.md": "changelog.md",
     ROOT / "CONTRIBUTING.md": "contributing.md",
     ROOT / "SECURITY.md": "security.md",
+    ROOT / "examples/README.md": "examples.md",
 }
 """Paths on the website for pages outside docs/."""
 

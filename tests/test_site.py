@@ -18,7 +18,7 @@ def test_documentation_site_builds_with_all_pages_valid_links_and_a_search_index
     menu = (ROOT / "docs/site.toml").read_text()
     for page in (ROOT / "docs").rglob("*.md"):
         assert f'"{page.relative_to(ROOT / "docs")}"' in menu, f"{page.name} has no place in docs/site.toml"
-    for page in (tmp_path / "site").rglob("index.html"):
+    for page in filter(Path.is_file, (tmp_path / "site").rglob("index.html")):  # an example's page is a folder
         if moved := re.search(r'http-equiv="refresh" content="0; url=([^"]+)"', page.read_text()):
             assert (page.parent / moved[1] / "index.html").is_file(), f"{page} leads nowhere"
     found = json.loads((tmp_path / "site/search.json").read_text())
