@@ -28,7 +28,7 @@ APP_PREFIX: Final = "app."
 _NAME: Final = re.compile(r"app\.[A-Za-z_][A-Za-z0-9_.]{0,59}")
 """Name of an application's method. Requests have method names of at most 64 characters."""
 DEFAULT_SECONDS: Final = 5.0
-"""Default time limit of a handler, in seconds: half of the time for which clients wait for a reply."""
+"""Default time limit of a handler, in seconds: a third of the time for which clients wait for a reply."""
 MAX_PARAMS_BYTES: Final = MAX_DATA
 """Maximum size of the params of one call, in bytes. The same as for a chat message, because params are checked in Python."""
 MAX_RESULT_BYTES: Final = 64 << 10

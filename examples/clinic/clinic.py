@@ -1,0 +1,58 @@
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Literal
+
+from fastapi import FastAPI, Request
+
+from palaver.app import App, Caller, RunningNode, embed
+from palaver.server import JoinAuthorizationRequest, JoinAuthorizationResponse, WebhookEvent
+
+VISITS = {"visit-1": {"doctor": "dr-lee", "patient": "ada"}}  # a real clinic has a database
+log = logging.getLogger("clinic")
+clinic = App()
+
+
+@clinic.on_join
+async def admit(node: RunningNode, join: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
+    visit = VISITS.get(join["room"], {})
+    if join["identity"] == visit.get("doctor"):
+        return {"admit": True, "role": "moderator"}
+    if join["identity"] == visit.get("patient"):
+        return {"admit": True, "role": "participant"}
+    return {"admit": False, "reason": "You have no appointment."}
+
+
+@clinic.on_event
+async def note_visit(node: RunningNode, event: WebhookEvent) -> None:
+    if event["event"] == "room_finished":
+        log.info("%s has ended", event["room"]["name"])
+
+
+@dataclass
+class Consent:
+    purpose: Literal["treatment", "recording"]
+    given: bool = True
+
+
+@clinic.method(role="participant")
+async def consent(node: RunningNode, caller: Caller, params: Consent) -> dict[str, bool]:
+    key = f"consent.{params.purpose}.{caller.identity}"
+    await node.admin.update(caller.room, attributes={key: "yes" if params.given else "no"})
+    return {"given": params.given}
+
+
+@asynccontextmanager
+async def lifespan(api: FastAPI) -> AsyncIterator[dict[str, RunningNode]]:
+    async with embed(clinic) as node:
+        yield {"node": node}
+
+
+api = FastAPI(lifespan=lifespan)
+
+
+@api.get("/visits/{room}/access")
+async def access(request: Request, room: str, user: str) -> dict[str, str]:
+    node: RunningNode = request.state.node
+    return {"url": node.url, "token": node.make_token(user, room)}  # a real clinic takes the logged-in user
