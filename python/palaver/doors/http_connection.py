@@ -13,6 +13,7 @@ from aiohttp.http import HttpProcessingError
 
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.handshake import MAX_HEAD_BYTES
+from palaver.net.http_server_log import SERVER_LOG
 from palaver.net.platform import has_peer_closed
 
 log = logging.getLogger(__name__)
@@ -34,6 +35,7 @@ class DoorHttpConnection(web.RequestHandler):
         super().__init__(
             server,
             loop=table.loop,
+            logger=SERVER_LOG,
             access_log=None,  # type: ignore[arg-type]
             max_line_size=MAX_HEAD_BYTES,
             max_field_size=MAX_HEAD_BYTES,

@@ -144,6 +144,12 @@ class NodeCredentialManager:
         if self.is_storing:
             await asyncio.get_running_loop().run_in_executor(self._thread, lambda: None)
 
+    async def close(self) -> None:
+        """Store the queued notices, and end the thread."""
+        await self.flush()
+        self._thread.shutdown()
+        self._thread = ThreadPoolExecutor(1, "credentials")  # has no thread until a member that starts again uses it
+
     def take(self, payload: bytes) -> str:
         """Apply an authority's signed notice (new keys or a renewed ticket). Return what has changed, or "" if nothing has.
 

@@ -295,7 +295,7 @@ class ClusterMember:
     async def close(self) -> None:
         """Leave the cluster and stop the driver. Further calls have no effect."""
         await self.leave()
-        await self.keeper.flush()
+        await self.keeper.close()
         await cancel_and_wait(*self._tasks)
         self._tasks = []
         if self._event_descriptor is not None:

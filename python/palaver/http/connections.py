@@ -15,6 +15,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from palaver.net.acceptor import RESERVED_FOR_FILES, Acceptor
+from palaver.net.http_server_log import SERVER_LOG
 from palaver.net.listening import Address
 from palaver.net.platform import set_write_timeout
 
@@ -126,6 +127,7 @@ class HttpConnection(web.RequestHandler):
             server,
             loop=self._event_loop,
             keepalive_timeout=KEEPALIVE_SECONDS,
+            logger=SERVER_LOG,
             access_log=None,  # type: ignore[arg-type]  # None: no log
             auto_decompress=False,  # aiohttp would also unpack the bodies of refused requests, to any size
         )

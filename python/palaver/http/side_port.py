@@ -6,7 +6,6 @@ repeatedly. The server has no state of its own.
 
 from __future__ import annotations
 
-import logging
 import re
 import secrets
 import ssl
@@ -15,8 +14,7 @@ from http import HTTPStatus
 from typing import Any, Final, cast
 
 import msgspec
-from aiohttp import web
-from aiohttp.http import HttpProcessingError
+from aiohttp import web, web_app
 from aiohttp.typedefs import Handler, Middleware
 
 from palaver.admin.api import AdminApi
@@ -200,7 +198,6 @@ class SidePortHttpServer:
 
     async def start(self, *, shared: bool = False) -> None:
         """Bind the port and start to serve. Raises StartError. `shared` sets SO_REUSEPORT, for worker processes."""
-        logging.getLogger("aiohttp.server").addFilter(_is_server_error)
         app = web.Application(client_max_size=4096, middlewares=[track_activity])
         app.on_response_prepare.append(_add_headers)
         if self._gateway is not None and self._forwards_websockets:
@@ -230,6 +227,8 @@ class SidePortHttpServer:
             self._acceptor.close()
         if runner is not None:
             await runner.cleanup()
+            # This global cache of aiohttp refers to request handlers, and would keep the closed node in memory.
+            web_app._cached_build_middleware.cache_clear()
 
     def metrics(self) -> list[Metric]:
         refused = {} if self._admin is None else self._admin.unauthorized_requests
@@ -335,12 +334,6 @@ class SidePortHttpServer:
             return web.Response(body=body, headers=headers | encoding)
 
         return serve
-
-
-def _is_server_error(record: logging.LogRecord) -> bool:
-    """Return whether a log record of aiohttp is about an error of this server. Invalid requests are not logged."""
-    error = record.exc_info[1] if record.exc_info else None
-    return not isinstance(error, HttpProcessingError | web.RequestPayloadError | ConnectionError)
 
 
 async def _add_headers(request: web.Request, response: web.StreamResponse) -> None:

@@ -149,6 +149,8 @@ def configure(settings: LogSettings, stream: TextIO | None = None) -> None:
     quiet = logging.NOTSET if settings.level == "debug" else logging.WARNING
     for name in _VERBOSE_LIBRARIES:
         logging.getLogger(name).setLevel(quiet)
+    # This library logs every lost span and every failed export. The node's metrics and its span exporter summarize both.
+    logging.getLogger("opentelemetry").setLevel(logging.CRITICAL)
     structlog.configure(
         processors=[
             structlog.stdlib.filter_by_level,

@@ -78,8 +78,6 @@ class BackgroundSpanExporter:
         self._adapter = OtlpAdapter()
         exporter = exporter or _otlp_exporter(settings.endpoint, self._adapter)
         self._exporter = _counting_exporter(exporter, lambda: self.failure_note)
-        # The library logs every lost span and every failed export. The metrics and `_counting_exporter` summarize both.
-        logging.getLogger("opentelemetry").setLevel(logging.CRITICAL)
         resource = {"service.name": "palaver", "service.version": VERSION, "service.instance.id": node}
         by_ratio = TraceIdRatioBased(settings.ratio)
         sampler = ParentBased(root=by_ratio, remote_parent_sampled=by_ratio)  # respects a parent that is not sampled

@@ -212,4 +212,4 @@ class NatsMembership:
         """End all links and leave the cluster. Can be called repeatedly."""
         if self._links is not None:
             await self._links.stop()
-        await self.keeper.flush()
+        await self.keeper.close()
