@@ -2,34 +2,183 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+import asyncio
+import errno
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
 
 from palaver.app.application import App
 from palaver.app.running_node import RunningNode
+from palaver.app.sibling_workers import sole_worker
+from palaver.errors import StartError
+from palaver.settings.embedded import EmbeddedSettings, GivenSettings
 
 if TYPE_CHECKING:
     from palaver.node import SignalingNode
-    from palaver.settings import Settings
+    from palaver.node.engine_switch import EngineBuild
+    from palaver.settings import Settings, Worker
+    from palaver.webhooks.callbacks import Callback
+
+CANCEL_SECONDS: Final = 1.0
+"""Time that a cancelled node has to hand over its rooms and to deliver its last events, in seconds."""
+WORKERS_ADVICE: Final = (
+    "A web server with several workers starts a node in each of them: run one worker, or run the node apart with "
+    "`palaver serve --app`"
+)
 
 
-def attach(app: App, node: SignalingNode) -> RunningNode:
-    """Give a node that has not started yet the methods and callbacks of an application."""
-    running = RunningNode(node)
+def create_node(
+    app: App,
+    settings: Settings,
+    source: Callable[[], Settings] | None = None,
+    worker: Worker | None = None,
+    engine_build: EngineBuild | None = None,
+    *,
+    undo: AsyncExitStack | None = None,
+) -> tuple[SignalingNode, RunningNode]:
+    """Create a node with the methods and callbacks of an application, on the running loop. The node has not started yet.
+
+    The other arguments are those of SignalingNode. An App cannot be attached later, because the node's event journal must know
+    its receivers when it opens.
+    """
+    from palaver.app.local_admin import LocalAdmin
+    from palaver.node import SignalingNode
+    from palaver.node.app_calls import AppCalls
+    from palaver.webhooks.callbacks import ApplicationCallbacks
+
+    # Each callback has its own bound, so that a flood of joins does not hold up events.
+    join_calls, event_calls = AppCalls(), AppCalls()
+
+    def bind(callback: Callable[[RunningNode, Any], Awaitable[object]] | None, calls: AppCalls) -> Callback | None:
+        if callback is None:
+            return None
+
+        async def call(argument: Any, seconds: float) -> object:
+            await node.started.wait()  # the gateway opens before the side port and the cluster
+            return await calls.run(lambda: callback(running, argument), seconds)
+
+        return call
+
+    async def close() -> None:
+        await asyncio.gather(join_calls.close(), event_calls.close())
+        await admin._close()
+
+    callbacks = ApplicationCallbacks(bind(app._join_callback, join_calls), bind(app._event_callback, event_calls))
+    node = SignalingNode(settings, source, worker, engine_build, application=callbacks, undo=undo)
+    assert node.admin_api is not None, "a node with an application has an admin API"
+    admin = LocalAdmin(node.admin_api)
+    running = RunningNode(node, admin)
+    node.on_close = close
     app._register_methods(node.plane.router, running)
-    return running
+    return node, running
 
 
 @asynccontextmanager
-async def embed(app: App, settings: Settings) -> AsyncIterator[RunningNode]:
-    """Run a node on the current event loop for the duration of the block."""
-    from palaver.node import SignalingNode
+async def embed(app: App | None = None, settings: GivenSettings = None) -> AsyncIterator[RunningNode]:
+    """Run a node on the current event loop for the duration of the block. At its end, the node drains and frees everything.
 
-    node = SignalingNode(settings)
-    try:
-        running = attach(app, node)
-        await node.start()
+    `settings` is a dict such as `{"gateway.port": 7880}`, or the path of a TOML file. By default, the node uses free ports on
+    loopback and a random key, and writes no files. Raise SettingsError for invalid settings, and StartError if the node cannot
+    start.
+    """
+    if not isinstance(app, App | None):
+        raise TypeError(
+            f"the first argument must be an App, not {type(app).__name__}; without one, use embed(settings=…)"
+        )
+    given = EmbeddedSettings(settings)
+    loaded = given.load()
+    async with AsyncExitStack() as stack:
+        # With free ports, nothing else would stop each worker from opening its own copy of a room.
+        if not (loaded.cluster.enabled or given.is_given("gateway.port")) and not stack.enter_context(sole_worker()):
+            raise StartError(f"another worker process already embeds a node. {WORKERS_ADVICE}")
+        with _explain_start_errors():
+            node, running = await _create_with_lock(app or App(), loaded, given)
+            serving = NodeTask(node)
+            stack.push_async_callback(serving.stop)
+            await serving.wait_until_started()
         yield running
-    finally:
-        await node.close()
+
+
+async def _create_with_lock(app: App, settings: Settings, given: EmbeddedSettings) -> tuple[SignalingNode, RunningNode]:
+    """Lock the state directory and create a node. After an error, nothing stays open."""
+    from palaver.node.state_lock import StateLock
+
+    lock = StateLock.of(Path(settings.node.state_dir)) if settings.node.state_dir else None
+    if lock is not None:
+        await lock.wait_and_acquire()
+        lock.check_unreserved()  # before the new node opens the files of a running one
+    async with AsyncExitStack() as undo:
+        if lock is not None:
+            undo.callback(lock.release, None)
+        node, running = create_node(app, settings, given.source, undo=undo)
+        if lock is not None:
+            lock.reserve_for(node)
+        undo.pop_all()
+    return node, running
+
+
+@contextmanager
+def _explain_start_errors() -> Iterator[None]:
+    """Raise StartError for every OSError, and add the usual cause in a web server to errors about a port or directory in use."""
+    from palaver.node.state_lock import StateDirectoryInUse
+
+    try:
+        yield
+    except OSError as error:
+        raise StartError(f"the node cannot start: {error.strerror or error}") from error
+    except StartError as error:
+        is_port_taken = getattr(error.__cause__, "errno", None) == errno.EADDRINUSE
+        if is_port_taken or isinstance(error, StateDirectoryInUse):
+            raise StartError(f"{error}. {WORKERS_ADVICE}") from error
+        raise
+
+
+class NodeTask:
+    """Task that starts, runs and closes a node. A cancellation of the program's task cannot interrupt the node's cleanup."""
+
+    def __init__(self, node: SignalingNode) -> None:
+        self._node = node
+        self._started: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._task = asyncio.create_task(self._run(), name="palaver node")
+
+    async def _run(self) -> None:
+        await self._node.start()
+        try:
+            self._started.set_result(None)
+            await self._node.run_until_stopped(heeds_signals=False, heeds_hangup=False)
+        finally:
+            await self._node.close()
+
+    async def wait_until_started(self) -> None:
+        """Wait until the node serves. Raise the error of a failed start."""
+        await asyncio.wait({self._started, self._task}, return_when=asyncio.FIRST_COMPLETED)
+        if not self._started.done():
+            self._task.result()
+
+    async def stop(self) -> None:
+        """Drain and close the node. A cancellation shortens the wait to CANCEL_SECONDS, and is raised afterwards."""
+        loop, caller = asyncio.get_running_loop(), asyncio.current_task()
+        is_cancelled = caller is not None and caller.cancelling() > 0
+        self._node.stop(drain_seconds=0.0 if is_cancelled or self._node.is_alone else None)
+        deadline = loop.call_later(CANCEL_SECONDS, self._abort) if is_cancelled else None
+        cancellation: asyncio.CancelledError | None = None
+        while not self._task.done():
+            try:
+                await asyncio.wait({self._task})
+            except asyncio.CancelledError as error:
+                cancellation = error
+                deadline = deadline or loop.call_later(CANCEL_SECONDS, self._abort)
+        if deadline is not None:
+            deadline.cancel()
+        failure = None if self._task.cancelled() else self._task.exception()
+        if failure is not None and self._started.done():  # `wait_until_started` raises the error of a start
+            raise failure
+        if cancellation is not None:
+            raise cancellation
+
+    def _abort(self) -> None:
+        self._node.stop(at_once=True)
+        if not self._started.done():
+            self._task.cancel()

@@ -2,14 +2,60 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Unpack
+
+from palaver.errors import SettingsError
+from palaver.server import AsyncAdmin, TokenOptions, make_token
+from palaver.settings.addresses import local_address
+from palaver.signaling.tokens import signing_key
 
 if TYPE_CHECKING:
+    from uuid import UUID
+
     from palaver.node import SignalingNode
+    from palaver.token_issuing import RoomScope
 
 
 class RunningNode:
-    """Node in this process, as the application sees it."""
+    """Node in this process, as the application sees it. `embed` yields one, and every callback gets one.
 
-    def __init__(self, node: SignalingNode) -> None:
+    `admin` must be awaited on the node's event loop. All other members can be used from any thread.
+    """
+
+    def __init__(self, node: SignalingNode, admin: AsyncAdmin) -> None:
         self._node = node
+        self.admin = admin
+        """Admin API of the whole cluster, without HTTP and without a token."""
+
+    @property
+    def url(self) -> str:
+        """WebSocket URL for clients: gateway.url, or else the gateway's address for clients on this machine."""
+        gateway = self._node.settings.gateway
+        return gateway.url or gateway.url_at(local_address(self._node.gateway_address))
+
+    @property
+    def http_url(self) -> str:
+        """URL of the side port, which serves health checks and metrics, for clients on this machine."""
+        scheme = "https" if self._node.settings.http.tls_certificate else "http"
+        return f"{scheme}://{local_address(self._node.http_address)}"
+
+    def make_token(
+        self,
+        identity: str | int | UUID,
+        room: str | int | UUID | RoomScope,
+        *,
+        seconds: int = 3600,
+        **options: Unpack[TokenOptions],
+    ) -> str:
+        """Return a token like `palaver.server.make_token`, signed with the node's first secret, for the node's auth.audience.
+
+        Raise SettingsError if auth.keys has no secret.
+        """
+        auth = self._node.settings.auth
+        try:
+            key_id, secret = signing_key(auth)
+        except LookupError as error:
+            raise SettingsError(f"the node cannot make tokens: {error}") from None
+        if auth.audience:
+            options.setdefault("aud", auth.audience)
+        return make_token(key_id, secret, identity, room, seconds=seconds, **options)

@@ -228,8 +228,6 @@ def side_port_url(settings: Settings, address: tuple[str, int]) -> str:
 
 
 def local_address(address: tuple[str, int]) -> str:
-    """Return host:port for clients on this machine. An address for all interfaces is replaced by loopback."""
-    from palaver.settings.addresses import ANY_ADDRESS, LOOPBACK, url_host
+    from palaver.settings import addresses  # commands without a node must not import the settings
 
-    host, port = address[:2]
-    return f"{url_host(LOOPBACK if host in ANY_ADDRESS else host)}:{port}"
+    return addresses.local_address(address)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from types import TracebackType
 from typing import Final, TypeVar
 
 from palaver.protocol.errors import NodeBusyError
@@ -36,7 +37,7 @@ class AppCalls:
         finally:
             is_late = task.cancel()
         if is_late:
-            raise AppCallTimeout
+            raise AppCallTimeout().with_traceback(_traceback_of(task.get_coro()))
         try:
             return task.result()
         except asyncio.CancelledError as error:
@@ -53,6 +54,13 @@ class AppCalls:
         self._running.discard(task)
         if not task.cancelled():
             task.exception()  # otherwise asyncio reports the exception of a handler whose caller has stopped waiting
+
+
+def _traceback_of(coroutine: object) -> TracebackType | None:
+    """Return a traceback that leads to the line at which a suspended coroutine waits."""
+    if (frame := getattr(coroutine, "cr_frame", None)) is None:
+        return None
+    return TracebackType(_traceback_of(getattr(coroutine, "cr_await", None)), frame, frame.f_lasti, frame.f_lineno)
 
 
 async def _without_exit(handler: Callable[[], Awaitable[T]]) -> T:

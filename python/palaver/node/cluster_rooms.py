@@ -97,6 +97,10 @@ class RoomRouterDriver:
         return self.forwarding.router is not None
 
     @property
+    def has_other_nodes(self) -> bool:
+        return self.has_started and any(member != self.router.links.me for member in self.router.roster.members)
+
+    @property
     def router(self) -> RoomRouter:
         assert self.forwarding.router is not None, "the router exists only after `start`"
         return self.forwarding.router

@@ -66,11 +66,11 @@ class NodeDrain:
         self._drain_task = asyncio.create_task(self._move_rooms_and_clients(seconds), name="drain")
         return self._drain_task
 
-    async def drain_before_shutdown(self) -> None:
+    async def drain_before_shutdown(self, seconds: float | None = None) -> None:
         """Drain before a shutdown. If another drain with a different deadline starts meanwhile, wait for that one as well."""
         self.is_stopping = True
         try:
-            await self.drain()
+            await self.drain(seconds)
             while self._drain_task is not None and not self._drain_task.done():
                 await asyncio.wait({self._drain_task})
             if self._rooms is not None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from palaver.admin import EventsApi
@@ -12,14 +12,20 @@ from palaver.node.state_lock import StateLock
 from palaver.rooms.observer import RoomIncarnation
 from palaver.settings import LiveSettings, Settings, Worker
 from palaver.webhooks import WebhookService
+from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.journal import has_pending
 from palaver.webhooks.webhooks import JOURNAL_FILE
 
 
-def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> WebhookService | None:
-    """Create the event service, or return None without webhooks, NATS events and admin API. Raises StartError on disk errors."""
+def create_webhooks(
+    live: LiveSettings, name: str, left: Sequence[str], application: ApplicationCallbacks | None
+) -> WebhookService | None:
+    """Create the event service, or return None if nobody can get events. Raises StartError on disk errors.
+
+    `left` is the result of `abandoned_journals`. An application can always read events, through the admin API.
+    """
     settings = live.tree
-    if not (settings.webhooks.urls or settings.events.nats or settings.http.admin_token):
+    if not has_event_readers(settings, application):
         return None
     initial_secret = settings.auth.keys.get(settings.webhooks.key, "")
 
@@ -38,10 +44,15 @@ def create_webhooks(live: LiveSettings, name: str, worker: Worker | None) -> Web
         node=name,
         secret=secret,
         events=settings.events,
-        left=abandoned_journals(settings, worker),
+        left=left,
         convert=convert,
         is_replicated=settings.cluster.enabled,
+        callback=None if application is None else application.on_event,
     )
+
+
+def has_event_readers(settings: Settings, application: ApplicationCallbacks | None) -> bool:
+    return application is not None or bool(settings.webhooks.urls or settings.events.nats or settings.http.admin_token)
 
 
 async def start_event_delivery(webhooks: WebhookService, events: EventsApi, rooms: RoomRouterDriver | None) -> None:
@@ -60,7 +71,7 @@ async def start_event_delivery(webhooks: WebhookService, events: EventsApi, room
 def abandoned_journals(settings: Settings, worker: Worker | None) -> list[str]:
     """Return state directories with undelivered events of nodes or workers that no longer run.
 
-    This node locks them until its process ends. Of several workers, only the first one takes them over.
+    The directories are locked, and the caller releases them. Of several workers, only the first one takes them over.
     """
     if not settings.node.state_dir or (worker is not None and worker.number != 1):
         return []

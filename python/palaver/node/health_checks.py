@@ -12,6 +12,7 @@ from palaver.node.expiry import WARNING_SECONDS, find_expiries
 from palaver.node.health import HealthIssue
 from palaver.observe.load import Resource
 from palaver.settings.addresses import redacted_source
+from palaver.webhooks.callbacks import EVENT_CALLBACK
 
 if TYPE_CHECKING:
     from palaver.core.events import Member
@@ -202,10 +203,10 @@ def check_join_authorizer(node: NodeParts) -> Iterator[HealthIssue]:
         admits = node.live.auth.ask_away == "admit"
         admitted = "all" if admits else "no"
         summary = f"{authorizer.application_name} does not authorize joins, so {admitted} participants are admitted"
-        advice = (
-            f"make sure that the application runs and answers within auth.ask_seconds, or correct auth.ask ({reason})"
-        )
-        yield HealthIssue("joins", summary, advice, may_wait=admits)
+        advice = "make sure that the application runs and answers within auth.ask_seconds, or correct auth.ask"
+        if not node.live.auth.ask:
+            advice = "make sure that the callback returns a valid answer within auth.ask_seconds"
+        yield HealthIssue("joins", summary, f"{advice} ({reason})", may_wait=admits)
 
 
 def check_event_delivery(node: NodeParts) -> Iterator[HealthIssue]:
@@ -216,10 +217,8 @@ def check_event_delivery(node: NodeParts) -> Iterator[HealthIssue]:
         yield HealthIssue("nats", "events are waiting for NATS", advice)
     for receiver, status in node.webhooks.receiver_statuses().items():
         if status.seconds > WAITING_SECONDS:
-            advice = (
-                "make sure that the receiver runs and answers with 2xx within webhooks.timeout_seconds "
-                f"({status.failure or 'no answer yet'})"
-            )
+            goal = "the callback returns" if receiver == EVENT_CALLBACK else "the receiver runs and answers with 2xx"
+            advice = f"make sure that {goal} within webhooks.timeout_seconds ({status.failure or 'no answer yet'})"
             yield HealthIssue("webhooks", f"webhooks are waiting for {receiver}", advice, subject=receiver)
 
 

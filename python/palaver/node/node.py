@@ -7,10 +7,11 @@ import logging
 import signal
 import socket
 import time
-from collections.abc import Callable, Sequence
-from contextlib import nullcontext
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, nullcontext
 from typing import TYPE_CHECKING, Final
 
+from palaver.admin import AdminApi
 from palaver.ledger import SqliteBanStorage
 from palaver.node.engine_switch import EngineBuild
 from palaver.node.event_delivery import start_event_delivery
@@ -20,6 +21,7 @@ from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import NodeComponents
 from palaver.settings import Settings, Worker
 from palaver.tasks import cancel_and_wait
+from palaver.webhooks.callbacks import ApplicationCallbacks
 
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
@@ -43,14 +45,21 @@ class SignalingNode:
         source: Callable[[], Settings] | None = None,
         worker: Worker | None = None,
         engine_build: EngineBuild | None = None,
+        *,
+        application: ApplicationCallbacks | None = None,
+        undo: AsyncExitStack | None = None,
     ) -> None:
         """Create a node that has not started yet.
 
         `source` loads the settings for a `reload`. It is called in a thread and raises SettingsError. `worker` is set
         for one of several workers on a port. In this case, pass the result of `worker_settings` as settings. With an
         `engine_build`, the node starts with aiortc and switches to the native media engine after that build.
+        A node with an `application` always has an `admin_api`. A process that outlives an error of this constructor must pass
+        `undo`, and close that stack after an error.
         """
-        parts = self._parts = NodeComponents(settings, source, worker, engine_build)
+        parts = self._parts = NodeComponents(
+            settings, source, worker, engine_build, application=application, undo=undo or AsyncExitStack()
+        )
         self.name = parts.name
         self.plane = parts.plane
         self.gateway, self.side_port = parts.gateway, parts.side_port
@@ -58,7 +67,13 @@ class SignalingNode:
         self.webhooks, self.spans = parts.webhooks, parts.spans
         self.health, self.recorders = parts.health, parts.recorders
         self.reloader, self.lag, self.load = parts.reloader, parts.lag, parts.load
+        self.started = asyncio.Event()
+        """Event that is set when `start` has succeeded."""
+        self.on_close: Callable[[], Awaitable[None]] | None = None
+        """Function that `close` awaits after the last call of the application, while the admin API still works."""
         self._drain = parts.drain
+        self._http_address: tuple[str, int] | None = None
+        self._drain_seconds: float | None = None
         self._background_tasks: list[asyncio.Task[None]] = []
         self._closes_quickly = False
         self._awaits_delivery = True
@@ -74,12 +89,23 @@ class SignalingNode:
         return self._parts.media
 
     @property
+    def admin_api(self) -> AdminApi | None:
+        return self._parts.admin.api
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether this node knows no other node to which its clients could move."""
+        has_members = self.rooms is not None and self.rooms.has_other_nodes
+        return not (has_members or self.settings.gateway.alternatives)
+
+    @property
     def gateway_address(self) -> tuple[str, int]:
         return self.gateway.address
 
     @property
     def http_address(self) -> tuple[str, int]:
-        return self.side_port.address
+        """Address of the side port, which stays known after `close`."""
+        return self._http_address or self.side_port.address
 
     def why_not_ready(self) -> str | None:
         """Return the reason why the node should get no new clients, or None."""
@@ -103,6 +129,7 @@ class SignalingNode:
             await parts.doors.start()
             await self.gateway.start(own_port=own_port, listeners=listeners)
             await self.side_port.start(shared=worker is not None)
+            self._http_address = self.side_port.address
             if self.settings.http.demo:
                 self.gateway.allow_page_ports(worker.side_ports if worker else (self.http_address[1],))
             if self.cluster is not None:
@@ -120,27 +147,38 @@ class SignalingNode:
             asyncio.create_task(self.recorders.run(), name="recorders"),
             asyncio.create_task(parts.engine_switch.run(), name="engine switch"),
         ]
+        self.started.set()
         self.reloader.log_warnings()
         log.info("serving", extra={"node": self.name, "gateway": self.gateway_address, "http": self.http_address})
 
-    def stop(self, at_once: bool = False) -> None:
-        """Make `run_until_stopped` drain and return, like SIGTERM. `at_once` skips the drain. Not thread-safe."""
+    def stop(self, at_once: bool = False, *, drain_seconds: float | None = None) -> None:
+        """Make `run_until_stopped` drain and return, like SIGTERM. Not thread-safe.
+
+        `at_once` skips the drain, and the wait for the receivers of events. `drain_seconds` replaces gateway.drain_seconds.
+        """
         self._stop.set()
+        if drain_seconds is not None:
+            self._drain_seconds = drain_seconds
         if at_once:
+            self._awaits_delivery = False
             self._stop_at_once.set()
 
-    async def run_until_stopped(self, *, heeds_signals: bool = True, reload_in: ReloadContext = nullcontext) -> None:
+    async def run_until_stopped(
+        self, *, heeds_signals: bool = True, heeds_hangup: bool = True, reload_in: ReloadContext = nullcontext
+    ) -> None:
         """Serve until SIGTERM or SIGINT, then drain. A second signal ends the drain immediately.
 
-        Without `heeds_signals`, the caller handles these signals and calls `stop`. Reloads on SIGHUP run inside `reload_in()`.
+        Without `heeds_signals`, the caller handles these signals and calls `stop`. Without `heeds_hangup`, SIGHUP is left to the
+        caller, too. Reloads run inside `reload_in()`.
         """
         loop = asyncio.get_running_loop()
-        signals = (signal.SIGTERM, signal.SIGINT) if heeds_signals else ()
+        signals = [signal.SIGTERM, signal.SIGINT] if heeds_signals else []
         for number in signals:
             loop.add_signal_handler(number, lambda: self.stop(at_once=self._stop.is_set()))
         hangup = asyncio.Event()
-        if self.reloader.has_source:
+        if heeds_hangup and self.reloader.has_source:
             loop.add_signal_handler(signal.SIGHUP, hangup.set)
+            signals.append(signal.SIGHUP)
         reload_task = asyncio.create_task(self.reloader.run(hangup, reload_in), name="reload")
         try:
             await self._stop.wait()
@@ -150,7 +188,6 @@ class SignalingNode:
             second_signal = asyncio.create_task(self._stop_at_once.wait(), name="second signal")
             await asyncio.wait({draining, second_signal}, return_when=asyncio.FIRST_COMPLETED)
             self._closes_quickly = True  # all clients were notified, or the operator does not want to wait
-            self._awaits_delivery = not second_signal.done()
             await cancel_and_wait(draining, second_signal)
             if marking is not None:
                 await marking
@@ -158,12 +195,12 @@ class SignalingNode:
             reload_task.cancel()
             self._stop.clear()
             self._stop_at_once.clear()
-            for number in (*signals, signal.SIGHUP):
+            for number in signals:
                 loop.remove_signal_handler(number)
 
     async def _drain_before_shutdown(self) -> None:
         self.recorders.request_replacements()
-        await self._drain.drain_before_shutdown()
+        await self._drain.drain_before_shutdown(self._drain_seconds)
         await self.recorders.wait_for_replacements()
 
     async def reload(self) -> bool:
@@ -214,6 +251,12 @@ class SignalingNode:
         if self.media is not None:
             await self.media.close()
         await self.side_port.close()
+        if self.webhooks is not None:  # before the ledger closes, which a callback may change through the admin API
+            if self._awaits_delivery:
+                await self.webhooks.flush(lambda: self._awaits_delivery)
+            await self.webhooks.stop_deliveries()
+        if self.on_close is not None:
+            await self.on_close()
         if parts.ledger_writer is not None:
             if unwritten := await self.plane.flush_ledger():
                 log.error("saved rooms or records of other nodes could not be stored", extra={"count": unwritten})
@@ -221,13 +264,10 @@ class SignalingNode:
         await parts.key_sets.close()
         await parts.join_authorizer.close()
         if self.webhooks is not None:
-            if self._awaits_delivery:
-                await self.webhooks.flush()
             await self.webhooks.close(replicated.__contains__)
         if self.spans is not None:
             await self.spans.close()
-        if parts.lock is not None:
-            parts.lock.release(self)
+        parts.release_locks(self)
 
     def _end_rooms(self, continued: frozenset[str]) -> None:
         """Save the rules of the rooms that no other node continues, and emit their closing events. No client may be connected."""

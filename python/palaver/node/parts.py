@@ -17,7 +17,6 @@ from palaver.node.reload import ReloadableParts, SettingsReloader
 from palaver.observe import BackgroundSpanExporter, LoopLag
 from palaver.observe.load import LoadMeter
 from palaver.webhooks import WebhookService
-from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 if TYPE_CHECKING:
     from palaver.media import EmbeddedMediaNode
@@ -36,7 +35,6 @@ class NodeParts(ReloadableParts, Protocol):
     ledger_writer: LedgerWriter | None
     spans: BackgroundSpanExporter | None
     webhooks: WebhookService | None
-    join_authorizer: JoinAuthorizer
     rooms: RoomRouterDriver | None
     media: EmbeddedMediaNode | None
     engine_switch: EngineSwitch

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from palaver.node.membership import Membership
     from palaver.settings import LiveSettings
     from palaver.signaling.plane import SignalingPlane
+    from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 log = logging.getLogger(__name__)
 
@@ -45,6 +46,7 @@ class ReloadableParts(Protocol):
     gateway: ClientGateway
     side_port: SidePortHttpServer
     key_sets: KeySets
+    join_authorizer: JoinAuthorizer
     cluster: Membership | None
     health: HealthReport
 
@@ -153,6 +155,7 @@ class SettingsReloader:
 
     async def _prepare(self, settings: Settings) -> list[Callable[[], None]]:
         """Return functions that apply these settings and cannot fail. Raises PalaverError if the settings are invalid."""
+        self._node.join_authorizer.check(settings.auth)
         await self._node.key_sets.check(settings.auth)
         return [
             self._node.plane.prepare(settings),

@@ -66,7 +66,7 @@ def _failing_services(node: NodeParts) -> dict[str, str]:
     """Return the reasons why external services fail, by the setting that names the service."""
     reasons = {
         "events.nats": node.webhooks and node.webhooks.nats_waiting_reason,
-        "auth.ask": node.join_authorizer.failure,
+        "auth.ask": node.live.auth.ask and node.join_authorizer.failure,
         "webhooks.urls": node.webhooks and node.webhooks.failures,
         "tracing.endpoint": f"the collector does not accept spans{node.spans.failure_note}"
         if node.spans and node.spans.is_failing

@@ -59,6 +59,11 @@ class StateLock:
     def is_held(self) -> bool:
         return self._file is not None
 
+    def check_unreserved(self, node: object = None) -> None:
+        """Raise StateDirectoryInUse if a node of this process other than `node` uses the directory."""
+        if self._node not in (None, node):
+            raise StateDirectoryInUse(self._directory, _describe_own_process())
+
     def acquire(self) -> None:
         """Take the lock, and create the directory if necessary. Has no effect if this process already holds the lock.
 
@@ -104,8 +109,7 @@ class StateLock:
 
     def reserve_for(self, node: object) -> None:
         """Reserve the directory for one node of this process. Raises StateDirectoryInUse if another node uses it."""
-        if self._node not in (None, node):
-            raise StateDirectoryInUse(self._directory, _describe_own_process())
+        self.check_unreserved(node)
         self.acquire()
         self._node = node
 

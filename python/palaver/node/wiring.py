@@ -11,6 +11,7 @@ import math
 import random
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import AsyncExitStack
 from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, cast
@@ -31,7 +32,7 @@ from palaver.node.app_calls import AppCalls
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.drain import NodeDrain
 from palaver.node.engine_switch import EngineBuild, EngineSwitch
-from palaver.node.event_delivery import create_webhooks
+from palaver.node.event_delivery import abandoned_journals, create_webhooks, has_event_readers
 from palaver.node.health import HealthReport
 from palaver.node.health_checks import find_issues
 from palaver.node.machine_drain import MachineDrain
@@ -59,6 +60,7 @@ from palaver.signaling.ports import MediaEventListener, MediaNode
 from palaver.signaling.tokens import mint_for_room
 from palaver.tasks import cancel_and_wait
 from palaver.version import VERSION
+from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 if TYPE_CHECKING:
@@ -167,9 +169,15 @@ class NodeComponents(NodeParts):
         settings: Settings,
         source: Callable[[], Settings] | None,
         worker: Worker | None,
-        engine_build: EngineBuild | None = None,
+        engine_build: EngineBuild | None,
+        *,
+        application: ApplicationCallbacks | None,
+        undo: AsyncExitStack,
     ) -> None:
-        """Create the parts and lock the state directory, without serving yet. Raises StartError and SettingsError."""
+        """Create the parts and lock the state directory, without serving yet. Raises StartError and SettingsError.
+
+        `undo` receives the calls that free the parts, for the case that a later part raises.
+        """
         if problem := missing_packages(settings.recording):
             raise StartError(problem)
         live = self.live = LiveSettings(settings)
@@ -180,17 +188,27 @@ class NodeComponents(NodeParts):
         self.overload = OverloadMonitor()
         tasks = self.tasks = MediaRequestTasks()
         self.app_calls = AppCalls()
+        self.join_authorizer = JoinAuthorizer(lambda: live.auth, None if application is None else application.on_join)
 
         # Persistent state, and the delivery of events.
         state_dir = settings.node.state_dir
         self.lock = StateLock.of(Path(state_dir)) if state_dir else None
         if self.lock is not None:
             self.lock.acquire()
+        self._adopted_journals = (
+            abandoned_journals(settings, worker) if has_event_readers(settings, application) else []
+        )
+        undo.callback(self.release_locks, None)
         self.ledger = SqliteBanStorage(rulings_file(settings, worker)) if state_dir else MemoryBanStorage()
         self.ledger_writer = LedgerWriter(self.ledger) if isinstance(self.ledger, SqliteBanStorage) else None
+        if self.ledger_writer is not None:
+            undo.push_async_callback(self.ledger_writer.close)
         self.spans = BackgroundSpanExporter(settings.tracing, name) if settings.tracing.endpoint else None
-        webhooks = self.webhooks = create_webhooks(live, name, worker)
-        self.join_authorizer = JoinAuthorizer(lambda: live.auth)
+        if self.spans is not None:
+            undo.push_async_callback(self.spans.close)
+        webhooks = self.webhooks = create_webhooks(live, name, self._adopted_journals, application)
+        if webhooks is not None:
+            undo.push_async_callback(webhooks.close)
 
         # Rooms, and media for rooms that other nodes own.
         is_first = worker is None or worker.number == 1
@@ -252,6 +270,8 @@ class NodeComponents(NodeParts):
         elif media := create_engine(plane.media_reports):
             media_nodes[name] = media
         self.rooms, self.media, self._media_nodes = rooms, media, media_nodes
+        if media is not None:
+            undo.push_async_callback(media.close)
         self.engine_switch = EngineSwitch(self, engine_build if hosts_media else None)
 
         # Clients.
@@ -321,6 +341,14 @@ class NodeComponents(NodeParts):
             gateway=gateway,
         )
         self.reloader = SettingsReloader(self, source)
+
+    def release_locks(self, node: object) -> None:
+        """Release the state directory that `node` has reserved, and the directories of former workers."""
+        for directory in self._adopted_journals:
+            StateLock.of(Path(directory)).release(node)
+        self._adopted_journals = []
+        if self.lock is not None:
+            self.lock.release(node)
 
     def replace_engine(self, engine: EngineName) -> None:
         """Start another media engine, and report the previous one to its rooms as a lost media node.

@@ -64,6 +64,12 @@ def is_address(text: str, parse: Callable[[str], object] = ipaddress.ip_address)
     return True
 
 
+def local_address(address: tuple[str, int]) -> str:
+    """Return host:port for clients on this machine. An address for all interfaces is replaced by loopback."""
+    host, port = address[:2]
+    return f"{url_host(LOOPBACK if host in ANY_ADDRESS else host)}:{port}"
+
+
 def url_host(host: str) -> str:
     """Return the host as part of a URL, with brackets around an IPv6 address (RFC 3986 § 3.2.2)."""
     return f"[{host}]" if ":" in host else host

@@ -126,6 +126,13 @@ def secret_files(path: str | Path | None, environ: Mapping[str, str], overrides:
     return [Path(reference.file) for reference in reader.secret_references()]
 
 
+def given_values(path: str | Path | None, overrides: Iterable[Override]) -> dict[str, Any]:
+    """Return the values that a file and overrides set, by the path of their setting. Invalid settings are skipped."""
+    reader = _SettingsReader(Settings())
+    reader.read_sources(path, {}, overrides)
+    return reader.given_values()
+
+
 def settings_of_node(report: Mapping[str, Mapping[str, Any]]) -> Settings:
     """Build Settings from the `settings` that a running node reports at /v1/node.
 
@@ -294,6 +301,13 @@ class _SettingsReader:
         self._origins[setting.path] = (where, line)
         for key, _ in _parts(value):
             self._origins[f"{setting.path}.{key}"] = (where, line_of(lines, (setting.group, setting.name, key)))
+
+    def given_values(self) -> dict[str, Any]:
+        """Return the merged values that a source has set, by the path of their setting."""
+        given = {".".join(path.split(".")[:2]) for path in self._origins}
+        return {
+            path: self.values[setting.group][setting.name] for path, setting in self._settings.items() if path in given
+        }
 
     def secret_references(self) -> list[_SecretReference]:
         """Return the merged secrets that name a file. A value of `base` or of a credential file is always the secret itself."""

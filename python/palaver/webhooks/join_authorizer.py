@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from palaver.errors import SettingsError
 from palaver.net.http_client import HttpClient, HttpResponse
 from palaver.net.outgoing import RequestFailed
 from palaver.protocol.codec import JSON
@@ -19,6 +20,7 @@ from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationRe
 from palaver.settings import AuthSettings
 from palaver.settings.groups import receiver_names
 from palaver.text.shared_secrets import secret_variants
+from palaver.webhooks.callbacks import JOIN_CALLBACK, Callback, CallbackFailed, run_callback
 from palaver.webhooks.signature import sign, signature_headers
 
 log = logging.getLogger(__name__)
@@ -35,34 +37,48 @@ RETRY_MS: Final = 2_000
 """Delay after which a client may repeat a join that could not be authorized, in milliseconds."""
 FAILURE_REPORT_SECONDS: Final = 600.0
 """Time for which a failed request is reported as a health issue if no later request succeeds, in seconds."""
+HTTP_SETTINGS: Final = ("ask", "ask_key", "ask_attempts", "ask_away")
+"""Settings of the group `auth` that only apply to an application that is asked over HTTP."""
 
 
 class JoinAuthorizer:
-    """HTTP client that asks the application whether to admit a join.
+    """Client that asks the application whether to admit a join: at the URL `auth.ask`, or by calling `callback`.
 
-    `settings()` returns the current settings. Call `close` at the end.
+    `settings()` returns the current settings. Call `close` at the end. Raises SettingsError like `check`.
     """
 
-    def __init__(self, settings: Callable[[], AuthSettings]) -> None:
+    def __init__(self, settings: Callable[[], AuthSettings], callback: Callback | None = None) -> None:
         self._settings = settings
+        self._callback = callback
+        self.check(settings())
         self._client = HttpClient(MAX_CONNECTIONS)
         self._waiting = 0
         self._failure = ""
         self._failed_at = 0.0
 
+    def check(self, settings: AuthSettings) -> None:
+        """Raise SettingsError for settings that would have no effect, because a callback decides."""
+        defaults = AuthSettings()
+        unused = [f"auth.{name}" for name in HTTP_SETTINGS if getattr(settings, name) != getattr(defaults, name)]
+        if unused and self._callback is not None:
+            raise SettingsError(
+                f"the application's on_join decides on joins, so {', '.join(unused)} would have no effect: remove "
+                "either the callback or the settings"
+            )
+
     @property
     def is_configured(self) -> bool:
-        return bool(self._settings().ask)
+        return self._callback is not None or bool(self._settings().ask)
 
     @property
     def application_name(self) -> str:
         """Name of the application for log messages, instead of its URL, which may contain a secret."""
         url = self._settings().ask
-        return receiver_names([url])[url]
+        return receiver_names([url])[url] if url else JOIN_CALLBACK
 
     @property
     def failure(self) -> str:
-        """Reason why the last request to the application (auth.ask) failed; empty if the request succeeded or was long ago."""
+        """Reason why the last request to the application failed; empty if the request succeeded or was long ago."""
         is_recent = time.monotonic() - self._failed_at < FAILURE_REPORT_SECONDS
         return self._failure if is_recent and self.is_configured else ""
 
@@ -75,9 +91,25 @@ class JoinAuthorizer:
             raise _unavailable("too many joins are waiting for the application that authorizes them")
         self._waiting += 1
         try:
-            return await self._ask(request)
+            return await (self._ask(request) if self._callback is None else self._call(self._callback, request))
         finally:
             self._waiting -= 1
+
+    async def _call(self, callback: Callback, request: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
+        try:
+            reply = await run_callback(
+                JOIN_CALLBACK, callback, msgspec.json.encode(request), self._settings().ask_seconds
+            )
+        except CallbackFailed as error:
+            self._record_result(str(error))
+            raise _unavailable("the application that authorizes joins has failed") from None
+        try:
+            if not isinstance(reply, dict):
+                raise TypeError(f'expected a dict such as {{"admit": True}}, got {type(reply).__name__}')
+            body = msgspec.json.encode(reply)
+        except (TypeError, ValueError, OverflowError, RecursionError) as error:
+            raise self._invalid_reply(str(error)) from None
+        return self._decode_reply(body)
 
     async def _ask(self, request: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
         settings, body = self._settings(), msgspec.json.encode(request)
@@ -117,10 +149,16 @@ class JoinAuthorizer:
                 raise ProtocolError("too_large", f"the answer has more than {MAX_REPLY_BYTES} bytes")
             reply = JSON.decode_object(body, JoinAuthorizationResponse)
         except ProtocolError as error:
-            self._record_result(f"the answer is invalid: {error} ({error.extra.get('path', '$')})")
-            raise _unavailable("the application that authorizes joins has sent an invalid answer") from None
+            raise self._invalid_reply(f"{error} ({error.extra.get('path', '$')})") from None
         self._record_result("")
         return reply
+
+    def _invalid_reply(self, problem: str) -> ProtocolError:
+        """Record an invalid reply, and return the error for the client."""
+        if self._callback is not None:
+            log.error("%s has returned an invalid answer: %s", JOIN_CALLBACK, problem)
+        self._record_result(f"the answer is invalid: {problem}")
+        return _unavailable("the application that authorizes joins has sent an invalid answer")
 
     def _record_result(self, failure: str) -> None:
         if failure and not self._failure:

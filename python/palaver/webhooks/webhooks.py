@@ -24,6 +24,7 @@ from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.tasks import cancel_and_wait
 from palaver.text.shared_secrets import secret_variants
+from palaver.webhooks.callbacks import EVENT_CALLBACK, Callback, CallbackEventSender
 from palaver.webhooks.delivery import DISCARDED_HELP, EventSender
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord
 from palaver.webhooks.http_delivery import EventConverter, HttpEventSender, queue_name
@@ -128,10 +129,11 @@ class ReceiverStatus(NamedTuple):
 
 
 class WebhookService:
-    """Service that stores a node's room events and delivers them to webhook URLs and NATS. Events come in through `observe`.
+    """Service that stores a node's room events and delivers them to webhook URLs, NATS and the application's callback.
 
-    `secret()` returns the secret of the signing key and is called for each attempt. Without a state directory, events are kept in
-    memory. Raises StartError if they cannot be stored, or if `events.nats` is set without an installed client.
+    Events come in through `observe`. `secret()` returns the secret of the signing key and is called for each attempt. Without a
+    state directory, events are kept in memory. Raises StartError if they cannot be stored, or if `events.nats` is set without an
+    installed client.
     """
 
     def __init__(
@@ -145,6 +147,7 @@ class WebhookService:
         left: Sequence[str] = (),
         convert: EventConverter | None = None,
         is_replicated: bool = True,
+        callback: Callback | None = None,
     ) -> None:
         """Open the journal. `left` lists state directories of former worker processes, whose unsent events are sent, too.
 
@@ -153,6 +156,8 @@ class WebhookService:
         """
         urls = {queue_name(url): url for url in settings.urls}
         receivers = (*urls, NATS_RECEIVER) if events.nats else tuple(urls)
+        if callback is not None:
+            receivers += (EVENT_CALLBACK,)
         journal = Journal(Path(state_dir) / JOURNAL_FILE if state_dir else None, receivers, settings.queue_events)
         self._key = settings.key
         self._secret = secret
@@ -176,7 +181,11 @@ class WebhookService:
         self._nats_delivery = (
             NatsEventSender(events, node, settings, self._read_event, self._mark_done) if events.nats else None
         )
-        self._deliveries: list[EventSender] = [*self._http_deliveries]
+        self._webhook_deliveries: list[EventSender] = [*self._http_deliveries]
+        """Deliveries that the metrics and health issues of webhooks cover. NATS has its own."""
+        if callback is not None:
+            self._webhook_deliveries.append(CallbackEventSender(callback, settings, self._read_event, self._mark_done))
+        self._deliveries = [*self._webhook_deliveries]
         if self._nats_delivery is not None:
             self._deliveries.append(self._nats_delivery)
         self._interrupted = {incarnation.room: incarnation for incarnation in journal.unfinished()}
@@ -195,7 +204,13 @@ class WebhookService:
         self._tasks: list[asyncio.Task[None]] = []
         self._former_workers = [
             WebhookService(
-                settings=settings, state_dir=directory, node=node, secret=secret, events=events, convert=convert
+                settings=settings,
+                state_dir=directory,
+                node=node,
+                secret=secret,
+                events=events,
+                convert=convert,
+                callback=callback,
             )
             for directory in left
         ]
@@ -269,15 +284,17 @@ class WebhookService:
             f"{delivery.receiver_name}: {delivery.failure}" for delivery in self._http_deliveries if delivery.failure
         )
 
-    def _all_http_deliveries(self) -> list[HttpEventSender]:
-        """Return the HTTP deliveries, including those for events of former worker processes."""
-        return [delivery for webhooks in (self, *self._former_workers) for delivery in webhooks._http_deliveries]
+    def _all_webhook_deliveries(self) -> list[EventSender]:
+        """Return the deliveries to URLs and to the callback, including those for events of former worker processes."""
+        return [delivery for webhooks in (self, *self._former_workers) for delivery in webhooks._webhook_deliveries]
 
     def receiver_statuses(self) -> dict[str, ReceiverStatus]:
         """Return the delivery delay and the last error of each webhook receiver, by name."""
         now = time.time()
-        statuses = {delivery.receiver_name: ReceiverStatus(0.0, delivery.failure) for delivery in self._http_deliveries}
-        for delivery in self._all_http_deliveries():
+        statuses = {
+            delivery.receiver_name: ReceiverStatus(0.0, delivery.failure) for delivery in self._webhook_deliveries
+        }
+        for delivery in self._all_webhook_deliveries():
             name, oldest = delivery.receiver_name, delivery.queue.oldest()
             if oldest is not None and now - oldest > statuses[name].seconds:
                 statuses[name] = ReceiverStatus(now - oldest, delivery.failure)
@@ -313,8 +330,11 @@ class WebhookService:
         for webhooks in self._former_workers:
             await webhooks.start(is_elsewhere, sent_elsewhere)
 
-    async def flush(self) -> None:
-        """Wait until the receivers have all events, for at most FLUSH_SECONDS, and less if the receivers or the disk fail."""
+    async def flush(self, may_wait: Callable[[], bool] = lambda: True) -> None:
+        """Wait until the receivers have all events, for at most FLUSH_SECONDS, and less if the receivers or the disk fail.
+
+        The wait also ends as soon as `may_wait()` returns False.
+        """
         if not (self._tasks and self._deliveries):
             return
         began = working_at = time.monotonic()
@@ -322,11 +342,18 @@ class WebhookService:
             now = time.monotonic()
             if self._journal_writer.is_writing or not all(sender.is_failing for sender in pending):
                 working_at = now
-            if now >= min(began + FLUSH_SECONDS, working_at + FLUSH_RETRY_SECONDS):
+            if now >= min(began + FLUSH_SECONDS, working_at + FLUSH_RETRY_SECONDS) or not may_wait():
                 counts = {sender.receiver_name: len(sender.queue) for sender in pending}
                 log.warning("the node stops with undelivered events", extra={"events": counts})
                 return
             await asyncio.sleep(FLUSH_POLL_SECONDS)
+
+    async def stop_deliveries(self) -> None:
+        """End all tasks. Further events are stored by `close`, for the next start."""
+        tasks, self._tasks = self._tasks, []
+        await cancel_and_wait(*tasks)
+        for webhooks in self._former_workers:
+            await webhooks.stop_deliveries()
 
     async def close(self, is_continued: Callable[[str], bool] = lambda room: False) -> None:
         """End all tasks, and store unsent events for the next start.
@@ -335,8 +362,7 @@ class WebhookService:
         """
         for record in self._encoder.end_all("shutdown", is_continued):
             self._journal_writer.add(record)
-        tasks, self._tasks = self._tasks, []
-        await cancel_and_wait(*tasks)
+        await self.stop_deliveries()
         await self._journal_writer.close()
         for webhooks in self._former_workers:
             await webhooks.close()
@@ -381,7 +407,7 @@ class WebhookService:
         return await self._read(lambda journal: journal.body(number))
 
     def metrics(self) -> list[Metric]:
-        deliveries = self._all_http_deliveries()
+        deliveries = self._all_webhook_deliveries()
         statuses = self.receiver_statuses()
         ages: dict[tuple[str, ...], float] = {(name,): status.seconds for name, status in statuses.items()}
         counts = {

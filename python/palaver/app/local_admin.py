@@ -1,0 +1,104 @@
+"""Admin client that calls the admin API of a node in this process, without HTTP."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+from urllib.parse import parse_qsl, unquote
+
+from palaver.admin import AdminApi
+from palaver.admin.operation import Operation
+from palaver.admin.requests import AdminRequest, AdminResponse, error_response
+from palaver.admin.web import MAX_BODY_BYTES
+from palaver.protocol.errors import ProtocolError
+from palaver.server import AsyncAdmin
+from palaver.tasks import cancel_and_wait
+
+CLIENT: Final = "application"
+"""Name of the caller in the audit log, in place of an operator's IP address."""
+TIMEOUT_SECONDS: Final = 10.0
+"""Time that a caller waits for an operation, in seconds, as with the default of AsyncAdmin."""
+MAX_RUNNING_REQUESTS: Final = 10_000
+"""Maximum number of unfinished operations, including those whose callers have stopped waiting."""
+BUSY_RETRY_MS: Final = 1_000
+
+
+class LocalAdmin(AsyncAdmin):
+    """AsyncAdmin for the event loop on which it was created. Await `_close` when the node ends."""
+
+    def __init__(self, api: AdminApi) -> None:
+        self._url = "the node in this process"
+        self._api = api
+        self._loop = asyncio.get_running_loop()
+        self._running: set[asyncio.Task[AdminResponse]] = set()
+        self._is_closed = False
+
+    async def _send(self, method: str, path: str, query: dict[str, str], body: bytes | None) -> tuple[int, bytes]:
+        self._check_open()
+        if asyncio.get_running_loop() is not self._loop:
+            raise RuntimeError(
+                "node.admin was awaited on another event loop than that of its node: await it there, for example in an "
+                "`async def` route, or through asyncio.run_coroutine_threadsafe"
+            )
+        try:
+            path, _, inline_query = path.partition("?")
+            operation, parameters = find_operation(self._api, method, path)
+            pairs = [*parse_qsl(inline_query, keep_blank_values=True), *query.items()]
+            if len(query := dict(pairs)) != len(pairs):
+                raise ProtocolError("invalid_params", "a query parameter appears twice")
+            if len(body or b"") > MAX_BODY_BYTES:
+                raise ProtocolError("too_large", f"a body can have at most {MAX_BODY_BYTES} bytes")
+            if operation.streams:
+                raise ProtocolError("method_not_found", "a stream needs HTTP: use on_event, or GET /v1/events")
+            return await self._execute(AdminRequest(operation.id, parameters, query, body or b"", CLIENT))
+        except ProtocolError as error:
+            return error_response(error)
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise RuntimeError("node.admin was used after its node has stopped")
+
+    async def _execute(self, request: AdminRequest) -> AdminResponse:
+        """Run a request in its own task. As over HTTP, a caller that is cancelled does not leave an operation half done."""
+        if len(self._running) >= MAX_RUNNING_REQUESTS:
+            raise ProtocolError("rate_limited", "too many admin requests are in progress", after_ms=BUSY_RETRY_MS)
+        task = asyncio.create_task(self._api.execute(request), name=request.operation)
+        self._running.add(task)
+        task.add_done_callback(self._running.discard)
+        await asyncio.wait({task}, timeout=TIMEOUT_SECONDS)
+        if not task.done():
+            raise ProtocolError(
+                "timeout", f"no answer within {TIMEOUT_SECONDS:g} s; the request may still be carried out"
+            )
+        if task.cancelled():
+            raise ProtocolError("unavailable", "the node has stopped; the request may have been carried out")
+        return task.result()
+
+    async def _close(self) -> None:
+        self._is_closed = True
+        await cancel_and_wait(*self._running)
+
+
+def find_operation(api: AdminApi, method: str, path: str) -> tuple[Operation, dict[str, str]]:
+    """Return the operation of a request and its path parameters. Raise ProtocolError not_found or method_not_found."""
+    segments, is_known = [unquote(segment) for segment in path.split("/")], False
+    for operation in api.operations:
+        if (parameters := _match(operation.path.split("/"), segments)) is not None:
+            if operation.method == method.upper():
+                return operation, parameters
+            is_known = True
+    if is_known:
+        raise ProtocolError("method_not_found", "this path does not support the method")
+    raise ProtocolError("not_found")
+
+
+def _match(template: list[str], segments: list[str]) -> dict[str, str] | None:
+    if len(template) != len(segments):
+        return None
+    parameters = {}
+    for expected, segment in zip(template, segments, strict=True):
+        if expected.startswith("{") and segment:
+            parameters[expected.strip("{}")] = segment
+        elif expected != segment:
+            return None
+    return parameters

@@ -1,0 +1,124 @@
+"""Settings of a node inside another program: other defaults than those of `palaver serve`, and the same validation."""
+
+from __future__ import annotations
+
+import os
+import secrets
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from palaver.errors import SettingsError
+from palaver.net.outgoing import is_loopback
+from palaver.settings.addresses import LOOPBACK
+from palaver.settings.describe import all_settings
+from palaver.settings.dev import LOCAL_PAGES
+from palaver.settings.groups import Settings
+from palaver.settings.load import Override, Source, given_values, load, secret_files
+
+GivenSettings = Mapping[str, Any] | str | os.PathLike[str] | Settings | None
+"""Settings as a program passes them: values by name, the path of a TOML file, or a complete tree."""
+
+KEY_ID: Final = "embedded"
+"""Id of the random key of a node that was given no key."""
+ORIGIN: Final = "settings"
+"""Place that error messages name for a value that does not come from a file."""
+
+DEFAULTS: Final[dict[str, object]] = {"gateway.port": 0, "http.port": 0, "media.port": 0}
+"""Defaults of every embedded node."""
+LOCAL_DEFAULTS: Final[dict[str, object]] = {"gateway.origins": LOCAL_PAGES, "media.addresses": (LOOPBACK,)}
+"""Further defaults of a node that is only for clients on this machine."""
+IN_MEMORY_DEFAULTS: Final[dict[str, object]] = {"webhooks.queue_events": 10_000}
+"""Further defaults of a node without a state directory, whose event journal takes the program's memory."""
+PUBLIC_SETTINGS: Final = ("gateway.url", "gateway.trusted_proxies", "media.advertise", "media.stun_server")
+"""Settings that only a node with clients on other machines has."""
+
+_ONE_PROCESS: Final = "an embedded node is one process; for workers, use `palaver serve --app`"
+_OWN_LOGGING: Final = "the program configures logging; the node writes to the loggers below `palaver`"
+UNUSABLE: Final = {
+    "gateway.workers": _ONE_PROCESS,
+    "gateway.worker_url": _ONE_PROCESS,
+    "gateway.worker_replicas": _ONE_PROCESS,
+    "log.level": _OWN_LOGGING,
+    "log.format": _OWN_LOGGING,
+    "node.app": "pass the App to `embed`",
+}
+"""Settings that only apply to the `palaver` command, with the reason."""
+
+
+class EmbeddedSettings:
+    """Loader of the settings that a program has given. The environment is not read, because it belongs to the program."""
+
+    def __init__(self, given: GivenSettings) -> None:
+        """Raise TypeError if `given` is none of the supported forms."""
+        if not isinstance(given, Mapping | str | os.PathLike | Settings | None):
+            raise TypeError(f"settings must be a dict or the path of a TOML file, not {type(given).__name__}")
+        self._tree = given if isinstance(given, Settings) else None
+        self._file = Path(given).absolute() if isinstance(given, str | os.PathLike) else None
+        self._overrides = tuple(_overrides(given)) if isinstance(given, Mapping) else ()
+        self._random_secret = secrets.token_urlsafe(32)
+
+    @property
+    def source(self) -> Source:
+        """Source from which the node reloads renewed certificates and secrets."""
+        files = () if self._file is None else (self._file,)
+        return Source(self.load, files, lambda: secret_files(self._file, {}, self._overrides))
+
+    def is_given(self, path: str) -> bool:
+        """Return whether the program has chosen the value of a setting, such as "gateway.port"."""
+        return self._tree is not None or path in self._given_values()
+
+    def load(self) -> Settings:
+        """Return the validated settings. Raises SettingsError with one line for each problem."""
+        given = self._given_values()
+        where = self._file or ORIGIN
+        if unusable := [f"{where}: {path} has no effect here: {UNUSABLE[path]}" for path in given if path in UNUSABLE]:
+            raise SettingsError("\n".join(unusable))
+        base = self._tree or load(overrides=_overrides(_defaults(given)))
+        has_keys = given.get("auth.keys") or given.get("auth.jwks")
+        if not has_keys:
+            base = replace(base, auth=replace(base.auth, keys={KEY_ID: self._random_secret}))
+        # Without `state`, the loader would look for cluster credentials in the state directory of `palaver serve`.
+        settings = load(
+            self._file, overrides=self._overrides, base=base, state=given.get("node.state_dir") or os.devnull
+        )
+        cluster = settings.cluster
+        if not (settings.auth.keys or settings.auth.jwks):
+            raise SettingsError(f"{where}: auth.keys is empty, so no client could join: add a key, or leave it out")
+        if cluster.enabled and not has_keys:
+            raise SettingsError(f"{where}: cluster.enabled requires auth.keys or auth.jwks, the same at all nodes")
+        if cluster.enabled and cluster.admission != "open" and not settings.node.state_dir:
+            raise SettingsError(
+                f"{where}: a cluster that admits nodes by {cluster.admission} requires node.state_dir, for this node's key"
+            )
+        return settings
+
+    def _given_values(self) -> dict[str, Any]:
+        """Return the values that the program has chosen, by path. Of a complete tree, those that differ from the defaults."""
+        if self._tree is None:
+            return given_values(self._file, self._overrides)
+        values, defaults = msgspec.to_builtins(self._tree), msgspec.to_builtins(Settings())
+        return {
+            setting.path: value
+            for setting in all_settings()
+            if (value := values[setting.group][setting.name]) != defaults[setting.group][setting.name]
+        }
+
+
+def _defaults(given: Mapping[str, Any]) -> dict[str, object]:
+    hosts = (given.get(path, LOOPBACK) for path in ("gateway.host", "http.host", "cluster.host"))
+    is_local = all(map(is_loopback, hosts)) and not any(given.get(path) for path in PUBLIC_SETTINGS)
+    defaults = DEFAULTS | (LOCAL_DEFAULTS if is_local else {})
+    return defaults if given.get("node.state_dir") else defaults | IN_MEMORY_DEFAULTS
+
+
+def _overrides(values: Mapping[str, Any]) -> Iterator[Override]:
+    """Yield the entries of a dict whose keys are paths such as "gateway.port", or groups with a dict as in a TOML file."""
+    for key, value in values.items():
+        if key in Settings.__struct_fields__ and isinstance(value, Mapping):
+            yield from _overrides({f"{key}.{name}": part for name, part in value.items()})
+        else:
+            yield Override(ORIGIN, str(key), os.fspath(value) if isinstance(value, os.PathLike) else value)
