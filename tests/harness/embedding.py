@@ -13,10 +13,9 @@ NO_MEDIA = {"media.embedded": False}
 
 @asynccontextmanager
 async def joined(node, identity, room="room", **options):
-    """Connect a client to a node, and join `room` unless that is None."""
-    async with connect(node.url, node.make_token(identity, room or "room"), addresses=LOOPBACK, **options) as client:
-        if room is not None:
-            await client.join(room)
+    """Connect a client to a node, and join a room."""
+    async with connect(node.url, node.make_token(identity, room), addresses=LOOPBACK, **options) as client:
+        await client.join(room)
         yield client
 
 

@@ -10,6 +10,7 @@ from contextlib import suppress
 import pytest
 
 from harness.embedding import NO_MEDIA, health_issues, joined, recording_app
+from harness.raw_client import connected_client
 from harness.waiting import wait_until
 from palaver.app import App, embed
 from palaver.client import RequestRefused
@@ -88,10 +89,9 @@ async def test_failing_on_join_admits_nobody_and_is_reported(callback, logged, c
     app = App()
     app.on_join(callback)
     async with embed(app, NO_MEDIA | {"auth.ask_seconds": 0.05}) as node:
-        async with joined(node, "alice", room=None) as client:
-            with pytest.raises(RequestRefused) as refusal:
-                await client.call("join", room="room", token=node.make_token("alice", "room"))
-        assert refusal.value.reason == "unavailable" and "private detail" not in str(refusal.value)
+        async with connected_client(node.url) as client:
+            reply = await client.ask("join", room="room", token=node.make_token("alice", "room"))
+        assert reply["error"]["data"]["reason"] == "unavailable" and "private detail" not in str(reply)
         assert await node.admin.rooms() == []
         assert "on_join does not authorize joins" in (await health_issues(node))["joins"]
     assert logged in caplog.text
@@ -130,8 +130,9 @@ async def test_on_event_gets_all_events_in_order_including_those_of_the_shutdown
         "participant_joined",
         "participant_left",
         "room_finished",
+        "participant_banned",
     ]
-    assert events[-1][1:] == ("shutdown", url)
+    assert events[3][1:] == ("shutdown", url)
 
 
 async def test_event_is_repeated_after_an_exception_or_a_timeout_before_the_next_one(monkeypatch, caplog):
@@ -160,7 +161,7 @@ async def test_undelivered_events_reach_on_event_after_a_restart(tmp_path, monke
         pass
     app, events = recording_app()
     async with embed(app, settings):
-        pass
+        await wait_until(lambda: len(events) == 4)
     assert [event["event"] for event in events] == [
         "room_started",
         "participant_joined",

@@ -10,7 +10,6 @@ import signal
 import socket
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack, contextmanager
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -72,20 +71,18 @@ def run_node(
     notifier = SystemdNotifier(os.environ)
     raise_file_limit()
     release_free_memory()
-    attach_app = _load_app(settings.node.app) if settings.node.app else None
+    create_node = _load_app(settings.node.app) if settings.node.app else SignalingNode
 
     async def run() -> None:
         loop, main_task = asyncio.get_running_loop(), asyncio.current_task()
         assert main_task is not None, "a coroutine of the runner has a task"
         process_stop.set_listener(lambda _: loop.call_soon_threadsafe(main_task.cancel))
         await StateLock.of(Path(settings.node.state_dir)).wait_and_acquire()
-        node = SignalingNode(settings, source, worker, engine_build)
+        node = create_node(settings, source, worker, engine_build)
         heartbeat_task = asyncio.create_task(notifier.send_heartbeat(lambda: status_line(node)), name="service manager")
         trim_task = asyncio.create_task(HeapTrimmer().run(), name="heap trimmer")
         collect_garbage_rarely()
         try:
-            if attach_app is not None:
-                attach_app(node)
             try:
                 await node.start(listeners)
             except OSError as error:
@@ -134,18 +131,18 @@ def run_node(
         except asyncio.CancelledError:  # the node was stopped during its start
             if not process_stop.urgency:
                 raise
-        if (
-            attach_app is None
-        ):  # an application needs a normal exit, which flushes its files and runs its atexit functions
+        # An application needs a normal exit, which flushes its files and runs its atexit functions.
+        if not settings.node.app:
             process_stop.exit_process()
 
 
-def _load_app(reference: str) -> Callable[[SignalingNode], object]:
-    """Import an application, and return the function that attaches it to a node. Raise SettingsError."""
-    from palaver.app.embedded import attach
+def _load_app(reference: str) -> Callable[..., SignalingNode]:
+    """Import an application, and return a constructor of nodes that run it. Raise SettingsError."""
+    from palaver.app.embedded import create_node
     from palaver.app.loading import load_app
 
-    return partial(attach, load_app(reference))
+    app = load_app(reference)
+    return lambda *arguments: create_node(app, *arguments)[0]
 
 
 def collect_garbage_rarely() -> None:
