@@ -16,6 +16,10 @@ from __future__ import annotations
 class PalaverError(Exception):
     """Base class of all errors that palaver raises deliberately."""
 
+    def __reduce__(self) -> tuple[object, ...]:
+        # By default, pickle and copy call the class with `args`, which do not fit the constructors of many subclasses.
+        return _restore, (type(self), self.args), self.__dict__
+
 
 class SettingsError(PalaverError):
     """Error for an invalid setting. Nothing was started or changed."""
@@ -23,3 +27,9 @@ class SettingsError(PalaverError):
 
 class StartError(PalaverError):
     """Error for a node that cannot start here. The message contains advice."""
+
+
+def _restore(kind: type[PalaverError], args: tuple[object, ...]) -> PalaverError:
+    error = kind.__new__(kind)
+    error.args = args
+    return error

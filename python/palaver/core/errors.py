@@ -31,9 +31,6 @@ class FrameError(CoreError):
         super().__init__(rule)
         self.close_code = close_code
 
-    def __reduce__(self) -> tuple[object, ...]:
-        return type(self), (*self.args, self.close_code), self.__dict__
-
 
 class MessageSizeError(FrameError):
     """A message exceeds its maximum size."""
