@@ -11,9 +11,10 @@ import textwrap
 from collections.abc import Callable, Iterator
 from enum import Enum, auto
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Any, Final
 
 import msgspec
+from msgspec import Meta
 from msgspec import inspect as schema
 
 from palaver.admin import participants, recordings, schemas
@@ -23,12 +24,66 @@ from palaver.protocol.methods.media_control import MuteResult
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
 from palaver.protocol.methods.session import Empty
+from palaver.protocol.types import CallKind, Result, Role
 from palaver.protocol.webhooks import WebhookEvent
 from palaver.server.encoding import ID_FIELDS
+from palaver.token_issuing import SourceName
 
 PACKAGE: Final = Path(__file__).resolve().parent.parent / "python/palaver/server"
 
+
+class VideoGrants(Result):
+    """Room and grants of a token."""
+
+    room: str = ""
+    room_join: bool | None = None
+    room_admin: bool | None = None
+    room_list: bool | None = None
+    room_create: bool | None = None
+    room_record: bool | None = None
+    can_publish: bool | None = None
+    can_publish_sources: list[SourceName] = []
+    can_publish_data: bool | None = None
+    can_subscribe: bool | None = None
+    can_update_own_metadata: bool | None = None
+    hidden: bool | None = None
+    recorder: bool | None = None
+    agent: bool | None = None
+    ingress_admin: bool | None = None
+    destination_room: str = ""
+
+
+class TokenClaims(Result, rename={"room_config": "roomConfig"}):
+    """Claims of a token, as docs/tokens.md describes them.
+
+    Nodes read claims from a plain dict, so they have no Struct for this type.
+    """
+
+    iss: Annotated[str, Meta(description="Id of the signing key.")]
+    exp: float
+    sub: Annotated[str, Meta(description="Identity of the participant.")] = ""
+    aud: str | list[str] = ""
+    nbf: float = 0
+    iat: float = 0
+    orig_iat: float = 0
+    orig_exp: float = 0
+    jti: str = ""
+    name: str = ""
+    role: Role | None = None
+    attributes: dict[str, str] = {}
+    metadata: str = ""
+    kind: str = ""
+    call: CallKind | None = None
+    room_config: dict[str, Any] = {}
+    chaos: bool = False
+    diag: bool = False
+    sha256: str = ""
+    video: VideoGrants | None = None
+    claims: Annotated[dict[str, Any], Meta(description="Private claims of the application.")] = {}
+
+
 RESULTS: Final = (
+    TokenClaims,
     WebhookEvent,
     JoinAuthorizationRequest,
     schemas.RoomView,

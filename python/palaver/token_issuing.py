@@ -13,7 +13,6 @@ import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
-from difflib import get_close_matches
 from enum import Enum
 from typing import Any, Final, Literal, TypedDict, get_args
 
@@ -47,9 +46,9 @@ class TokenOptions(TypedDict, total=False):
     chaos: bool | None
     diag: bool | None
     aud: str | Sequence[str] | None
-    exp: float
-    nbf: float | None
-    iat: float | None
+    exp: float | datetime
+    nbf: float | datetime | None
+    iat: float | datetime | None
     jti: str | None
     sha256: str | None
     claims: Mapping[str, Any] | None
@@ -112,8 +111,13 @@ def issue_token(key_id: str, secret: str, identity: str, room: str, seconds: int
             raise ValueError(f"there is no claim {name}; did you mean {suggestion}?")
     now = int(time.time())
     payload = {"iss": key_id, "sub": identity, "iat": now, "exp": now + seconds, "video": video} | claims
+    return encode_token(payload, secret_variants(secret)[0])
+
+
+def encode_token(payload: Mapping[str, Any], secret: str) -> str:
+    """Return a JWT with these claims, signed with HS256."""
     signed = ".".join(_encode_base64(encode_json(part)) for part in ({"alg": "HS256", "typ": "JWT"}, payload))
-    return f"{signed}.{sign(signed, secret_variants(secret)[0])}"
+    return f"{signed}.{sign(signed, secret)}"
 
 
 def _given_grants(options: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
@@ -291,4 +295,6 @@ def _look_up(name: str, meanings: Mapping[str, str]) -> str | None:
 
 
 def _closest(name: str, names: Sequence[str]) -> str | None:
+    from difflib import get_close_matches  # only calls with an unknown name need it
+
     return next(iter(get_close_matches(name, names, 1, 0.8)), None)

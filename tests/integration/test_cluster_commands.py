@@ -25,6 +25,7 @@ from harness.process import dev_node
 from harness.raw_client import joined_client
 from harness.unreachable_addresses import UNUSED_ADDRESS
 from harness.waiting import TIMEOUT_SECONDS, poll_until
+from palaver.server import AsyncAdmin, PartialListWarning
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -83,8 +84,8 @@ async def test_rooms_command_shows_the_rooms_of_the_cluster_at_any_node(tmp_path
             people = (await asked(second, "demo"))["people"]
             assert {(each["identity"], each["node"]["name"]) for each in people} == {("alice", "a"), ("bob", "b")}
         second.process.send_signal(signal.SIGSTOP)
-        page = await asyncio.to_thread(first.get, "/v1/rooms?cluster=true")
-        assert [each["name"] for each in page["silent"]] == ["b"]
+        with pytest.warns(PartialListWarning, match="lacks the rooms of nodes that have not answered: b$"):
+            await AsyncAdmin(first.http, ADMIN_TOKEN).rooms()
 
 
 @pytest.mark.parametrize("command", [("top", "--every", "0.1"), ("members", "--watch", "--every", "0.1")])

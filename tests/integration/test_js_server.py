@@ -33,8 +33,8 @@ from palaver.server import (
     read_token,
     read_webhook,
 )
+from palaver.server.signature import sign
 from palaver.text.shared_secrets import secret_variants
-from palaver.webhooks.signature import sign
 
 pytestmark = needs_websocket
 KEYS = {KEY_ID: SECRET}

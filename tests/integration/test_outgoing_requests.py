@@ -25,7 +25,7 @@ from harness.waiting import wait_until
 from palaver.client import ConnectionLost, connect
 from palaver.net.http_client import HttpClient
 from palaver.net.outgoing import RequestFailed
-from palaver.server import Admin, AdminUnreachable, read_webhook
+from palaver.server import Admin, AdminUnreachable, AsyncAdmin, read_webhook
 
 pytestmark = needs_tinyproxy
 USERINFO = "app:url-sesame%2F%C3%A4"
@@ -182,15 +182,37 @@ async def test_python_client_and_the_admin_client_use_the_http_proxy(
     tls, trust = certificate(tmp_path, authority, OUTSIDE_HOST), trusting(authority)
     async with running_node(gateway=tls, http=tls | {"admin_token": ADMIN_TOKEN}) as node:
         url = node.url.replace("ws://127.0.0.1", f"wss://{OUTSIDE_HOST}")
-        admin = Admin(node.http.replace("127.0.0.1", OUTSIDE_HOST), ADMIN_TOKEN, trust=trust)
+        outside = node.http.replace("127.0.0.1", OUTSIDE_HOST)
+        admin, async_admin = Admin(outside, ADMIN_TOKEN, trust=trust), AsyncAdmin(outside, ADMIN_TOKEN, trust=trust)
         monkeypatch.setenv("https_proxy", proxy.url())
         async with connect(url, node.token("ann"), tls=trust) as client:
             await client.join("garden")
-            assert len(await asyncio.to_thread(admin.rooms)) == 1
+            assert len(await asyncio.to_thread(admin.rooms)) == len(await async_admin.rooms()) == 1
         monkeypatch.setenv("https_proxy", proxy.url("wrong-sesame"))
         with pytest.raises(ConnectionLost, match=f"through the proxy {proxy.address}") as lost:
             async with connect(url, node.token("ann"), tls=trust, reconnect=False) as client:
                 await client.join("garden")
         with pytest.raises(AdminUnreachable, match=f"through the proxy {proxy.address}") as unreachable:
             await asyncio.to_thread(admin.rooms)
+        with pytest.raises(AdminUnreachable) as async_unreachable:
+            await async_admin.rooms()
+    assert str(async_unreachable.value) == str(unreachable.value)
     assert "sesame" not in f"{lost.value} {unreachable.value}"
+
+
+async def test_admin_clients_send_plain_http_through_the_proxy(
+    proxy: Tinyproxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with application(None) as served:
+        url = f"http://{OUTSIDE_HOST}:{served.port}"
+        admin, async_admin = Admin(url, ADMIN_TOKEN), AsyncAdmin(url, ADMIN_TOKEN)
+        monkeypatch.setenv("http_proxy", proxy.url())
+        await asyncio.to_thread(admin.lock, "blocking", mode="knock")
+        await async_admin.lock("async", mode="knock")
+        for room in "blocking", "async":
+            request, body = served.requests[f"/v1/rooms/{room}/lock"]
+            assert (request.headers["Authorization"], json.loads(body)) == (f"Bearer {ADMIN_TOKEN}", {"mode": "knock"})
+        monkeypatch.setenv("http_proxy", f"http://{proxy.address}")
+        for call in asyncio.to_thread(admin.rooms), async_admin.rooms():
+            with pytest.raises(AdminUnreachable, match=f"status 407, through the proxy {proxy.address}"):
+                await call

@@ -8,6 +8,8 @@ import socket
 import subprocess
 import sys
 import time
+from datetime import UTC, datetime, timedelta
+from uuid import uuid4
 
 import pytest
 
@@ -15,8 +17,18 @@ from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET
 from palaver.client import RequestRefused, connect
-from palaver.server import ANY_ROOM, Admin, AdminError, BadSignature, make_token, read_token, read_webhook
-from palaver.webhooks.signature import sign
+from palaver.server import (
+    ANY_ROOM,
+    Admin,
+    AdminError,
+    BadSignature,
+    make_token,
+    read_question,
+    read_token,
+    read_webhook,
+    sign_webhook,
+)
+from palaver.server.signature import sign
 
 
 async def test_python_server_sdk_issues_a_token_lists_rooms_and_kicks_a_participant() -> None:
@@ -96,6 +108,36 @@ def test_read_webhook_verifies_the_signature_of_a_node() -> None:
             read_webhook(*wrong)
 
 
+@pytest.mark.parametrize("read", [read_webhook, read_question])
+def test_signed_test_request_is_accepted_and_a_missing_header_is_a_bad_signature(read) -> None:
+    body, keys = b'{"id": "1"}', {KEY_ID: SECRET}
+    headers = sign_webhook(body, KEY_ID, f"{SECRET}\n")
+    assert read(body, headers["Authorization"], keys) == read(body, headers["Palaver-Signature"], keys) == {"id": "1"}
+    with pytest.raises(BadSignature, match="not the one that was signed"):
+        read(b"{}", headers["Authorization"], keys)
+    with pytest.raises(BadSignature, match="Authorization is missing"):
+        read(body, None, keys)
+
+
+async def test_tokens_with_integers_uuids_and_datetimes_admit_their_holders() -> None:
+    room, now = uuid4(), datetime.now(UTC)
+    times = {"iat": now, "nbf": now - timedelta(minutes=1), "exp": now + timedelta(minutes=5)}
+    async with running_node() as node:
+        for identity in 0, 42, uuid4():
+            async with connect(node.url, make_token(KEY_ID, SECRET, identity, room, jti=uuid4(), **times)) as client:
+                assert (await client.join(str(room))).you.identity == str(identity)
+    claims = read_token(make_token(KEY_ID, SECRET, "ada", 7, seconds=timedelta(minutes=5)), {KEY_ID: SECRET})
+    assert (claims["video"]["room"], claims["exp"] - claims["iat"]) == ("7", 300)
+
+
+def test_make_token_refuses_other_identities_and_a_datetime_without_a_time_zone() -> None:
+    for identity in 1.5, True, b"ada", {"id": 1}:
+        with pytest.raises(TypeError, match="identity must be a string, an integer or a UUID"):
+            make_token(KEY_ID, SECRET, identity, "r")
+    with pytest.raises(ValueError, match="needs a time zone"):
+        make_token(KEY_ID, SECRET, "ada", "r", exp=datetime(2040, 1, 1))
+
+
 @pytest.mark.parametrize("surplus", ["{}\n", "{}\r\n", ' "{}"'])
 def test_python_server_sdk_accepts_a_signing_secret_with_a_trailing_newline_or_quotes(surplus: str) -> None:
     written = surplus.format(SECRET)
@@ -118,6 +160,12 @@ def test_python_server_sdk_refuses_an_expired_token() -> None:
 
 
 def test_python_server_sdk_imports_only_the_standard_library() -> None:
-    code = "import sys; import palaver.server; print(*{each.partition('.')[0] for each in sys.modules} - sys.stdlib_module_names)"
+    code = "import sys; from palaver.server import Admin, AsyncAdmin\n"
+    code += "print(*{each.partition('.')[0] for each in sys.modules} - sys.stdlib_module_names)"
     said = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
     assert {each for each in said if not each.startswith("_")} == {"palaver"}
+
+
+def test_blocking_admin_client_imports_neither_asyncio_nor_the_types() -> None:
+    code = "import sys; from palaver.server import Admin; print(*{'asyncio', 'palaver.server.types'} & {*sys.modules})"
+    assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "\n"

@@ -34,7 +34,7 @@ MISTAKES: list[tuple[Any, ...]] = [
     (OMITTED, {}, EVERY_ROOM),
     (None, {}, EVERY_ROOM),
     ("", {}, EVERY_ROOM),
-    (7, {}, "the argument room must be a string"),
+    (7.5, {}, "the argument room must be a string"),
     ("visit", {"video": {"room": None}}, "room is given twice", EVERY_ROOM),
     ("visit", {"grants": {"canPublish": False}}, "ignore grants; use the argument video,"),
     ("visit", {"ttl": 60}, "ignore ttl; use the argument seconds,"),

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from palaver.lazy_imports import lazy_getattr
 from palaver.server.errors import AdminError, AdminUnreachable, BadSignature, PartialListWarning, TokenWarning
-from palaver.server.tokens import LEEWAY_SECONDS, make_token, read_question, read_token, read_webhook
+from palaver.server.tokens import LEEWAY_SECONDS, make_token, read_question, read_token, read_webhook, sign_webhook
 from palaver.token_issuing import ANY_ROOM, TokenOptions
 
 if TYPE_CHECKING:
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
         JoinAuthorizationResponse,
         ParticipantView,
         RoomView,
+        TokenClaims,
         WebhookEvent,
     )
 else:
@@ -38,6 +39,7 @@ else:
                 "JoinAuthorizationResponse",
                 "ParticipantView",
                 "RoomView",
+                "TokenClaims",
                 "WebhookEvent",
             ],
         }
@@ -56,6 +58,7 @@ __all__ = [
     "PartialListWarning",
     "ParticipantView",
     "RoomView",
+    "TokenClaims",
     "TokenOptions",
     "TokenWarning",
     "WebhookEvent",
@@ -65,4 +68,5 @@ __all__ = [
     "read_token",
     "read_webhook",
     "side_port",
+    "sign_webhook",
 ]

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import io
-import re
 import ssl
 from collections.abc import Mapping
-from http.client import HTTPException, HTTPResponse, InvalidURL, LineTooLong
+from http.client import HTTPException, HTTPResponse, LineTooLong
 from typing import Any, Final
 from urllib.error import URLError
-from urllib.parse import SplitResult, urlsplit
+from urllib.parse import SplitResult
 
 from palaver.net.outgoing import Proxy, RequestFailed, explain_failure, port_of, proxy_for, through
-from palaver.server.transport import MAX_REQUESTS, PROXY_STATUSES, as_os_error, redirect_target
+from palaver.server.transport import MAX_REQUESTS, PROXY_STATUSES, as_os_error, redirect_target, split_url
 
-_NOT_IN_URLS: Final = re.compile(r"[\x00-\x20\x7f]")
 _STATUS_LINE_START: Final = b"HTTP/"
 
 
@@ -29,10 +27,10 @@ class AsyncTransport:
     async def send(self, method: str, url: str, headers: Mapping[str, str], body: bytes | None) -> tuple[int, bytes]:
         """Return the status and the body of the response. Raise OSError if no complete response arrives."""
         for _ in range(MAX_REQUESTS):
-            proxy = proxy_for(url)
+            parts, proxy = split_url(url), proxy_for(url)
             try:
                 async with asyncio.timeout(self._timeout):
-                    response, content = await self._exchange(method, urlsplit(url), headers, body, proxy)
+                    response, content = await self._exchange(method, parts, headers, body, proxy)
             except HTTPException as error:
                 raise _explain(as_os_error(error), proxy) from None
             except OSError as error:
@@ -46,8 +44,6 @@ class AsyncTransport:
     async def _exchange(
         self, method: str, url: SplitResult, headers: Mapping[str, str], body: bytes | None, proxy: Proxy | None
     ) -> tuple[HTTPResponse, bytes]:
-        if url.scheme not in ("http", "https") or not url.hostname:
-            raise RequestFailed("the URL must begin with http:// or https:// and a host")
         is_secure, authority = url.scheme == "https", url.netloc.encode("idna").decode()
         if is_secure and self._trust is None:
             self._trust = await asyncio.to_thread(ssl.create_default_context)  # reads the system's certificates
@@ -85,10 +81,8 @@ def _explain(error: OSError, proxy: Proxy | None) -> OSError:
 
 def _encode_head(method: str, target: str, headers: Mapping[str, str]) -> bytes:
     lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items())]
-    if _NOT_IN_URLS.search(method + target):
-        raise InvalidURL
     if any("\r" in line or "\n" in line for line in lines):
-        raise ValueError("a header of the request contains a line break")
+        raise ValueError("the method or a header of the request contains a line break")
     return "\r\n".join([*lines, "", ""]).encode("latin-1")
 
 

@@ -64,10 +64,10 @@ def peer_path(room: str | int | UUID, peer: str) -> str:
     return f"{room_path(room)}/participants/{to_segment(peer)}"
 
 
-def decode_response(url: str, status: int, body: bytes) -> Any:
+def decode_response(url: str, status: int, body: bytes) -> dict[str, Any]:
     """Return the result in a response of the node at `url`. Raise AdminError for a refusal, or a page of another server."""
     try:
-        content = json.loads(body)
+        content: dict[str, Any] = json.loads(body)
         if 200 <= status < 300:
             return content
         error = AdminError(status, content["error"]["data"]["reason"], content["error"]["message"])

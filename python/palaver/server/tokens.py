@@ -3,17 +3,25 @@
 from __future__ import annotations
 
 import base64
-import hashlib
 import hmac
 import json
+import math
 import time
 import warnings
 from collections.abc import Mapping
-from typing import Any, Final, Unpack
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Final, Unpack, cast
 
 from palaver.server.errors import BadSignature, TokenWarning
+from palaver.server.signature import hash_body, signature_headers
+from palaver.server.signature import sign as sign_body
 from palaver.text.shared_secrets import secret_variants
-from palaver.token_issuing import ANY_ROOM, RoomScope, TokenOptions, find_mistakes, issue_token, sign
+from palaver.token_issuing import ANY_ROOM, RoomScope, TokenOptions, find_mistakes, id_to_text, issue_token, sign
+
+if TYPE_CHECKING:
+    from uuid import UUID
+
+    from palaver.server.types import JoinAuthorizationRequest, TokenClaims, WebhookEvent
 
 LEEWAY_SECONDS: Final = 60
 """Clock skew tolerated when the validity period of a token is checked, in seconds."""
@@ -22,29 +30,36 @@ LEEWAY_SECONDS: Final = 60
 def make_token(
     key_id: str,
     secret: str,
-    identity: str,
-    room: str | RoomScope = "",
+    identity: str | int | UUID,
+    room: str | int | UUID | RoomScope = "",
     *,
-    seconds: int = 3600,
+    seconds: int | timedelta = 3600,
     **options: Unpack[TokenOptions],
 ) -> str:
     """Return a token that lets a participant join `room` within `seconds`. With `room=ANY_ROOM`, the token opens every room.
 
     `options` are the claims of docs/tokens.md, such as `name`, `role` and `attributes`, and grants by name, such as
     `can_publish=False` or `recorder=True`. `video` can contain grants as well. `claims={…}` is for your own use, and `read_token`
-    returns it under "claims".
+    returns it under "claims". An integer or a UUID as identity or room becomes a string. Datetimes need a time zone.
 
     Issue a TokenWarning if the room is missing, which also opens every room, and for names and values that nodes ignore. Raise
     ValueError without a secret or identity, and for a name that looks like a misspelled grant or claim.
     """
-    token = issue_token(key_id, secret, identity, "" if room is ANY_ROOM else room, seconds, options)
-    for mistake in find_mistakes(room, options, json.loads(_decode_base64(token.split(".")[1]))):
+    subject, room_name = id_to_text(identity), id_to_text(room)
+    if subject and not isinstance(subject, str):
+        raise TypeError(f"the identity must be a string, an integer or a UUID, not {type(identity).__name__}")
+    if isinstance(seconds, timedelta):
+        seconds = math.ceil(seconds.total_seconds())
+    token = issue_token(key_id, secret, subject, "" if room is ANY_ROOM else room_name, seconds, options)
+    for mistake in find_mistakes(room_name, options, json.loads(_decode_base64(token.split(".")[1]))):
         warnings.warn(f"make_token: {mistake}", TokenWarning, stacklevel=2)
     return token
 
 
-def read_token(token: str, keys: Mapping[str, str]) -> dict[str, Any]:
-    """Verify a token and return its claims. `keys` maps key ids to secrets. Raise BadSignature if the token is invalid."""
+def read_token(token: str | None, keys: Mapping[str, str]) -> TokenClaims:
+    """Verify a token and return its claims. `keys` maps key ids to secrets. Raise BadSignature if it is missing or invalid."""
+    if token is None:
+        raise BadSignature("the token or the header Authorization is missing")
     signed, _, signature = token.strip().removeprefix("Bearer ").rpartition(".")
     try:
         header, claims = (json.loads(_decode_base64(part)) for part in signed.split("."))
@@ -57,34 +72,37 @@ def read_token(token: str, keys: Mapping[str, str]) -> dict[str, Any]:
         raise BadSignature("the signature is another key's")
     if not valid_from - LEEWAY_SECONDS <= time.time() <= expiry + LEEWAY_SECONDS:
         raise BadSignature("the token has expired, or does not hold yet: see that both clocks are right")
-    return dict(claims)
+    return cast("TokenClaims", claims)
 
 
-def read_question(body: bytes, authorization: str, keys: Mapping[str, str]) -> dict[str, Any]:
+def read_question(body: bytes, authorization: str | None, keys: Mapping[str, str]) -> JoinAuthorizationRequest:
     """Verify the request with which a node asks your server (`auth.ask`) to authorize a join, and return its content.
 
     Raise BadSignature if the verification fails. Answer with JSON: {"admit": true}, or {"admit": false, "reason": "…"}.
     docs/events.md describes all options.
     """
-    return _read_signed(body, authorization, keys)
+    return cast("JoinAuthorizationRequest", _read_signed(body, authorization, keys))
 
 
-def read_webhook(body: bytes, authorization: str, keys: Mapping[str, str]) -> dict[str, Any]:
+def read_webhook(body: bytes, authorization: str | None, keys: Mapping[str, str]) -> WebhookEvent:
     """Verify a webhook request to your server, and return its event.
 
     Raise BadSignature. `body` is the unmodified body of the request. An event can be delivered more than once, with the
     same `id`.
     """
-    return _read_signed(body, authorization, keys)
+    return cast("WebhookEvent", _read_signed(body, authorization, keys))
 
 
-def _read_signed(body: bytes, authorization: str, keys: Mapping[str, str]) -> dict[str, Any]:
+def sign_webhook(body: bytes, key_id: str, secret: str) -> dict[str, str]:
+    """Return the headers with which a node would sign `body`, for tests that post a webhook or a join question to your server."""
+    return signature_headers(sign_body(body, key_id, secret_variants(secret)[0], time.time()))
+
+
+def _read_signed(body: bytes, authorization: str | None, keys: Mapping[str, str]) -> Any:
     claims = read_token(authorization, keys)
-    digest = base64.b64encode(hashlib.sha256(body).digest()).decode()
-    if not _equals(str(claims.get("sha256")), digest):
+    if not _equals(str(claims.get("sha256")), hash_body(body)):
         raise BadSignature("the body is not the one that was signed")
-    content: dict[str, Any] = json.loads(body)
-    return content
+    return json.loads(body)
 
 
 def _equals(received: str, expected: str) -> bool:

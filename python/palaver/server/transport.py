@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import re
 import ssl
 from collections.abc import Mapping
+from contextlib import suppress
 from http.client import HTTPException
 from typing import Any, Final
 from urllib.error import HTTPError
-from urllib.parse import urljoin, urlsplit
+from urllib.parse import SplitResult, urljoin, urlsplit
 from urllib.request import BaseHandler, HTTPRedirectHandler, HTTPSHandler, ProxyHandler, Request, build_opener
 
-from palaver.net.outgoing import Proxy, RequestFailed, explain_failure, proxy_for, through
+from palaver.net.outgoing import Proxy, RequestFailed, explain_failure, port_of, proxy_for, through
 
 PROXY_STATUSES: Final = (407, 502)
 """HTTP statuses with which proxies report that a request has not reached its server."""
@@ -29,6 +31,7 @@ class Transport:
     def send(self, method: str, url: str, headers: Mapping[str, str], body: bytes | None) -> tuple[int, bytes]:
         """Return the status and the body of the response. Raise OSError if no complete response arrives."""
         for _ in range(MAX_REQUESTS):
+            split_url(url)
             request = Request(url, body, dict(headers), method=method)
             try:
                 try:
@@ -44,15 +47,23 @@ class Transport:
         return status, content
 
 
+def split_url(url: str) -> SplitResult:
+    """Return the parts of a URL. Raise RequestFailed if no request can be sent to it."""
+    with suppress(ValueError):
+        parts = urlsplit(url)
+        has_server = (parts.hostname or "").encode("idna") and port_of(parts) and "@" not in parts.netloc
+        is_encoded = (parts.path + parts.query).isascii() and not re.search(r"[\x00-\x20\x7f]", url)
+        if parts.scheme in ("http", "https") and has_server and is_encoded:
+            return parts
+    raise RequestFailed("the URL must be http[s]://host[:port], and its path must be percent-encoded")
+
+
 def redirect_target(method: str, url: str, status: int, location: str | None) -> str:
     """Return the URL at which to repeat a request, or "" if the response is final.
 
     Only GET follows redirects. urllib would repeat a POST as a GET, whose success would hide that nothing has changed.
     """
-    if method != "GET" or status not in _REDIRECT_STATUSES or not location:
-        return ""
-    target = urljoin(url, location)
-    return target if urlsplit(target).scheme in ("http", "https") else ""
+    return urljoin(url, location) if method == "GET" and status in _REDIRECT_STATUSES and location else ""
 
 
 def as_os_error(error: HTTPException) -> OSError:

@@ -15,6 +15,58 @@ else:
         from typing import TypedDict
 
 
+class VideoGrants(TypedDict):
+    """Room and grants of a token."""
+
+    room: NotRequired[str]
+    roomJoin: NotRequired[bool]
+    roomAdmin: NotRequired[bool]
+    roomList: NotRequired[bool]
+    roomCreate: NotRequired[bool]
+    roomRecord: NotRequired[bool]
+    canPublish: NotRequired[bool]
+    canPublishSources: NotRequired[
+        list[Literal["camera", "data", "microphone", "screen", "screenAudio", "screen_share", "screen_share_audio"]]
+    ]
+    canPublishData: NotRequired[bool]
+    canSubscribe: NotRequired[bool]
+    canUpdateOwnMetadata: NotRequired[bool]
+    hidden: NotRequired[bool]
+    recorder: NotRequired[bool]
+    agent: NotRequired[bool]
+    ingressAdmin: NotRequired[bool]
+    destinationRoom: NotRequired[str]
+
+
+class TokenClaims(TypedDict):
+    """Claims of a token, as docs/tokens.md describes them."""
+
+    iss: str
+    """Id of the signing key."""
+    exp: float
+    sub: NotRequired[str]
+    """Identity of the participant."""
+    aud: NotRequired[str | list[str]]
+    nbf: NotRequired[float]
+    iat: NotRequired[float]
+    orig_iat: NotRequired[float]
+    orig_exp: NotRequired[float]
+    jti: NotRequired[str]
+    name: NotRequired[str]
+    role: NotRequired[Literal["moderator", "observer", "owner", "participant", "presenter"]]
+    attributes: NotRequired[dict[str, str]]
+    metadata: NotRequired[str]
+    kind: NotRequired[str]
+    call: NotRequired[Literal["node", "p2p"]]
+    roomConfig: NotRequired[dict[str, Any]]
+    chaos: NotRequired[bool]
+    diag: NotRequired[bool]
+    sha256: NotRequired[str]
+    video: NotRequired[VideoGrants]
+    claims: NotRequired[dict[str, Any]]
+    """Private claims of the application."""
+
+
 class WebhookRoom(TypedDict):
     sid: str
     """Id of the room from its opening to its closing."""

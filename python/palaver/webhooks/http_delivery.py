@@ -11,9 +11,9 @@ from typing import Final
 
 from palaver.net.http_client import HttpClient
 from palaver.net.outgoing import RequestFailed
+from palaver.server.signature import signature_headers
 from palaver.settings import WebhookSettings
 from palaver.webhooks.delivery import MAX_CONCURRENT_REQUESTS, EventSender, MarkDone, ReadEvent
-from palaver.webhooks.signature import signature_headers
 
 EventConverter = Callable[[bytes], Sequence[bytes]]
 """Function that converts an encoded event to the webhooks that a receiver expects for it: none, one or several."""

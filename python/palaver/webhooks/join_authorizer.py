@@ -17,11 +17,11 @@ from palaver.net.outgoing import RequestFailed
 from palaver.protocol.codec import JSON
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
+from palaver.server.signature import sign, signature_headers
 from palaver.settings import AuthSettings
 from palaver.settings.groups import receiver_names
 from palaver.text.shared_secrets import secret_variants
 from palaver.webhooks.callbacks import JOIN_CALLBACK, Callback, CallbackFailed, run_callback
-from palaver.webhooks.signature import sign, signature_headers
 
 log = logging.getLogger(__name__)
 

@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from palaver.observe import Metric, counters, gauges
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation, UndeliveredEvents
+from palaver.server.signature import sign
 from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.tasks import cancel_and_wait
@@ -31,7 +32,6 @@ from palaver.webhooks.http_delivery import EventConverter, HttpEventSender, queu
 from palaver.webhooks.journal import DeliveredEvent, Journal
 from palaver.webhooks.journal_writer import JournalWriter
 from palaver.webhooks.nats_delivery import NATS_RECEIVER, NatsEventSender
-from palaver.webhooks.signature import sign
 
 log = logging.getLogger(__name__)
 

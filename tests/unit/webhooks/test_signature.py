@@ -7,7 +7,7 @@ import hashlib
 
 import jwt
 
-from palaver.webhooks.signature import LIFE_SECONDS, sign
+from palaver.server.signature import LIFE_SECONDS, sign
 
 SECRET = "a secret for tests, of more than 32 bytes"
 

@@ -6,7 +6,7 @@ import base64
 import hashlib
 from typing import Final
 
-import jwt
+from palaver.token_issuing import encode_token
 
 LIFE_SECONDS: Final = 300
 """Time for which a webhook's signature is valid before and after its creation, in seconds. Allows for clock skew."""
@@ -19,6 +19,9 @@ def signature_headers(signature: str) -> dict[str, str]:
 
 def sign(body: bytes, key_id: str, secret: str, now: float) -> str:
     """Return the value of the Authorization header. As in LiveKit, it has no scheme such as "Bearer"."""
-    digest = base64.b64encode(hashlib.sha256(body).digest()).decode()
-    payload = {"iss": key_id, "nbf": int(now) - LIFE_SECONDS, "exp": int(now) + LIFE_SECONDS, "sha256": digest}
-    return jwt.encode(payload, secret, algorithm="HS256")
+    payload = {"iss": key_id, "nbf": int(now) - LIFE_SECONDS, "exp": int(now) + LIFE_SECONDS, "sha256": hash_body(body)}
+    return encode_token(payload, secret)
+
+
+def hash_body(body: bytes) -> str:
+    return base64.b64encode(hashlib.sha256(body).digest()).decode()
