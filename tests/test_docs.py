@@ -5,6 +5,7 @@ Other tests run the programs of the documentation (harness/manual.py).
 
 from __future__ import annotations
 
+import ast
 import importlib
 import re
 from collections.abc import Iterator
@@ -16,6 +17,7 @@ import pytest
 import typer
 
 from compat.surface import PACKAGES, exported
+from palaver import core
 from palaver.cli.app import build_app
 from palaver.client import placement
 from palaver.doors.livekit.section_map import NegotiationPacer
@@ -207,6 +209,21 @@ def test_generated_documentation_is_up_to_date(page: str, name: str, generate: M
     """To mend: `make docs`."""
     _, shown, _ = generate.parts(page, name)
     assert shown == generate.GENERATED[page, name]()
+
+
+@pytest.mark.parametrize("name", ["types.py", "admin.py"])
+def test_generated_modules_of_palaver_server_are_up_to_date(name: str, generate: ModuleType) -> None:
+    """To mend: `make docs`."""
+    server_code = generate.server_code
+    shown, expected = (server_code.PACKAGE / name).read_text("utf-8"), server_code.MODULES[name]()
+    assert ast.unparse(ast.parse(shown)) == ast.unparse(ast.parse(expected))
+
+
+def test_documented_patterns_of_core_events_have_the_fields_in_their_order() -> None:
+    patterns = re.findall(r"`([A-Z]\w+)\(([a-z_, ]+)\)`", (ROOT / "docs/core.md").read_text())
+    events = [(getattr(core, name), fields) for name, fields in patterns if hasattr(core.events, name)]
+    assert events
+    assert [fields for _, fields in events] == [", ".join(event.__match_args__) for event, _ in events]
 
 
 def test_pages_show_the_current_text_of_their_examples(generate: ModuleType) -> None:
