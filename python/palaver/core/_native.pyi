@@ -27,6 +27,11 @@ threads
     one event loop: the classes that ``palaver.native`` exports, other than LoadRun and RateLimit. Using these from two threads at
     once raises RuntimeError. Long operations release the interpreter lock: batches, signatures, packets, files, simulations.
 
+payloads
+    GossipEnvelope, BroadcastBuffer and WriteAheadLog take ``bytes`` or a ``dict``, and return the type that they were given.
+    A dict is stored as JSON with 10 more bytes, so its tuples come back as lists and its keys as ``str``. A value that JSON
+    lacks, such as ``bytes``, raises TypeError.
+
 copies
     Values can be pickled and copied: NodeMetadata, Node, NodeRecord, Beat, GossipEnvelope, GossipMessage, MembershipTable,
     Merged, Opened, State, and all events and exceptions. The other classes raise TypeError with the reason.
@@ -35,7 +40,7 @@ copies
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from os import PathLike
-from typing import Any, Final, Generic, Literal, Self, TypeVar, final
+from typing import Any, Final, Generic, Literal, Self, TypeVar, final, overload
 
 from typing_extensions import disjoint_base
 
@@ -235,8 +240,9 @@ class MembershipTable:
         """Return all members as ``{id: (incarnation, status, last_heartbeat)}``, for ``merge`` on another node."""
     def get(self, node_id: str | bytes) -> Row | None:
         """Return ``(incarnation, status, last_heartbeat)`` of one member, or None if it is unknown."""
-    def merge(self, incoming: Members, *, now: float | None = None) -> Members:
-        """Merge another node's view, and return the members whose status or incarnation has advanced.
+    @overload
+    def merge(self, incoming: Members | MembershipTable, *, now: float | None = None) -> Members:
+        """Merge another table or its snapshot, and return the members whose status or incarnation has advanced.
 
         Only the returned members need to be forwarded, because they have the same effect elsewhere as ``incoming``.
         ``last_heartbeat`` becomes max(own, min(theirs, now)), which alone does not count as a change. A member may also be a list
@@ -245,6 +251,8 @@ class MembershipTable:
         Raise ArgumentError or TypeError for a malformed row, and CapacityError for more than
         ``max_members``; then no row is merged.
         """
+    @overload
+    def merge(self, *, incoming_table: Members | MembershipTable, now: float | None = None) -> Members: ...
     def update(
         self,
         node_id: str | bytes,
@@ -502,12 +510,16 @@ class BroadcastBuffer:
     @property
     def transmit_limit(self) -> int:
         """Number of times that each change is sent."""
-    def add_change(self, subject: str | bytes, data: bytes, priority: Priority = "alive") -> bool:
+    @overload
+    def add_change(self, subject: str | bytes, data: bytes | dict[Any, Any], priority: Priority = "alive") -> bool:
         """Queue ``data``, replacing a queued change of the same ``subject``: a node id, or any 16 bytes.
 
         In a full buffer, the least urgent change with the most transmissions is dropped. Return False, with nothing changed, if
         all queued changes are more urgent.
         """
+    @overload
+    def add_change(self, subject: bytes | dict[Any, Any], *, priority: Priority = "alive") -> bool:
+        """Queue a change that is its own subject, and so replaces only an equal one."""
     def add_news(self, news: bytes, self_node_id: str | bytes) -> None:
         """Queue each record of ``Merged.news`` for gossip, with a priority that depends on the reported status.
 
@@ -516,7 +528,7 @@ class BroadcastBuffer:
         A node's status, record and load report are separate changes, and separate from those of ``add_change``. Load reports have
         the priority ``application``. Raise DecodeError for malformed bytes; then nothing is queued.
         """
-    def next_batch(self, max_bytes: int = 1050) -> list[bytes]:
+    def next_batch(self, max_bytes: int = 1050) -> list[Any]:
         """Return the changes for one packet, of at most ``max_bytes`` together, and count them as sent.
 
         Up to 16 changes that do not fit are skipped in favour of smaller ones.
@@ -618,14 +630,22 @@ class KeyManager:
 class GossipEnvelope:
     """Gossip packet, signed by its sender. rust/gossip/src/envelope.rs defines the layout.
 
-    ``type`` (0 to 255) is the kind of payload. The caller defines its meaning, except for 1, a GossipMessage. ``payload`` has at
-    most 1 MiB. The packet is 144 bytes longer, and should not exceed 1,200 bytes in a datagram. Packets with another ``cluster``
-    name are rejected. ``epoch`` increases with every start of the sender and ``seq`` with every packet (0 to 2**64 - 1), so that
-    a ReplayGuard can recognize new packets. Raise ArgumentError for a longer payload.
+    ``type`` is the kind of payload: a name of up to 255 bytes, or a number from 0 to 255. The caller defines its meaning, except
+    for 1, a GossipMessage. ``payload`` has at most 1 MiB, of which a name takes its length and 11 bytes. The packet is 144 bytes
+    longer, and should not exceed 1,200 bytes in a datagram. Packets with another ``cluster`` name are rejected. ``epoch``
+    increases with every start of the sender and ``seq`` with every packet (0 to 2**64 - 1), so that a ReplayGuard can recognize
+    new packets. Raise ArgumentError for a longer name or payload.
     """
 
     def __new__(
-        cls, type: int, payload: bytes, keys: KeyManager, *, cluster: str = "", epoch: int = 0, seq: int = 0
+        cls,
+        type: str | int,
+        payload: bytes | dict[Any, Any],
+        keys: KeyManager,
+        *,
+        cluster: str = "",
+        epoch: int = 0,
+        seq: int = 0,
     ) -> GossipEnvelope: ...
     @staticmethod
     def decode(data: bytes, *, cluster: str = "", verify: bool = True) -> GossipEnvelope:
@@ -637,8 +657,11 @@ class GossipEnvelope:
     def encode(self) -> bytes: ...
     def verify(self) -> bool:
         """Return whether the signature matches the key, and the key the sender."""
-    type: Final[int]
-    payload: Final[bytes]
+    type: Final[Any]
+    """Name or number, as the sender has given it."""
+    @property
+    def payload(self) -> Any:
+        """Bytes or a new dict, as the sender has given it."""
     signature: Final[bytes]
     public_key: Final[bytes]
     sender_id: Final[str]
@@ -658,7 +681,13 @@ class GossipMessage:
     """
 
     def __new__(
-        cls, membership_snapshot: Members, keys: KeyManager, *, cluster: str = "", epoch: int = 0, seq: int = 0
+        cls,
+        membership_snapshot: Members | MembershipTable,
+        keys: KeyManager,
+        *,
+        cluster: str = "",
+        epoch: int = 0,
+        seq: int = 0,
     ) -> GossipMessage: ...
     @staticmethod
     def decode(data: bytes, *, cluster: str = "", verify: bool = True) -> GossipMessage:
@@ -1081,6 +1110,9 @@ class ProductionNode:
     def status(self) -> Status:
         """Status of this node in its own view: alive, left or banned."""
     @property
+    def last_heartbeat(self) -> float:
+        """Latest time at which this node has run, such as in ``heartbeat``."""
+    @property
     def membership(self) -> NodeMembership:
         """A new dict ``{id: (incarnation, status, last_heartbeat)}`` that also works as a MembershipTable."""
     @property
@@ -1097,6 +1129,7 @@ class ProductionNode:
         self,
         status: Status | None = None,
         *,
+        new_status: Status | None = None,
         load: int | None = None,
         sessions: int | None = None,
         draining: bool | None = None,
@@ -1105,16 +1138,20 @@ class ProductionNode:
         """Change this node's state and return its status. Arguments that are None change nothing.
 
         ``status="left"`` starts a graceful leave. The caller must transport packets until the event ``Stopped``. Raise
-        ArgumentError for a status that only other nodes can assign, and StoppedError after the end.
+        ArgumentError for a status that only other nodes can assign, and StoppedError after the end. ``new_status`` is another
+        name for ``status``.
         """
     def join(self, addresses: Sequence[str], *, now: float | None = None) -> None:
         """Contact the ``IP:PORT`` of seeds until one answers."""
+    @overload
     def gossip_to(self, other: ProductionNode, *, now: float | None = None) -> bool:
         """Exchange the complete views with a node of the same process, like a bulk sync. Return whether a view has changed.
 
         Signatures, admission and cluster are checked as usual, and queued packets between the two nodes are delivered. Raise
         StoppedError if one of them has left or was banned.
         """
+    @overload
+    def gossip_to(self, *, other_node: ProductionNode, now: float | None = None) -> bool: ...
     def gossip_message(self) -> GossipMessage:
         """Return ``membership.snapshot()`` as a message that this node has signed, for ``receive_gossip`` of another node."""
     def send_gossip(self, *, now: float | None = None) -> list[tuple[str, bytes, bool]]:
@@ -1181,7 +1218,7 @@ class NodeTable:
     def difference(self, buckets: bytes) -> bytes: ...
     def record(self, node_id: str | bytes) -> NodeRecord | None: ...
     def beat(self, node_id: str | bytes) -> Beat | None: ...
-    def merge(self, incoming: Members, *, now: float | None = None) -> Members: ...
+    def merge(self, incoming: Members | MembershipTable, *, now: float | None = None) -> Members: ...
     def merge_bytes(self, data: bytes, *, now: float | None = None) -> Merged: ...
     def update(
         self,
@@ -1240,14 +1277,14 @@ class WriteAheadLog:
     @property
     def is_synced(self) -> bool:
         """Whether all changes have been forced to disk."""
-    def append(self, change: bytes, *, kind: int = 0) -> int:
+    def append(self, change: bytes | dict[Any, Any], *, kind: int = 0) -> int:
         """Write one change and return its number. The caller defines the meaning of ``kind`` (0 to 255)."""
-    def append_many(self, changes: Sequence[bytes], *, kind: int = 0) -> None:
+    def append_many(self, changes: Sequence[bytes | dict[Any, Any]], *, kind: int = 0) -> None:
         """Write all changes or none, with one system call and at most one fsync.
 
         Raise ArgumentError for more than 64 MiB in total, counting 17 additional bytes per change.
         """
-    def replay(self) -> list[tuple[int, int, bytes]]:
+    def replay(self) -> list[tuple[int, int, Any]]:
         """Return all changes in order as ``(seq, kind, change)``."""
     def sync(self) -> None:
         """Force all changes to disk. Other threads can append meanwhile."""
@@ -1270,13 +1307,16 @@ class StateStore:
     raises BlockingIOError otherwise.
     """
 
-    def __new__(cls, directory: str | PathLike[str]) -> StateStore: ...
+    def __new__(
+        cls, directory: str | PathLike[str], table: MembershipTable | NodeMembership | None = None
+    ) -> StateStore: ...
     directory: Final[str]
-    def save_membership(self, table: MembershipTable | NodeMembership, *, seq: int = 0) -> None:
+    def save_membership(self, table: MembershipTable | NodeMembership | None = None, *, seq: int = 0) -> None:
         """Save the membership durably: new file, fsync, rename, fsync of the directory. The previous version is kept.
 
         If the disk is full or fails before the rename, both saved versions are unchanged. ``seq`` is the number of the last
-        WriteAheadLog change in the table. ``reset`` the log afterwards.
+        WriteAheadLog change in the table. ``reset`` the log afterwards. ``table`` defaults to the constructor's; raise TypeError
+        if there is none.
         """
     def load_state(self) -> State | None:
         """Return the saved membership, or the previous version if the last one is damaged, or None if there is neither.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, NoReturn
 
-from palaver.core._native import Beat, Merged, NodeRecord, NodeTable, ProductionNode
+from palaver.core._native import Beat, MembershipTable, Merged, NodeRecord, NodeTable, ProductionNode
 from palaver.core.errors import ArgumentError
 from palaver.core.metrics_tracker import MetricsTracker as MetricsTracker
 from palaver.core.types import Members, Row
@@ -67,15 +67,25 @@ class NodeMembership(dict[str, Row]):
     def beat(self, node_id: str | bytes) -> Beat | None:
         return self._table.beat(node_id)
 
-    def merge(self, incoming: Members, *, now: float | None = None) -> Members:
+    def merge(
+        self,
+        incoming: Members | MembershipTable | None = None,
+        *,
+        incoming_table: Members | MembershipTable | None = None,
+        now: float | None = None,
+    ) -> Members:
         """Merge another view into the node's, and return the changed members. Heartbeat times are not merged.
 
         A new member, a new incarnation, a departure and a ban need signed records, which the `membership` of another node and its
         `snapshot` contain. A failure without a certificate becomes the node's own verdict until the member answers a probe, and
         the node refutes its own failure. Raise ArgumentError with the cause for a row that can have no effect; then no row is
-        merged. Raise SignatureError for a forged record, and StoppedError after the node has stopped.
+        merged. Raise SignatureError for a forged record, and StoppedError after the node has stopped. `incoming_table` is
+        another name for `incoming`.
         """
-        changed = self._table.merge(incoming, now=now)
+        view = incoming_table if incoming is None else incoming
+        if view is None or (incoming is not None and incoming_table is not None):
+            raise TypeError("pass either incoming or incoming_table; nothing was changed")
+        changed = self._table.merge(view, now=now)
         self._refresh()
         return changed
 

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from itertools import count
+from typing import Any
 from weakref import WeakValueDictionary
 
+from palaver.core.payloads import encode_payload
 from palaver.gossip.transport import Inbox
 
 
@@ -46,10 +48,11 @@ class MemoryTransport:
     def remove_peer(self, node_id: str) -> None:
         self.inbox.remove(node_id)
 
-    async def send(self, to_node_id: str, payload: bytes) -> None:
-        self._network.deliver(self.address, self.inbox.address_for(to_node_id, payload), bytes(payload))
+    async def send(self, to_node_id: str, payload: bytes | dict[Any, Any]) -> None:
+        data = encode_payload(payload)
+        self._network.deliver(self.address, self.inbox.address_for(to_node_id, data), data)
 
-    async def receive(self, from_node_id: str) -> bytes:
+    async def receive(self, from_node_id: str) -> Any:
         return await self.inbox.get(from_node_id)
 
     async def close(self) -> None:

@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from dataclasses import dataclass, field
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
+from palaver.core.payloads import decode_payload
 from palaver.errors import PalaverError
 
 MAX_PAYLOAD_BYTES: Final = 1_200
@@ -35,11 +36,15 @@ class Transport(Protocol):
     def remove_peer(self, node_id: str) -> None:
         """Remove a peer and its queued payloads. Pending calls of `receive` for it raise TransportError."""
 
-    async def send(self, to_node_id: str, payload: bytes) -> None:
-        """Send a payload. Raises TransportError for an unknown node, an invalid size, or a closed transport."""
+    async def send(self, to_node_id: str, payload: bytes | dict[Any, Any]) -> None:
+        """Send bytes, or a dict as JSON.
 
-    async def receive(self, from_node_id: str) -> bytes:
-        """Return the next payload from a node, in order of arrival. Raises TransportError like `send`."""
+        Raises TransportError for an unknown node, an invalid size or a closed transport, and TypeError for a value that JSON
+        lacks.
+        """
+
+    async def receive(self, from_node_id: str) -> Any:
+        """Return the next payload from a node, as the bytes or dict that was sent. Raises TransportError like `send`."""
 
     async def close(self) -> None:
         """Close the transport. Further calls have no effect."""
@@ -91,11 +96,11 @@ class Inbox:
         peer.arrived.set()
         return node_id
 
-    async def get(self, node_id: str) -> bytes:
+    async def get(self, node_id: str) -> Any:
         while True:
             peer = self._peer(node_id)
             if peer.queue:
-                return peer.queue.popleft()
+                return decode_payload(peer.queue.popleft())
             peer.arrived.clear()
             await peer.arrived.wait()
 

@@ -7,8 +7,9 @@ import errno
 import socket as sockets
 from contextlib import suppress
 from socket import AF_INET, AF_INET6, IPPROTO_IP, IPPROTO_IPV6, SOCK_DGRAM, inet_ntop, inet_pton
-from typing import Final
+from typing import Any, Final
 
+from palaver.core.payloads import encode_payload
 from palaver.gossip.bootstrap import check_address
 from palaver.gossip.transport import MAX_PAYLOAD_BYTES, Inbox, TransportError
 from palaver.net.platform import IP_PKTINFO, IPV6_RECVPKTINFO
@@ -93,13 +94,14 @@ class UdpTransport:
         self.inbox.remove(node_id)
         self._sources.pop(node_id, None)
 
-    async def send(self, to_node_id: str, payload: bytes) -> None:
-        address = self.inbox.address_for(to_node_id, payload)
+    async def send(self, to_node_id: str, payload: bytes | dict[Any, Any]) -> None:
+        data = encode_payload(payload)
+        address = self.inbox.address_for(to_node_id, data)
         source = self._sources.get(to_node_id)
         with suppress(OSError):  # the datagram is lost if the buffer is full or the network is down
-            self._socket.sendmsg([payload], [source] if source is not None else [], 0, address)
+            self._socket.sendmsg([data], [source] if source is not None else [], 0, address)
 
-    async def receive(self, from_node_id: str) -> bytes:
+    async def receive(self, from_node_id: str) -> Any:
         return await self.inbox.get(from_node_id)
 
     async def close(self) -> None:

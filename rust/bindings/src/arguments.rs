@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use palaver_gossip::Error;
 use pyo3::PyClass;
-use pyo3::exceptions::PyUnicodeEncodeError;
+use pyo3::exceptions::{PyTypeError, PyUnicodeEncodeError};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::pyclass::boolean_struct::True;
@@ -76,6 +76,22 @@ impl<'py> FromPyObject<'_, 'py> for PathArgument {
             }
         })
     }
+}
+
+/// Return the value of an optional argument that has two names. Raise TypeError if both were given.
+pub(crate) fn at_most_one<T>(values: [Option<T>; 2], [name, alias]: [&str; 2]) -> PyResult<Option<T>> {
+    match values {
+        [Some(_), Some(_)] => {
+            Err(PyTypeError::new_err(format!("pass {name} or {alias}, not both; nothing was changed")))
+        }
+        [value, None] | [None, value] => Ok(value),
+    }
+}
+
+/// Return the value of a required argument that has two names. Raise TypeError unless exactly one was given.
+pub(crate) fn exactly_one<T>(values: [Option<T>; 2], names: [&str; 2]) -> PyResult<T> {
+    at_most_one(values, names)?
+        .ok_or_else(|| PyTypeError::new_err(format!("the argument {} is missing; nothing was changed", names[1])))
 }
 
 pub(crate) fn boolean(given: &Bound<'_, PyAny>) -> PyResult<bool> {

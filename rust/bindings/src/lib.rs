@@ -14,6 +14,7 @@ mod lock;
 #[cfg(feature = "media")]
 mod media;
 mod names;
+mod payload;
 mod pickling;
 mod signaling;
 mod tls;

@@ -16,6 +16,7 @@ from palaver.core import (
     PairwiseLinks,
     ProductionNode,
     ReplayGuard,
+    StateStore,
 )
 
 KEYS = KeyManager(bytes(32))
@@ -66,3 +67,24 @@ def test_gossip_core_refuses_a_time_argument_that_is_not_a_finite_number() -> No
         ClusterDriver(KEYS).leave(-(10**400))
     with pytest.raises(TypeError, match="this must be a number, not str; nothing was changed"):
         MembershipTable("a").update("b", now="now")  # type: ignore[arg-type]
+
+
+def test_argument_with_two_names_must_be_given_once() -> None:
+    node, table = ProductionNode(), MembershipTable("a")
+    for call in (
+        table.merge,
+        node.membership.merge,
+        node.gossip_to,
+        lambda: table.merge({}, incoming_table={}),
+        lambda: node.membership.merge({}, incoming_table={}),
+        lambda: node.gossip_to(node, other_node=node),
+        lambda: node.update_status("left", new_status="alive"),
+    ):
+        with pytest.raises(TypeError, match=r"(incoming_table|other_node|new_status).*nothing was changed"):
+            call()
+    assert node.status == "alive"
+
+
+def test_state_store_without_a_table_cannot_save(tmp_path) -> None:
+    with StateStore(tmp_path) as store, pytest.raises(TypeError, match="pass a table"):
+        store.save_membership()

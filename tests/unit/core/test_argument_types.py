@@ -152,7 +152,7 @@ def called(argument: Argument, value: Any, tmp_path: Path) -> Callable[[], objec
     """The call with this value, and good ones for what it cannot go without."""
     owner, call, name, _ = argument
     wanted = parameters(call)
-    needed = required(call) | ({"from_address"} & wanted.keys())  # optional only for a GossipMessage
+    needed = required(call) | ({"from_address", "table"} & wanted.keys())  # optional only in some calls
     given = {other: good(wanted[other], tmp_path) for other in needed} | {name: value}
     by_place = [given.pop(one.arg) for one in call.args.posonlyargs if one.arg in given]
     if call.name == "__new__" or not owner:

@@ -1,7 +1,7 @@
 //! Python class for the queue of membership changes that gossip still has to spread.
 
 use palaver_gossip as gossip;
-use palaver_gossip::{ChangeKey, Priority};
+use palaver_gossip::{ChangeKey, MessageId, NodeId, Priority};
 use palaver_toolkit as toolkit;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString};
@@ -12,6 +12,7 @@ use crate::error::{CoreException, CoreResult};
 use crate::integers;
 use crate::lock::GilAwareMutex;
 use crate::names::IdArgument;
+use crate::payload::{self, PayloadArgument};
 
 struct PriorityArgument(Priority);
 
@@ -58,18 +59,24 @@ impl BroadcastBuffer {
     }
 
     #[pyo3(
-        signature = (subject, data, priority = PriorityArgument(Priority::Alive)),
-        text_signature = "($self, subject, data, priority='alive')"
+        signature = (subject, data = None, priority = PriorityArgument(Priority::Alive)),
+        text_signature = "($self, subject, data=..., priority='alive')"
     )]
     fn add_change(
         &self,
         py: Python<'_>,
-        subject: IdArgument,
-        data: BytesArgument,
+        subject: &Bound<'_, PyAny>,
+        data: Option<PayloadArgument>,
         priority: PriorityArgument,
     ) -> CoreResult<bool> {
-        let key = ChangeKey::of_application(subject.0);
-        Ok(self.0.lock(py).add_change(key, priority.0, &data)?)
+        let (subject, data) = match data {
+            Some(data) => (subject.extract::<IdArgument>()?.0, data),
+            None => {
+                let change: PayloadArgument = subject.extract()?; // the only argument is the change, and its hash the subject
+                (NodeId::from_bytes(*MessageId::of(&change).as_bytes()), change)
+            }
+        };
+        Ok(self.0.lock(py).add_change(ChangeKey::of_application(subject), priority.0, &data)?)
     }
 
     fn add_news(&self, py: Python<'_>, news: BytesArgument, self_node_id: IdArgument) -> CoreResult<()> {
@@ -81,11 +88,12 @@ impl BroadcastBuffer {
         &self,
         py: Python<'py>,
         max_bytes: Option<&Bound<'py, PyAny>>,
-    ) -> CoreResult<Vec<Bound<'py, PyBytes>>> {
+    ) -> CoreResult<Vec<Bound<'py, PyAny>>> {
         let room = count_or(gossip::BroadcastBuffer::MAX_CHANGE, max_bytes, "bytes")?;
         let mut changes = Vec::new();
         self.0.lock(py).next_batch(room, |bytes| changes.push(PyBytes::new(py, bytes)));
-        Ok(changes)
+        // After the lock is released, because decoding a dict runs Python code.
+        Ok(changes.into_iter().map(payload::decode).collect::<PyResult<_>>()?)
     }
 
     fn withdraw(&self, py: Python<'_>, subject: IdArgument) -> bool {

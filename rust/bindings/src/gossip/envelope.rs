@@ -2,16 +2,47 @@
 
 use palaver_gossip as gossip;
 use palaver_gossip::{ClusterTag, Error, PacketHeader};
+use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
-use pyo3::types::{PyString, PyType};
+use pyo3::types::{PyBytes, PyString, PyType};
 
 use crate::arguments::{BytesArgument, NativeObjectArgument, boolean};
-use crate::convert::TextArgument;
-use crate::error::CoreResult;
+use crate::convert::{TextArgument, text, with_rule};
+use crate::error::{ArgumentError, CoreException, CoreResult};
 use crate::gossip::keys::KeyManager;
 use crate::integers;
 use crate::names::id_text;
+use crate::payload::{self, MARKER, PayloadArgument};
 use crate::pickling::{Reduced, by_restore};
+
+/// Type number of packets whose type is a name. Their body is [`MARKER`], [`NAME_TAG`], the name's length in one byte, the name and the
+/// payload. No encoded payload begins like this, so programs can still use the number.
+const NAMED_KIND: u8 = 0;
+/// Byte after [`MARKER`] that announces the name of a type.
+const NAME_TAG: u8 = b't';
+
+/// Type of an envelope as an argument, a number or a name.
+struct TypeArgument {
+    kind: u8,
+    /// Bytes that precede the payload. Empty for a number.
+    prefix: Vec<u8>,
+}
+
+impl<'py> FromPyObject<'_, 'py> for TypeArgument {
+    type Error = CoreException;
+
+    fn extract(object: Borrowed<'_, 'py, PyAny>) -> CoreResult<Self> {
+        if !object.is_instance_of::<PyString>() {
+            let kind =
+                integers::type_(&object).map_err(|error| with_rule(error, "a type is a str or an int", &object))?;
+            return Ok(Self { kind, prefix: Vec::new() });
+        }
+        let name = text(object)?.as_bytes();
+        let length = u8::try_from(name.len())
+            .map_err(|_| ArgumentError::new_err("the name of a type has at most 255 bytes; nothing was changed"))?;
+        Ok(Self { kind: NAMED_KIND, prefix: [MARKER, &[NAME_TAG, length], name].concat() })
+    }
+}
 
 /// Gossip packet, signed by its sender.
 #[pyclass(frozen, eq, module = "palaver.core")]
@@ -22,22 +53,40 @@ pub(crate) struct GossipEnvelope {
     pub(crate) cluster: String,
 }
 
+impl GossipEnvelope {
+    /// Return the name of the type and the encoded payload, or None if the type is a number.
+    fn split_name(&self) -> Option<(&str, &[u8])> {
+        let (NAMED_KIND, [NAME_TAG, length, rest @ ..]) =
+            (self.envelope.header().kind, self.envelope.payload().strip_prefix(MARKER)?)
+        else {
+            return None;
+        };
+        let (name, payload) = rest.split_at_checked(usize::from(*length))?;
+        Some((std::str::from_utf8(name).ok()?, payload))
+    }
+
+    fn encoded_payload(&self) -> &[u8] {
+        self.split_name().map_or(self.envelope.payload(), |(_, payload)| payload)
+    }
+}
+
 #[pymethods]
 impl GossipEnvelope {
     #[new]
     #[pyo3(signature = (r#type, payload, keys, *, cluster = TextArgument(""), epoch = 0, seq = 0), text_signature = "(type, payload, keys, *, cluster='', epoch=0, seq=0)")]
     fn new(
         py: Python<'_>,
-        #[pyo3(from_py_with = integers::type_)] r#type: u8,
-        payload: BytesArgument,
+        r#type: TypeArgument,
+        payload: PayloadArgument,
         keys: NativeObjectArgument<'_, KeyManager>,
         cluster: TextArgument<'_>,
         #[pyo3(from_py_with = integers::epoch)] epoch: u64,
         #[pyo3(from_py_with = integers::seq)] seq: u64,
     ) -> CoreResult<Self> {
-        let header = PacketHeader { kind: r#type, cluster: ClusterTag::of(cluster.0), epoch, seq };
+        let header = PacketHeader { kind: r#type.kind, cluster: ClusterTag::of(cluster.0), epoch, seq };
         let keys = keys.keys(py);
-        let sealed = py.detach(|| gossip::GossipEnvelope::seal(&keys, header, &payload));
+        let named = (!r#type.prefix.is_empty()).then(|| [&r#type.prefix[..], &payload[..]].concat());
+        let sealed = py.detach(|| gossip::GossipEnvelope::seal(&keys, header, named.as_deref().unwrap_or(&payload)));
         Ok(Self { envelope: sealed?, cluster: cluster.0.to_owned() })
     }
 
@@ -65,13 +114,16 @@ impl GossipEnvelope {
     }
 
     #[getter]
-    fn r#type(&self) -> u8 {
-        self.envelope.header().kind
+    fn r#type<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        match self.split_name() {
+            Some((name, _)) => name.into_bound_py_any(py),
+            None => self.envelope.header().kind.into_bound_py_any(py),
+        }
     }
 
     #[getter]
-    fn payload(&self) -> &[u8] {
-        self.envelope.payload()
+    fn payload<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        payload::decode(PyBytes::new(py, self.encoded_payload()))
     }
 
     #[getter]
@@ -110,11 +162,9 @@ impl GossipEnvelope {
     }
 
     fn __repr__(&self) -> String {
-        let (header, size) = (self.envelope.header(), self.envelope.payload().len());
+        let (header, size) = (self.envelope.header(), self.encoded_payload().len());
+        let kind = self.split_name().map_or_else(|| header.kind.to_string(), |(name, _)| format!("{name:?}"));
         let sender = self.envelope.sender().to_string();
-        format!(
-            "GossipEnvelope(type={}, {size} bytes from {sender:?}, epoch={}, seq={})",
-            header.kind, header.epoch, header.seq
-        )
+        format!("GossipEnvelope(type={kind}, {size} bytes from {sender:?}, epoch={}, seq={})", header.epoch, header.seq)
     }
 }

@@ -7,14 +7,30 @@ use palaver_gossip::{MemberEntry, Status, Time};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString, PyType};
 
-use crate::arguments::{BorrowedBytesArgument, BytesArgument};
-use crate::convert::{self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, count_or, row, seconds};
+use crate::arguments::{BorrowedBytesArgument, BytesArgument, exactly_one};
+use crate::convert::{
+    self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, count_or, row, seconds, with_rule,
+};
 use crate::error::CoreResult;
 use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
 use crate::lock::GilAwareMutex;
 use crate::names::{IdArgument, NodeIdWithName, id_text};
 use crate::pickling::{Reduced, by_restore};
+
+/// Argument that is a dict of members, or a MembershipTable, which stands for its snapshot.
+pub(crate) struct MembersArgument<'py>(pub(crate) DictItems<'py>);
+
+impl<'py> FromPyObject<'_, 'py> for MembersArgument<'py> {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
+        object.extract().map(Self).or_else(|error| match object.cast::<MembershipTable>() {
+            Ok(table) => table.get().snapshot(object.py())?.extract().map(Self),
+            Err(_) => Err(with_rule(error, "this must be a dict or a MembershipTable", &object)),
+        })
+    }
+}
 
 /// One node's view of the cluster, as a join-semilattice: gossip may arrive in any order, repeatedly, or in pieces.
 #[pyclass(frozen, module = "palaver.core")]
@@ -69,13 +85,15 @@ impl MembershipTable {
         found.map(|entry| row(py, &entry))
     }
 
-    #[pyo3(signature = (incoming, *, now = None))]
+    #[pyo3(signature = (incoming = None, *, incoming_table = None, now = None), text_signature = "($self, incoming=..., *, incoming_table=..., now=None)")]
     fn merge<'py>(
         &self,
         py: Python<'py>,
-        incoming: DictItems<'py>,
+        incoming: Option<MembersArgument<'py>>,
+        incoming_table: Option<MembersArgument<'py>>,
         now: Option<NumberArgument>,
     ) -> CoreResult<Bound<'py, PyDict>> {
+        let MembersArgument(incoming) = exactly_one([incoming, incoming_table], ["incoming", "incoming_table"])?;
         let ((entries, names), now) = (convert::entries(&incoming)?, self.time_of_change(py, now)?);
         self.table.lock(py).check_capacity(&entries)?; // first, because rejected ids must not be remembered
         names.iter().try_for_each(|id| id.keep(py))?;

@@ -6,6 +6,7 @@ use palaver_durable::{StateDirectory, StorageError};
 use palaver_fork::ForkAwareMutex;
 use palaver_gossip as gossip;
 use palaver_gossip::SavedState;
+use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyType;
 
@@ -24,6 +25,8 @@ pub(crate) struct StateStore {
     /// Path as given by the caller.
     #[pyo3(get)]
     directory: String,
+    /// Table that `save_membership` saves by default.
+    table: Option<Py<PyAny>>,
 }
 
 impl StateStore {
@@ -43,19 +46,26 @@ impl StateStore {
 #[pymethods]
 impl StateStore {
     #[new]
-    fn new(py: Python<'_>, directory: PathArgument) -> CoreResult<Self> {
+    #[pyo3(signature = (directory, table = None))]
+    fn new(py: Python<'_>, directory: PathArgument, table: Option<Bound<'_, PyAny>>) -> CoreResult<Self> {
+        if let Some(table) = table.as_ref().filter(|table| NodeTable::of(table).is_none()) {
+            table.extract::<NativeObjectArgument<'_, MembershipTable>>()?;
+        }
         let given = directory.0.display().to_string();
         let store = py.detach(|| StateDirectory::open(directory.0))?;
-        Ok(Self { store: ForkAwareMutex::new(store), directory: given })
+        Ok(Self { store: ForkAwareMutex::new(store), directory: given, table: table.map(Bound::unbind) })
     }
 
-    #[pyo3(signature = (table, *, seq = 0))]
-    fn save_membership(
+    #[pyo3(signature = (table = None, *, seq = 0))]
+    fn save_membership<'py>(
         &self,
-        py: Python<'_>,
-        table: &Bound<'_, PyAny>,
+        py: Python<'py>,
+        table: Option<&Bound<'py, PyAny>>,
         #[pyo3(from_py_with = integers::seq)] seq: u64,
     ) -> CoreResult<()> {
+        let table = table.or_else(|| self.table.as_ref().map(|table| table.bind(py))).ok_or_else(|| {
+            PyTypeError::new_err("pass a table to save_membership or to StateStore; nothing was changed")
+        })?;
         // The store comes first, because a forked child may never get the table's lock.
         py.detach(|| self.lock_for_writing().map(drop))?;
         let snapshot = if let Some(table) = NodeTable::of(table) {

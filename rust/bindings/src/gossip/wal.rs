@@ -7,11 +7,12 @@ use palaver_gossip::replay;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
-use crate::arguments::{BytesArgument, PathArgument};
+use crate::arguments::PathArgument;
 use crate::convert::{NumberArgument, TextArgument, random, seconds};
 use crate::error::{ArgumentError, CoreResult};
 use crate::integers;
 use crate::listed::ListArgument;
+use crate::payload::{self, PayloadArgument};
 
 /// Write-ahead log: `append` before acknowledging a change, `replay` after a crash.
 #[pyclass(frozen, module = "palaver.core")]
@@ -68,7 +69,7 @@ impl WriteAheadLog {
     fn append(
         &self,
         py: Python<'_>,
-        change: BytesArgument,
+        change: PayloadArgument,
         #[pyo3(from_py_with = integers::kind)] kind: u8,
     ) -> CoreResult<u64> {
         Ok(py.detach(|| self.log.with(|log| log.append(&[&*change], kind)))?)
@@ -78,17 +79,20 @@ impl WriteAheadLog {
     fn append_many(
         &self,
         py: Python<'_>,
-        changes: ListArgument<BytesArgument>,
+        changes: ListArgument<PayloadArgument>,
         #[pyo3(from_py_with = integers::kind)] kind: u8,
     ) -> CoreResult<()> {
         py.detach(|| self.log.with(|log| log.append(&changes.0, kind)))?;
         Ok(())
     }
 
-    fn replay<'py>(&self, py: Python<'py>) -> CoreResult<Vec<(u64, u8, Bound<'py, PyBytes>)>> {
+    fn replay<'py>(&self, py: Python<'py>) -> CoreResult<Vec<(u64, u8, Bound<'py, PyAny>)>> {
         let bytes = py.detach(|| self.log.with(|log| log.read()))?;
         let read = replay(&bytes)?;
-        Ok(read.frames.iter().map(|frame| (frame.seq, frame.kind, PyBytes::new(py, frame.change))).collect())
+        read.frames
+            .iter()
+            .map(|frame| Ok((frame.seq, frame.kind, payload::decode(PyBytes::new(py, frame.change))?)))
+            .collect()
     }
 
     fn sync(&self, py: Python<'_>) -> CoreResult<()> {

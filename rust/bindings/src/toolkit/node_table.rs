@@ -11,7 +11,7 @@ use crate::arguments::{BorrowedBytesArgument, BytesArgument};
 use crate::convert::{self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, seconds, status_text};
 use crate::error::{ArgumentError, CoreException, CoreResult, SignatureError};
 use crate::exit;
-use crate::gossip::membership::Merged;
+use crate::gossip::membership::{MembersArgument, Merged};
 use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
 use crate::names::{IdArgument, id_text};
@@ -48,7 +48,7 @@ pub(crate) fn signed_members<'py>(
     node_view(py, "signed_members", (convert::members(py, rows)?, cluster, records))
 }
 
-/// Dict of members as an argument.
+/// Dict of members or MembershipTable as an argument.
 pub(crate) struct ViewArgument<'py> {
     pub(crate) items: DictItems<'py>,
     /// Cluster name and signed records, if the dict comes from a node.
@@ -59,7 +59,7 @@ impl<'py> FromPyObject<'_, 'py> for ViewArgument<'py> {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> PyResult<Self> {
-        let (py, items) = (object.py(), object.extract()?);
+        let (py, MembersArgument(items)) = (object.py(), object.extract()?);
         let proof = if object.is_exact_instance_of::<PyDict>() {
             None
         } else if let Some(table) = NodeTable::of(&object) {

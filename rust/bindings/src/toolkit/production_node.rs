@@ -10,7 +10,9 @@ use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::arguments::{BorrowedBytesArgument, BytesArgument, NativeObjectArgument, boolean, optional_boolean};
+use crate::arguments::{
+    BorrowedBytesArgument, BytesArgument, NativeObjectArgument, at_most_one, boolean, exactly_one, optional_boolean,
+};
 use crate::convert::{
     self, DictItems, NumberArgument, StatusArgument, TextArgument, random, seconds, status_text, wall_clock, wrong_type,
 };
@@ -196,6 +198,11 @@ impl ProductionNode {
     }
 
     #[getter]
+    fn last_heartbeat(&self, py: Python<'_>) -> f64 {
+        self.query(py, |engine| engine.member(&engine.id())).map_or(0.0, |member| member.last_heartbeat.seconds())
+    }
+
+    #[getter]
     fn membership(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
         node_view(slf.py(), "node_membership", (NodeTable(slf.unbind()),))
     }
@@ -219,16 +226,19 @@ impl ProductionNode {
         self.query(py, |engine| engine.member(&node_id.0)).map(|member| events::member(py, &member)).transpose()
     }
 
-    #[pyo3(signature = (status = None, *, load = None, sessions = None, draining = None, now = None))]
+    #[pyo3(signature = (status = None, *, new_status = None, load = None, sessions = None, draining = None, now = None))]
+    #[expect(clippy::too_many_arguments, reason = "by name in Python")]
     fn update_status<'py>(
         &self,
         py: Python<'py>,
         status: Option<StatusArgument>,
+        new_status: Option<StatusArgument>,
         #[pyo3(from_py_with = integers::maybe_load)] load: Option<u16>,
         #[pyo3(from_py_with = integers::maybe_sessions)] sessions: Option<u32>,
         #[pyo3(from_py_with = optional_boolean)] draining: Option<bool>,
         now: Option<NumberArgument>,
     ) -> CoreResult<Bound<'py, PyString>> {
+        let status = at_most_one([status, new_status], ["status", "new_status"])?;
         let update = LocalMemberUpdate { status: status.map(|given| given.0), load, sessions, draining };
         self.with_node(py, now, |local, now| local.update(update, now))?;
         Ok(self.status(py))
@@ -239,13 +249,15 @@ impl ProductionNode {
         self.command(py, now, Command::Join(self::addresses(addresses)))
     }
 
-    #[pyo3(signature = (other, *, now = None))]
+    #[pyo3(signature = (other = None, *, other_node = None, now = None), text_signature = "($self, other=..., *, other_node=..., now=None)")]
     fn gossip_to(
         &self,
         py: Python<'_>,
-        other: NativeObjectArgument<'_, Self>,
+        other: Option<NativeObjectArgument<'_, Self>>,
+        other_node: Option<NativeObjectArgument<'_, Self>>,
         now: Option<NumberArgument>,
     ) -> CoreResult<bool> {
+        let other = exactly_one([other, other_node], ["other", "other_node"])?;
         let now = convert::now(py, now)?;
         for node in [self, &*other] {
             node.run(py, Some(NumberArgument(now.seconds())), |_, _| ())?; // after a fork, this restarts the engine
