@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, overload
 
 if TYPE_CHECKING:
     from palaver.core.gossip_summary import GossipSummary
@@ -38,6 +38,8 @@ class MetricsTracker:
     def __init__(self, max_nodes: int = MAX_NODES) -> None:
         self._max = max_nodes
         self._gossip: dict[str, int] = {}
+        self._counted_twice: dict[str, int] = {}
+        """Number of exchanges that are also in the count of their sender, by the receiver's node id."""
         self._heartbeats: dict[str, HeartbeatStats] = {}
         self._suspicions: dict[str, int] = {}
         self._untracked = 0
@@ -62,9 +64,36 @@ class MetricsTracker:
         """Number of times that each cluster member was suspected of having failed, by node id."""
         return self._suspicions
 
-    def record_gossip(self, node_id: str, count: int = 1) -> None:
-        if self._has_room_for(self._gossip, node_id):
+    @overload
+    def record_gossip(self, sender_id: str, receiver_id: str) -> None: ...
+    @overload
+    def record_gossip(self, node_id: str, count: int = 1) -> None: ...
+    def record_gossip(  # type: ignore[misc]
+        self,
+        node_id: str | None = None,
+        count: int | str = 1,
+        *,
+        sender_id: str | None = None,
+        receiver_id: str | None = None,
+    ) -> None:
+        """Record one exchange from `sender_id` to `receiver_id`, or `count` exchanges of the local node with `node_id`.
+
+        An exchange counts for both of its nodes in `gossip_counts`, and once in the summary.
+        """
+        if isinstance(count, str) and receiver_id is None:
+            receiver_id = count
+            count = 1
+        if node_id is None:
+            node_id, sender_id = sender_id, None
+        if node_id is None or sender_id is not None or isinstance(count, str):
+            raise TypeError("record_gossip takes sender_id and receiver_id, or node_id and count")
+        is_counted = self._has_room_for(self._gossip, node_id)
+        if is_counted:
             self._gossip[node_id] = self._gossip.get(node_id, 0) + count
+        if receiver_id is not None and receiver_id != node_id and self._has_room_for(self._gossip, receiver_id):
+            self._gossip[receiver_id] = self._gossip.get(receiver_id, 0) + count
+            if is_counted:
+                self._counted_twice[receiver_id] = self._counted_twice.get(receiver_id, 0) + count
 
     def record_heartbeat(self, node_id: str, now: float | None = None) -> None:
         """Record a heartbeat at `now`, by default `time.monotonic()`. Has no effect unless `now` is after the last one."""
@@ -87,7 +116,7 @@ class MetricsTracker:
             self._suspicions[node_id] = self._suspicions.get(node_id, 0) + 1
 
     def forget(self, node_id: str) -> None:
-        for counts in (self._gossip, self._heartbeats, self._suspicions):
+        for counts in (self._gossip, self._counted_twice, self._heartbeats, self._suspicions):
             counts.pop(node_id, None)
 
     def get_summary(self) -> GossipSummary:
@@ -96,7 +125,7 @@ class MetricsTracker:
 
         worst = sorted(self._suspicions.items(), key=lambda item: (-item[1], item[0]))[:5]
         return GossipSummary(
-            gossips=sum(self._gossip.values()),
+            gossips=sum(self._gossip.values()) - sum(self._counted_twice.values()),
             heartbeats=sum(stats.count for stats in self._heartbeats.values()),
             suspicions=sum(self._suspicions.values()),
             nodes=len(self._gossip.keys() | self._heartbeats.keys() | self._suspicions.keys()),

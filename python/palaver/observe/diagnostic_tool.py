@@ -45,8 +45,8 @@ class DiagnosticTool:
         counts = self.metrics.gossip_counts
         if not counts:
             return DiagnosticReport("gossip activity", False, ("no gossip exchange with other members yet",))
-        total = sum(counts.values())
-        mean = total / len(counts)
+        total = self.metrics.get_summary().gossips
+        mean = sum(counts.values()) / len(counts)
         quiet = sorted(node for node, count in counts.items() if count < mean * QUIET_SHARE)
         findings = [f"{total} exchanges with {_members(len(counts))}, {mean:.1f} on average"]
         findings += [f"{node} only had {counts[node]}" for node in quiet]
