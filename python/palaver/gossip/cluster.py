@@ -6,10 +6,10 @@ Time passes only in calls of `gossip_round`. Real nodes run in the background in
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
-from palaver.core import ArgumentError, FanoutStrategy, GossipStrategy, ProductionNode
+from palaver.core import ArgumentError, FanoutStrategy, GossipStrategy, Node, ProductionNode
 
 MAX_REPLY_HOPS: Final = 16
 """Maximum number of packets in a chain of replies. An indirect probe needs six, a sync three."""
@@ -25,8 +25,16 @@ class Cluster:
     A GossipStrategy prefers each node's own zone. The strategy's `place` applies to nodes without a zone.
     """
 
-    def __init__(self, strategy: GossipStrategy | FanoutStrategy | None = None, *, fanout: int = 1) -> None:
-        """Create an empty cluster in which each node gossips with `fanout` others per round. Raises ArgumentError below 1."""
+    def __init__(
+        self,
+        strategy: GossipStrategy | FanoutStrategy | None = None,
+        *,
+        nodes: Iterable[ProductionNode | Node] = (),
+        fanout: int = 1,
+    ) -> None:
+        """Create a cluster of `nodes`, in which each gossips with `fanout` others per round. Raises ArgumentError below 1."""
+        if strategy and isinstance(strategy, list | tuple | set):
+            raise TypeError("the first argument is the strategy: write Cluster(nodes=...)")
         if fanout < 1:
             raise ArgumentError(f"the fanout is 1 or more, not {fanout}")
         self.strategy = strategy or GossipStrategy()
@@ -34,32 +42,40 @@ class Cluster:
         self._nodes: dict[str, ProductionNode] = {}
         self._new_nodes: dict[str, ProductionNode] = {}
         """Nodes that have not taken part in a round yet."""
+        for node in nodes:
+            self.add_node(node)
 
     @property
     def nodes(self) -> Mapping[str, ProductionNode]:
         """Nodes by id, in the order in which they were added."""
         return self._nodes
 
-    def add_node(self, node: ProductionNode) -> None:
-        """Add a node, which the others discover in the next rounds. Raises ArgumentError if its id is already in use."""
+    def add_node(self, node: ProductionNode | Node) -> ProductionNode:
+        """Add a node, which the others discover in the next rounds, and return it. Raises ArgumentError if its id is in use.
+
+        A `Node` is only a record and has no key. For a Node that is alive, the cluster starts a ProductionNode with the record's
+        metadata, and with the record's id as its name.
+        """
+        if isinstance(node, Node):
+            node = self._start_node(node)
         if not isinstance(node, ProductionNode):
             raise ArgumentError(f"a cluster holds nodes, such as ProductionNode(name), not {node!r}")
         if node.node_id in self._nodes:
             raise ArgumentError(f"the cluster has a node {node.node_id} already")
         self._nodes[node.node_id] = node
         self._new_nodes[node.node_id] = node
+        return node
 
-    def remove_node(self, node: str | ProductionNode) -> ProductionNode:
-        """Remove a node, given itself or its id, without announcing it, as in a crash. Return the node.
+    def remove_node(self, node: str | ProductionNode | Node) -> ProductionNode:
+        """Remove a node, given itself, its id or its name, without announcing it, as in a crash. Return the node.
 
         To let it leave gracefully, first call its `update_status("left")` and run a round. Raises ArgumentError if it is unknown.
         """
-        node_id = node.node_id if isinstance(node, ProductionNode) else node
-        self._new_nodes.pop(node_id, None)
-        try:
-            return self._nodes.pop(node_id)
-        except KeyError:
-            raise ArgumentError(f"the cluster has no node {node_id}") from None
+        node_id = node.node_id if isinstance(node, ProductionNode | Node) else node
+        if (found := find_node(self, node_id)) is None:
+            raise ArgumentError(f"the cluster has no node {node_id}")
+        self._new_nodes.pop(found.node_id, None)
+        return self._nodes.pop(found.node_id)
 
     def gossip_round(self, *, now: float | None = None) -> int:
         """Let every node send a heartbeat and gossip with `fanout` others. Return the number of exchanges that changed a view.
@@ -86,6 +102,14 @@ class Cluster:
         for node in self._nodes.values():
             print(f"{node.name or 'a node'} ({node.node_id}), {node.status}, sees")
             node.print_membership()
+
+    def _start_node(self, record: Node) -> ProductionNode:
+        if record.status != "alive":
+            raise ArgumentError(f"only a node that is alive can be added, and {record.node_id} is {record.status}")
+        if find_node(self, record.node_id) is not None:
+            raise ArgumentError(f"the cluster has a node {record.node_id} already")
+        now = max((node.last_heartbeat for node in self._nodes.values()), default=None)  # the cluster's clock
+        return ProductionNode(record.node_id, metadata=record.metadata, now=now)
 
     def _check_clocks(self, now: float) -> None:
         for node in self._new_nodes.values():
@@ -117,3 +141,13 @@ class Cluster:
             for sender, (address, payload, stream) in packets:
                 if (receiver := nodes_by_address.get(address)) is not None:
                     receiver.receive_gossip(payload, sender, stream=stream, now=now)
+
+
+def find_node(cluster: Cluster, id_or_name: str) -> ProductionNode | None:
+    """Return the node with this id or name, or None. Raise ArgumentError if several nodes have the name."""
+    if id_or_name in cluster.nodes:
+        return cluster.nodes[id_or_name]
+    named = [node for node in cluster.nodes.values() if id_or_name and node.name == id_or_name]
+    if len(named) > 1:
+        raise ArgumentError(f"{len(named)} nodes have the name {id_or_name}: pass a node id")
+    return named[0] if named else None

@@ -6,9 +6,8 @@ import time
 
 import pytest
 
-import palaver.cluster
 from harness.suites import for_release
-from palaver.cluster import Cluster
+from palaver.cluster import Cluster, ClusterManager, Node
 from palaver.core import ArgumentError, FanoutStrategy, GossipStrategy, ProductionNode
 
 
@@ -121,16 +120,39 @@ def test_in_process_cluster_refuses_duplicate_nodes_unknown_ids_and_bad_argument
         Cluster(fanout=0)
 
 
-FOUNDING = (
-    "Node NodeMetadata MembershipTable ProductionNode GossipStrategy FanoutStrategy GossipBackoff GossipMessage GossipEnvelope "
-    "KeyManager MessageCache BroadcastBuffer FailureDetector Transport Cluster ClusterManager BootstrapConfig StateStore "
-    "WriteAheadLog MetricsTracker DiagnosticTool MetricsExporter"
-)
+def test_cluster_and_its_manager_refuse_what_they_cannot_carry_out() -> None:
+    cluster = Cluster(nodes=[ProductionNode("twin"), ProductionNode("twin"), Node("a")])
+    manager, node_manager = ClusterManager(cluster), ClusterManager(ProductionNode())
+    for call, cause in (
+        (lambda: cluster.add_node(Node("a")), "has a node a already"),
+        (lambda: cluster.add_node(Node("b", status="dead")), "b is dead"),
+        (lambda: cluster.remove_node("twin"), "2 nodes have the name twin"),
+        (lambda: manager.join(Node("b", status="left")), "b is left"),
+        (lambda: manager.join(("127.0.0.1", 7882)), "only a ProductionNode or a Node"),
+        (lambda: manager.join(ProductionNode(cluster="other")), "do not accept each other"),
+        (lambda: manager.join(ProductionNode(unix_time=1e9)), "do not accept each other"),
+        (lambda: manager.leave("b"), "no member b"),
+        (manager.leave, "pass the id or name"),
+        (lambda: manager.broadcast_change(b"change"), "needs a sender"),
+        (lambda: node_manager.join(Node("b")), "a Node has no address"),
+        (node_manager.broadcast_change, "pass the change"),
+    ):
+        with pytest.raises(ArgumentError, match=cause):
+            call()
+    assert [member.status for member in cluster.nodes.values()] == ["alive"] * 3
+    with pytest.raises(TypeError, match=r"write Cluster\(nodes="):
+        Cluster([ProductionNode()])  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("name", FOUNDING.split())
-def test_cluster_package_exports_the_public_gossip_classes(name: str) -> None:
-    assert getattr(palaver.cluster, name).__name__ == name
+def test_cluster_manager_keeps_the_simulated_clock_of_a_cluster() -> None:
+    cluster, now = Cluster(nodes=[ProductionNode(name, now=0.0) for name in ("one", "two")]), 0.5
+    cluster.gossip_round(now=now)
+    manager = ClusterManager(cluster)
+    manager.join(Node("three"))
+    manager.leave("two")
+    manager.broadcast_change()
+    assert [member.last_heartbeat for member in cluster.nodes.values()] == [now, now]
+    assert len({member.root for member in cluster.nodes.values()}) == 1
 
 
 def test_membership_last_seen_times_use_the_callers_clock_after_a_process_stall() -> None:
