@@ -147,7 +147,7 @@ async def test_documented_whep_player_page_plays_an_ffmpeg_stream_in_stereo_and_
     (text,) = code_blocks("docs/streaming.md", "html")
     url = endpoint_url(node, f"/whep/{invitation.code}")
     page = await open_page(meeting, text=text.replace("https://call.example.org/whep/CODE", url))
-    with encoder(endpoint_url(node, "/whip"), node.token("camera", ROOM), tmp_path):
+    async with encoder(endpoint_url(node, "/whip"), node.token("camera", ROOM), tmp_path):
         await page.wait_for_function(PLAYS)
         await run(page, f"({HEARS_APART})", TONES)
         sessions = node.node.plane.sessions.sessions

@@ -5,6 +5,7 @@ The encoder is a process of its own, because the muxer blocks its whole process 
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import os
@@ -13,7 +14,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import AsyncIterator
 from datetime import UTC, datetime, timedelta
 from fractions import Fraction
 from pathlib import Path
@@ -57,8 +58,10 @@ def write_certificate(folder: Path) -> dict[str, str]:
     return {"cert_file": str(folder / "certificate.pem"), "key_file": str(folder / "key.pem")}
 
 
-@contextlib.contextmanager
-def encoder(url: str, token: str, folder: Path, *, keyframe_interval: int = 0) -> Iterator[subprocess.Popen[bytes]]:
+@contextlib.asynccontextmanager
+async def encoder(
+    url: str, token: str, folder: Path, *, keyframe_interval: int = 0
+) -> AsyncIterator[subprocess.Popen[bytes]]:
     """Publish video and audio during the block. At its end, the encoder ends its session.
 
     `keyframe_interval` replaces the interval of the manual's command, in frames.
@@ -77,7 +80,8 @@ def encoder(url: str, token: str, folder: Path, *, keyframe_interval: int = 0) -
         finally:
             process.send_signal(signal.SIGTERM)
             try:
-                process.wait(10)
+                # In a thread, because this event loop may run the node that must answer the encoder's DELETE.
+                await asyncio.to_thread(process.wait, 10)
             except subprocess.TimeoutExpired:
                 process.kill()
 

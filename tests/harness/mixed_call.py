@@ -139,8 +139,10 @@ class MixedCall:
         """Start the encoder and its player, in place of earlier ones."""
         await self._stream.aclose()
         url = self._url.replace("ws", "http", 1) + "/"
-        ffmpeg = self._stream.enter_context(encoder(f"{url}whip", self._token("stage"), self.cluster.directory))
-        self._stream.callback(ffmpeg.kill)  # its DELETE would wait for the balancer, which needs this event loop
+        ffmpeg = await self._stream.enter_async_context(
+            encoder(f"{url}whip", self._token("stage"), self.cluster.directory)
+        )
+        self._stream.callback(ffmpeg.kill)  # its DELETE might wait for a failed node
         self._viewer = await self._watch(self._stream, url, "viewer", "stage")
 
     async def _watch(self, stack: AsyncExitStack, url: str, identity: str, publisher: str) -> Player:

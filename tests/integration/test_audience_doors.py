@@ -50,11 +50,13 @@ async def test_whep_player_in_the_audience_of_a_large_room_plays_a_whip_stream_t
 ) -> None:
     async with running_node(doors=WHIP_ENABLED, rooms={"listed_peers": 1}) as node, ours(node, "host") as host:
         node.node.plane.sessions.delivery.max_immediate = 0
-        async with player(endpoint_url(node, "/whep"), node.token("viewer", ROOM)) as viewer:
-            with encoder(endpoint_url(node, "/whip"), node.token("encoder", ROOM), tmp_path):
-                await viewer.wait_for_playback()
-                await wait_until(lambda: host.room.audience == 1, "the player is counted")
-                assert [peer.identity for peer in host.room.peers.values()] == ["encoder"]
+        async with (
+            player(endpoint_url(node, "/whep"), node.token("viewer", ROOM)) as viewer,
+            encoder(endpoint_url(node, "/whip"), node.token("encoder", ROOM), tmp_path),
+        ):
+            await viewer.wait_for_playback()
+            await wait_until(lambda: host.room.audience == 1, "the player is counted")
+            assert [peer.identity for peer in host.room.peers.values()] == ["encoder"]
 
 
 @pytest.mark.parametrize("key", ["", pytest.param("secret", marks=pytest.mark.release)], ids=["plain", "encrypted"])

@@ -159,9 +159,8 @@ async def test_whip_and_whep_clients_are_asked_to_retry_until_the_native_media_e
 
         clone.tell_cargo("finish")
         await wait_until(lambda: node.has_switched, "the node reports the switch")
-        async with player(whep) as watching:
-            with encoder(whip, "", clone.root):
-                await watching.wait_for_playback()
+        async with player(whep) as watching, encoder(whip, "", clone.root):
+            await watching.wait_for_playback()
 
 
 def test_ffmpeg_whip_client_prints_the_retry_delay_while_the_native_media_engine_is_being_built(
@@ -266,5 +265,5 @@ async def test_whip_and_whep_work_with_the_aiortc_media_engine(tmp_path: Path) -
         running_node(doors=WHIP_ENABLED, media={"engine": "aiortc"}) as node,
         player(endpoint_url(node, "/whep"), node.token("viewer", "studio")) as watching,
     ):
-        with encoder(endpoint_url(node, "/whip"), node.token("encoder", "studio"), tmp_path):
+        async with encoder(endpoint_url(node, "/whip"), node.token("encoder", "studio"), tmp_path):
             await watching.wait_for_playback()

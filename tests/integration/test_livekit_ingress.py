@@ -55,7 +55,7 @@ async def test_livekit_ingress_from_ffmpeg_reaches_a_subscriber_and_sends_webhoo
         ):
             info = await ingress.create_ingress(api.CreateIngressRequest(**STREAM, participant_name="Stage"))
             await join(lena, node, "lena")
-            with encoder(info.url, info.stream_key, tmp_path):
+            async with encoder(info.url, info.stream_key, tmp_path):
                 await lena.receives("stage", "video", "audio")
                 (listed,) = (await ingress.list_ingress(api.ListIngressRequest(room_name=ROOM))).items
                 assert (listed.state.status, len(listed.state.tracks)) == (IngressState.ENDPOINT_PUBLISHING, 2)

@@ -208,8 +208,9 @@ async def test_silent_livekit_client_is_disconnected_but_keeps_its_session(monke
 
 async def test_livekit_client_that_reads_nothing_is_disconnected() -> None:
     limits = {"outbox_shed_bytes": 20_000, "outbox_close_bytes": 100_000}
+    rates = {"told_bytes_per_second": 2**30, "received_bytes_per_second": 2**30}  # the kernel buffers megabytes
     async with (
-        running_node(doors=LIVEKIT, gateway={"port": 0, **limits}) as node,
+        running_node(doors=LIVEKIT, gateway={"port": 0, **limits}, limits=rates) as node,
         joined(node, node.token("ann", "r")) as ann,
         connect(node.url, node.token("ben", "r")) as ben,
     ):

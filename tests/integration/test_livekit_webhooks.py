@@ -82,7 +82,9 @@ async def test_livekit_webhooks_name_the_loss_of_a_media_node_as_the_reason_of_a
             home = cluster.start("b", "--set", "media.embedded=false").running
             await wait_until_clients_know_all_nodes(cluster)
             await lena.join(home.url.removesuffix("/v1"), make_token(KEY_ID, SECRET, "lena", "room"))
-            with encoder(endpoint_url(cluster.nodes[entrance].running, "/whip/room"), home.token("stage"), tmp_path):
+            async with encoder(
+                endpoint_url(cluster.nodes[entrance].running, "/whip/room"), home.token("stage"), tmp_path
+            ):
                 await lena.receives("stage", "audio")
                 cluster.nodes["a"].process.send_signal(signal.Signals[fault])
                 await wait_until(lambda: len(reasons()) == 2, "both have left")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from contextlib import AbstractContextManager, AsyncExitStack
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from functools import partial
 from pathlib import Path
 from subprocess import Popen
@@ -156,7 +156,7 @@ async def test_whep_players_survive_the_loss_of_an_unrelated_node_and_of_the_nod
             url, token = endpoint_url(node.running, f"/whep/{ROOM}"), node.running.token(f"viewer-{node.name}")
             return await stack.enter_async_context(player(url, token))
 
-        def publish(node: ClusterNode, keyframe_interval: int = 0) -> AbstractContextManager[Popen[bytes]]:
+        def publish(node: ClusterNode, keyframe_interval: int = 0) -> AbstractAsyncContextManager[Popen[bytes]]:
             url = endpoint_url(node.running, f"/whip/{ROOM}")
             return encoder(url, node.running.token("stage"), tmp_path, keyframe_interval=keyframe_interval)
 
@@ -165,7 +165,7 @@ async def test_whep_players_survive_the_loss_of_an_unrelated_node_and_of_the_nod
             return [transport["state"] for participant in participants for transport in participant["lines"]]
 
         # With a single keyframe, a late viewer only gets a picture from the video that the encoder's node has kept.
-        with publish(b, keyframe_interval=1_000_000) as ffmpeg:
+        async with publish(b, keyframe_interval=1_000_000) as ffmpeg:
             await asyncio.to_thread(poll_until, lambda: transport_states() == ["connected"])
             first = await watch(a)
             await first.video.wait_for_frames(50)
@@ -178,7 +178,7 @@ async def test_whep_players_survive_the_loss_of_an_unrelated_node_and_of_the_nod
             assert await asyncio.to_thread(ffmpeg.wait, 60) != 0
         # The sessions of the killed nodes must end, or the players would never change to a backup.
         await asyncio.to_thread(poll_until, lambda: transport_states() == ["connected"] * 2)
-        with publish(c):
+        async with publish(c):
             # On a busy machine, the players may still be decoding frames of the first encoder.
             await asyncio.to_thread(poll_until, lambda: transport_states() == ["connected"] * 3)
             await wait_for_video([first.video, late.video], 75)

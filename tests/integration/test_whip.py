@@ -43,14 +43,14 @@ async def test_connected_whep_player_gets_the_whip_stream_when_ffmpeg_starts_and
             connect(node.url, node.token("anna", "studio"), addresses=LOOPBACK) as anna,
         ):
             await anna.join("studio")
-            with encoder(endpoint_url(node, "/whip"), publishing, tmp_path):
+            async with encoder(endpoint_url(node, "/whip"), publishing, tmp_path):
                 await wait_until(lambda: len(anna.room.producers) == 2, "both tracks are announced")
                 assert "Stage" in [peer.name for peer in anna.room.peers.values()]
                 video = next(each for each in anna.room.producers.values() if each.kind == "video")
                 await Sink((await anna.subscribe(video.id)).track).wait_for_frames()
                 await watching.wait_for_playback()
             await wait_until(lambda: not anna.room.producers, "the encoder leaves the room")
-            with encoder(endpoint_url(node, "/whip"), publishing, tmp_path):
+            async with encoder(endpoint_url(node, "/whip"), publishing, tmp_path):
                 await watching.wait_for_playback()
 
 

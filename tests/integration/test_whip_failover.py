@@ -60,7 +60,7 @@ async def test_whip_stream_survives_the_loss_of_any_node_but_its_media_node_wher
         room, token = await open_room_at(owner), media.running.token
         whep = endpoint_url(home.running, f"/whep/{room}?publisher=main&backup=spare")
         async with player(whep, token("viewer")) as watching:
-            with encoder(endpoint_url(home.running, f"/whip/{room}"), token("spare"), tmp_path):
+            async with encoder(endpoint_url(home.running, f"/whip/{room}"), token("spare"), tmp_path):
                 await watching.wait_for_playback()
                 for lost, successor, number in ((home, owner, first), (owner, media, second)):
                     lost.process.send_signal(number)
@@ -68,7 +68,7 @@ async def test_whip_stream_survives_the_loss_of_any_node_but_its_media_node_wher
                     await wait_until(partial(has_sessions, successor, room, "viewer", "spare"), "both are adopted")
                     await watching.wait_for_playback()
             await wait_until(lambda: not has_sessions(media, room, "spare"), "the encoder's session ends")
-            with encoder(endpoint_url(media.running, f"/whip/{room}"), token("main"), tmp_path) as ffmpeg:
+            async with encoder(endpoint_url(media.running, f"/whip/{room}"), token("main"), tmp_path) as ffmpeg:
                 await watching.wait_for_playback()
                 media.process.send_signal(first)
                 assert await asyncio.to_thread(ffmpeg.wait, 30) != 0
@@ -101,7 +101,7 @@ async def test_whip_session_taken_over_by_another_node_can_restart_ice_at_any_no
             case "DELETE":
                 await ask(url, "DELETE")
             case "DeleteIngress":
-                IngressStore(home.node.plane).delete(ingress.ingress_id)
+                home.node.plane.writes.run(lambda: IngressStore(home.node.plane).delete(ingress.ingress_id))
             case "revoke":
                 home.node.plane.administration.revoke_invitation("studio", invitation.id, OPERATOR)
             case "ban":
