@@ -12,6 +12,7 @@ from playwright.async_api import Browser, expect
 
 from harness.browser import Participant
 from harness.meeting_page import MODES, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
+from harness.suites import for_release
 
 Pair = tuple[Meeting, Participant, Participant]
 """Anna and ben, who see each other."""
@@ -93,7 +94,7 @@ async def test_meeting_page_shows_html_in_a_participant_name_as_text(meeting: Me
     assert anna.problems == []
 
 
-@MODES
+@pytest.mark.parametrize("mode", ["node", *for_release("p2p")])
 async def test_a_participant_without_devices_still_receives_media(meeting: Meeting, mode: str) -> None:
     anna = await meeting.join("anna", mode, scripts=[NO_DEVICES])
     ben = await meeting.join("ben", mode)
@@ -104,7 +105,7 @@ async def test_a_participant_without_devices_still_receives_media(meeting: Meeti
     await ben.wait_for_tile("anna", camera="off", microphone="off")
 
 
-@MODES
+@pytest.mark.parametrize("mode", ["node", *for_release("p2p")])
 async def test_a_guest_whose_browser_rejects_optional_features_is_seen_and_heard(
     meeting: Meeting, mode: Literal["node", "p2p"]
 ) -> None:
@@ -144,7 +145,7 @@ async def test_meeting_page_publishes_only_the_media_sources_that_the_token_allo
     await ben.wait_for_video("anna")
 
 
-@MODES
+@pytest.mark.parametrize("mode", ["node", *for_release("p2p")])
 async def test_a_camera_that_was_denied_can_be_turned_on_later(meeting: Meeting, mode: str) -> None:
     anna = await meeting.join("anna", mode, scripts=[FIRST_DENIED])
     ben = await meeting.join("ben", mode)

@@ -84,6 +84,7 @@ RESIZE = """async () => {
 }"""
 
 
+@pytest.mark.release
 async def test_the_first_click_starts_playback_if_autoplay_is_blocked(tmp_path: Path) -> None:
     blocked = {"media.autoplay.default": 1, "media.autoplay.blocking_policy": 0}
     media = {"engine": "native", "port": 0, "addresses": ()}

@@ -15,6 +15,7 @@ from harness.operator import metrics
 from harness.waiting import wait_until
 
 
+@pytest.mark.release
 async def test_a_browser_call_continues_when_the_node_switches_to_the_newly_built_native_media_engine(
     browser: Browser, tmp_path: Path
 ) -> None:

@@ -6,6 +6,7 @@ import asyncio
 import time
 from pathlib import Path
 
+import pytest
 from playwright.async_api import expect
 
 from harness.browser import BrowserClient, Participant, join_link
@@ -124,6 +125,7 @@ async def test_a_single_use_invitation_keeps_the_guests_identity_on_reload_and_i
     assert await app.evaluate("client.you.identity") == identity
 
 
+@pytest.mark.release
 async def test_a_waiting_client_joins_after_the_room_opens_and_a_moderator_admits_it(meeting: Meeting) -> None:
     node = await meeting.node()
     rooms = node.node.plane.administration.prepared

@@ -27,11 +27,26 @@ NEGOTIATING = (
 )
 """Scenarios that differ most with two peer connections, with which the SDK behaves like those for phones."""
 
+REPEATED = (
+    "mute and removal by a moderator",
+    "permission to receive tracks",
+    "active speakers",
+    "data, RPC, text streams and files",
+    "`MoveParticipant`",
+    "`UpdateSubscriptions`",
+)
+"""Scenarios that CI runs with the Python SDK, and therefore not with one peer connection of this SDK."""
+
 
 @pytest.mark.parametrize(
     ("feature", "has_two_connections"),
     [
-        *(pytest.param(name, False, id=f"{name}, one connection") for name in SCENARIOS),
+        *(
+            pytest.param(
+                name, False, id=f"{name}, one connection", marks=pytest.mark.release if name in REPEATED else ()
+            )
+            for name in SCENARIOS
+        ),
         *(
             pytest.param(
                 name, True, id=f"{name}, two connections", marks=() if name in NEGOTIATING else pytest.mark.release

@@ -10,14 +10,14 @@ from harness.livekit.client import javascript_client
 from harness.livekit.scenarios import ROOM, join, ours
 from harness.node import running_node
 from harness.silent_publishers import silent_publishers
-from harness.suites import for_release
 from harness.waiting import wait_until
 from palaver.rtc.patterns import TestPicture, TestTone
 
 PEOPLE = 100
 
 
-@pytest.mark.parametrize("has_two_connections", [False, *for_release(True)], ids=["one connection", "two connections"])
+@pytest.mark.release
+@pytest.mark.parametrize("has_two_connections", [False, True], ids=["one connection", "two connections"])
 async def test_livekit_client_plays_the_last_of_many_publishers_also_after_a_resume(
     browser: Browser, has_two_connections: bool
 ) -> None:

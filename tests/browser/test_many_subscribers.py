@@ -13,6 +13,7 @@ from harness.browser import chromium_path
 BENCHMARK = Path(__file__).parents[2] / "benches" / "compare_media.py"
 
 
+@pytest.mark.release
 @pytest.mark.skipif(chromium_path() is None, reason="Chromium is not installed")
 def test_ten_chromium_subscribers_decode_both_video_layers_of_one_publisher() -> None:
     """The benchmark prints its row only after each receiver has shown a frame of the requested layer five times."""

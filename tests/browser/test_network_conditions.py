@@ -23,6 +23,7 @@ from harness.shaped_call import (
 pytestmark = pytest.mark.skipif(missing_requirement() is not None, reason=str(missing_requirement()))
 
 
+@pytest.mark.release
 async def test_a_call_adapts_to_changing_delay_loss_and_bandwidth(tmp_path: Path) -> None:
     async with shaped_call(tmp_path) as call:
         _, viewer = await call.begin()

@@ -15,6 +15,7 @@ from harness.console import node_of_an_operator
 from harness.distant_browser import distant_browser
 from harness.host_network import needs_hosts
 from harness.meeting_page import Meeting
+from harness.suites import for_release
 
 FIRST_FILES: Final = {"/", "/icon.svg", "/starting.js", "/demo-bundle.js", "/demo-bundle.css", "/config.json"}
 """Paths of the HTML and of the files that it names, which a browser requests all at once."""
@@ -23,7 +24,7 @@ FIRST_FILES: Final = {"/", "/icon.svg", "/starting.js", "/demo-bundle.js", "/dem
 @needs_hosts()
 @pytest.mark.skipif(shaped_link.missing_requirement() is not None, reason="links cannot be shaped here")
 @pytest.mark.skipif(chromium_path() is None, reason="needs Chromium")
-@pytest.mark.parametrize("language", ["en", "de"])
+@pytest.mark.parametrize("language", [*for_release("en"), "de"])
 async def test_meeting_page_name_field_is_editable_before_all_scripts_have_loaded(
     language: str, tmp_path: Path
 ) -> None:
@@ -60,7 +61,7 @@ async def test_meeting_page_retries_an_asset_that_fails_to_load_once(meeting: Me
     await expect(page.locator("#join-view")).to_be_hidden()
 
 
-@pytest.mark.parametrize("lost", ["demo-bundle.js*", "*.js*"])
+@pytest.mark.parametrize("lost", ["demo-bundle.js*", *for_release("*.js*")])
 async def test_meeting_page_shows_an_error_for_a_missing_script_and_keeps_the_invitation_on_reload(
     meeting: Meeting, lost: str
 ) -> None:

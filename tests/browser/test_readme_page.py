@@ -6,6 +6,8 @@ import re
 import sys
 from pathlib import Path
 
+import pytest
+
 from harness.browser import join_link
 from harness.manual import GATEWAY, code_blocks
 from harness.meeting_page import Meeting, join_as_two_people, wait_for_mutual_video
@@ -26,6 +28,7 @@ async def test_two_guests_see_each_other_on_the_html_example_of_the_readme(meeti
         await join_as_two_people(meeting, f"http://localhost:{port}/")
 
 
+@pytest.mark.release
 async def test_the_meeting_pages_keep_their_call_when_the_second_node_is_killed(
     meeting: Meeting, tmp_path: Path
 ) -> None:

@@ -11,6 +11,7 @@ from hypothesis import HealthCheck, given, settings
 
 from harness.operator import ADMIN_TOKEN, OPERATOR
 from harness.process import dev_node
+from harness.suites import for_release
 
 schemathesis = pytest.importorskip("schemathesis")
 
@@ -41,8 +42,9 @@ def has_no_end(operation: Any) -> bool:
     return any("text/event-stream" in each.get("content", {}) for each in answers)
 
 
+@pytest.mark.parametrize("examples", [8, *for_release(20)])
 @pytest.mark.parametrize("mode", ["positive", "negative"])
-def test_admin_api_conforms_to_its_openapi_document(api: Any, mode: str) -> None:
+def test_admin_api_conforms_to_its_openapi_document(api: Any, mode: str, examples: int) -> None:
     """Every operation: no request breaks the node, what does not fit is refused, and each answer is a documented one."""
     operations = [each.ok() for each in api.get_all_operations()]
     answers = [each for each in operations if not has_no_end(each)]
@@ -50,7 +52,7 @@ def test_admin_api_conforms_to_its_openapi_document(api: Any, mode: str) -> None
     beyond, refusal, unavailable = map(schemathesis.checks.CHECKS.get_one, (BEYOND_SCHEMA, REFUSAL, UNAVAILABLE))
     for operation in answers:
 
-        @settings(max_examples=20, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
+        @settings(max_examples=examples, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
         @given(case=operation.as_strategy(generation_mode=schemathesis.GenerationMode(mode)))
         def holds(case: Any) -> None:
             response = case.call(headers=OPERATOR)

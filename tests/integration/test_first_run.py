@@ -19,6 +19,7 @@ from harness.livekit.client import python_client
 from harness.media import LOOPBACK, Sink
 from harness.node import running_node
 from harness.operator import metrics
+from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.whip import OBS, PLAYER, WHIP_ENABLED, Reply, ask, endpoint_url, player
 from palaver.client import Client, connect
@@ -98,7 +99,7 @@ def recorded_frames(folder: Path) -> int:
     return frames
 
 
-@pytest.mark.parametrize("has_cluster", ["true", "false"])
+@pytest.mark.parametrize("has_cluster", ["true", *for_release("false")])
 async def test_call_and_recording_continue_when_the_node_switches_from_aiortc_to_the_native_engine(
     clone: FreshClone, has_cluster: str
 ) -> None:
@@ -264,6 +265,6 @@ async def test_whip_and_whep_work_with_the_aiortc_media_engine(tmp_path: Path) -
     async with (
         running_node(doors=WHIP_ENABLED, media={"engine": "aiortc"}) as node,
         player(endpoint_url(node, "/whep"), node.token("viewer", "studio")) as watching,
+        encoder(endpoint_url(node, "/whip"), node.token("encoder", "studio"), tmp_path),
     ):
-        async with encoder(endpoint_url(node, "/whip"), node.token("encoder", "studio"), tmp_path):
-            await watching.wait_for_playback()
+        await watching.wait_for_playback()

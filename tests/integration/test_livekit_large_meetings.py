@@ -13,6 +13,7 @@ from harness.node import running_node
 from harness.scripted_calls import LiveKitCaller, ScriptedCall, scripted_call
 from harness.silent_publishers import silent_publishers
 from harness.spanning_rooms import ROOM, room_in_regions
+from harness.suites import for_release
 from harness.waiting import wait_until
 
 NODE = {"doors": {"livekit": True}, "media": {"engine": "native"}}
@@ -58,6 +59,7 @@ async def test_livekit_client_receives_a_meeting_of_100_and_each_later_track(has
         assert not caller.omitted
 
 
+@pytest.mark.release
 async def test_livekit_client_receives_a_meeting_of_100_whose_owner_is_another_node(tmp_path: Path) -> None:
     async with room_in_regions(tmp_path, "ab", "--set", "doors.livekit=true") as cluster:
         owner, home = (cluster.nodes[name].running.url for name in "ab")
@@ -66,7 +68,7 @@ async def test_livekit_client_receives_a_meeting_of_100_whose_owner_is_another_n
             await caller.wait_for_tracks(all_sids(99))
 
 
-@both_modes
+@pytest.mark.parametrize("has_subscriber", [False, *for_release(True)], ids=["one connection", "two connections"])
 async def test_livekit_client_beyond_the_limit_of_sections_gets_all_audio_and_is_told_of_each_missing_video(
     has_subscriber: bool, caplog: pytest.LogCaptureFixture
 ) -> None:

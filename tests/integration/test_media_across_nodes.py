@@ -13,6 +13,7 @@ from typing import Any
 
 import av
 import numpy as np
+import pytest
 
 from harness.cluster import ClusterNode, wait_until_clients_know_all_nodes
 from harness.encoder import encoder
@@ -106,6 +107,7 @@ async def check_livekit_call(sender: LiveKitClient, name: str, receiver: LiveKit
     await receiver.until(lambda state: [name, "file", digest] in state["messages"], "has the file")
 
 
+@pytest.mark.release
 async def test_livekit_clients_at_two_nodes_continue_after_one_media_node_was_killed(tmp_path: Path) -> None:
     async with (
         room_in_regions(tmp_path, "abc", "--set", "doors.livekit=true") as cluster,

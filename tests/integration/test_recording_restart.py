@@ -6,6 +6,7 @@ import asyncio
 import time
 from pathlib import Path
 
+import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from livekit import api
@@ -23,6 +24,7 @@ NODES, ROUTER, OUTSIDE = (1, 2, 3), 4, 5
 HERTZ = 400
 
 
+@pytest.mark.release
 @needs_hosts()
 @needs_store
 async def test_recording_through_a_rolling_restart_ends_with_one_event_whose_files_cover_the_call(

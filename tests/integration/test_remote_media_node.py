@@ -12,9 +12,11 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from harness.failover_calls import call_over_media_servers, room_on_loopback, select_media_node
 from harness.media import LOOPBACK, Sink
-from harness.nats import also_over_nats, also_over_nats_for_release
+from harness.nats import also_over_nats_for_release
 from harness.operator import ADMIN_SETTINGS, ask
 from harness.process import serving_process
 from harness.video_measurements import (
@@ -32,7 +34,7 @@ from palaver.client import Event, connect
 from palaver.rtc.patterns import TestPicture
 
 
-@also_over_nats
+@also_over_nats_for_release
 async def test_killing_the_room_owner_node_causes_no_video_loss_at_a_separate_media_node(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:
@@ -121,6 +123,7 @@ async def test_killing_the_signaling_node_of_a_client_causes_no_video_loss_at_a_
         assert await asyncio.to_thread(media_node_of, owner) == one.name
 
 
+@pytest.mark.release
 @without_ice_timeout
 async def test_signaling_only_nodes_fail_over_between_media_nodes(tmp_path: Path) -> None:
     async with call_over_media_servers(tmp_path) as (cluster, owner, sink):

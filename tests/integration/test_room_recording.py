@@ -489,6 +489,7 @@ async def drain_until(nodes: list[ClusterNode], condition: Callable[[], bool]) -
         node.post("/v1/undrain")
 
 
+@pytest.mark.release
 async def test_recording_continues_when_its_room_moves_away_from_a_draining_or_frozen_node(tmp_path: Path) -> None:
     """The node of the recorder drains and gets the room back. Then it is frozen until another node has taken over."""
     folder = tmp_path / "calls"
