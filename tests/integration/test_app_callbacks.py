@@ -10,7 +10,9 @@ from contextlib import suppress
 import pytest
 
 from harness.embedding import NO_MEDIA, health_issues, joined, recording_app
+from harness.entrances import CLIENTS, is_admitted
 from harness.raw_client import connected_client
+from harness.settings import KEY_ID, SECRET
 from harness.waiting import wait_until
 from palaver.app import App, embed
 from palaver.client import RequestRefused
@@ -39,6 +41,35 @@ async def test_on_join_refuses_admits_and_changes_participants():
             (alice,) = await node.admin.participants("room")
     assert (alice["role"], alice["name"]) == ("moderator", "Dr. Alice")
     assert (requests[0]["room"], requests[0]["address"], requests[0]["role"]) == ("room", "127.0.0.1", "participant")
+
+
+@pytest.mark.parametrize(
+    "client", [client for client in CLIENTS if client.is_participant], ids=lambda client: client.name
+)
+async def test_on_join_decides_at_every_door(client):
+    app = App()
+
+    @app.on_join
+    async def admit(node, join):
+        return {"admit": not join["identity"].startswith("mallory")}
+
+    async with embed(app, {"doors": {"whip": True, "livekit": True}, "auth.keys": {KEY_ID: SECRET}}) as node:
+        assert not await is_admitted(node.url, client, client.token("mallory"))
+        assert await is_admitted(node.url, client, client.token("alice"))
+
+
+async def test_reload_refuses_a_join_hook_beside_on_join(tmp_path, caplog):
+    app, file = App(), tmp_path / "palaver.toml"
+    app.on_join(returns({"admit": True}))
+    file.write_text("[media]\nembedded = false\n")
+    async with embed(app, file) as node:
+        token = node.make_token("alice", "room")
+        assert await node._node.reload()
+        file.write_text(f'{file.read_text()}[auth]\nask_away = "admit"\n')
+        assert not await node._node.reload()
+        async with connected_client(node.url) as client:
+            assert "you" in await client.call("join", room="room", token=token)
+    assert "auth.ask_away would have no effect" in caplog.text
 
 
 async def raises(node, join):

@@ -64,11 +64,12 @@ def create_node(
     async def close() -> None:
         await asyncio.gather(join_calls.close(), event_calls.close())
         await admin._close()
+        if node.started.is_set():
+            running._release_node()
 
     callbacks = ApplicationCallbacks(bind(app._join_callback, join_calls), bind(app._event_callback, event_calls))
     node = SignalingNode(settings, source, worker, engine_build, application=callbacks, undo=undo)
-    assert node.admin_api is not None, "a node with an application has an admin API"
-    admin = LocalAdmin(node.admin_api)
+    admin = LocalAdmin(node)
     running = RunningNode(node, admin)
     node.on_close = close
     app._register_methods(node.plane.router, running)

@@ -10,6 +10,7 @@ from palaver.admin import AdminApi
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, AdminResponse, error_response
 from palaver.admin.web import MAX_BODY_BYTES
+from palaver.node import SignalingNode
 from palaver.protocol.errors import ProtocolError
 from palaver.server import AsyncAdmin
 from palaver.tasks import cancel_and_wait
@@ -26,15 +27,15 @@ BUSY_RETRY_MS: Final = 1_000
 class LocalAdmin(AsyncAdmin):
     """AsyncAdmin for the event loop on which it was created. Await `_close` when the node ends."""
 
-    def __init__(self, api: AdminApi) -> None:
+    def __init__(self, node: SignalingNode) -> None:
         self._url = "the node in this process"
-        self._api = api
+        self._node: SignalingNode | None = node
         self._loop = asyncio.get_running_loop()
         self._running: set[asyncio.Task[AdminResponse]] = set()
-        self._is_closed = False
 
     async def _send(self, method: str, path: str, query: dict[str, str], body: bytes | None) -> tuple[int, bytes]:
-        self._check_open()
+        node = self._open_node()
+        assert node.admin_api is not None, "a node with an application has an admin API"
         if asyncio.get_running_loop() is not self._loop:
             raise RuntimeError(
                 "node.admin was awaited on another event loop than that of its node: await it there, for example in an "
@@ -42,7 +43,7 @@ class LocalAdmin(AsyncAdmin):
             )
         try:
             path, _, inline_query = path.partition("?")
-            operation, parameters = find_operation(self._api, method, path)
+            operation, parameters = find_operation(node.admin_api, method, path)
             pairs = [*parse_qsl(inline_query, keep_blank_values=True), *query.items()]
             if len(query := dict(pairs)) != len(pairs):
                 raise ProtocolError("invalid_params", "a query parameter appears twice")
@@ -50,19 +51,24 @@ class LocalAdmin(AsyncAdmin):
                 raise ProtocolError("too_large", f"a body can have at most {MAX_BODY_BYTES} bytes")
             if operation.streams:
                 raise ProtocolError("method_not_found", "a stream needs HTTP: use on_event, or GET /v1/events")
-            return await self._execute(AdminRequest(operation.id, parameters, query, body or b"", CLIENT))
+            if node.has_left_others:  # a change would reach no other node
+                raise ProtocolError("unavailable", "the node is stopping, and has left its cluster")
+            return await self._execute(
+                node.admin_api, AdminRequest(operation.id, parameters, query, body or b"", CLIENT)
+            )
         except ProtocolError as error:
             return error_response(error)
 
-    def _check_open(self) -> None:
-        if self._is_closed:
+    def _open_node(self) -> SignalingNode:
+        if self._node is None:
             raise RuntimeError("node.admin was used after its node has stopped")
+        return self._node
 
-    async def _execute(self, request: AdminRequest) -> AdminResponse:
+    async def _execute(self, api: AdminApi, request: AdminRequest) -> AdminResponse:
         """Run a request in its own task. As over HTTP, a caller that is cancelled does not leave an operation half done."""
         if len(self._running) >= MAX_RUNNING_REQUESTS:
             raise ProtocolError("rate_limited", "too many admin requests are in progress", after_ms=BUSY_RETRY_MS)
-        task = asyncio.create_task(self._api.execute(request), name=request.operation)
+        task = asyncio.create_task(api.execute(request), name=request.operation)
         self._running.add(task)
         task.add_done_callback(self._running.discard)
         await asyncio.wait({task}, timeout=TIMEOUT_SECONDS)
@@ -75,7 +81,7 @@ class LocalAdmin(AsyncAdmin):
         return task.result()
 
     async def _close(self) -> None:
-        self._is_closed = True
+        self._node = None
         await cancel_and_wait(*self._running)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Unpack
+from typing import TYPE_CHECKING, NamedTuple, Unpack
 
 from palaver.errors import SettingsError
 from palaver.server import AsyncAdmin, TokenOptions, make_token
@@ -10,10 +10,18 @@ from palaver.settings.addresses import local_address
 from palaver.signaling.tokens import signing_key
 
 if TYPE_CHECKING:
+    from datetime import timedelta
     from uuid import UUID
 
     from palaver.node import SignalingNode
+    from palaver.settings import Settings
     from palaver.token_issuing import RoomScope
+
+
+class _StoppedNode(NamedTuple):
+    settings: Settings
+    gateway_address: tuple[str, int]
+    http_address: tuple[str, int]
 
 
 class RunningNode:
@@ -23,7 +31,7 @@ class RunningNode:
     """
 
     def __init__(self, node: SignalingNode, admin: AsyncAdmin) -> None:
-        self._node = node
+        self._node: SignalingNode | _StoppedNode = node
         self.admin = admin
         """Admin API of the whole cluster, without HTTP and without a token."""
 
@@ -44,7 +52,7 @@ class RunningNode:
         identity: str | int | UUID,
         room: str | int | UUID | RoomScope,
         *,
-        seconds: int = 3600,
+        seconds: int | timedelta = 3600,
         **options: Unpack[TokenOptions],
     ) -> str:
         """Return a token like `palaver.server.make_token`, signed with the node's first secret, for the node's auth.audience.
@@ -59,3 +67,7 @@ class RunningNode:
         if auth.audience:
             options.setdefault("aud", auth.audience)
         return make_token(key_id, secret, identity, room, seconds=seconds, **options)
+
+    def _release_node(self) -> None:
+        """Keep only the settings and addresses, because a program may hold this handle for long after the node's end."""
+        self._node = _StoppedNode(self._node.settings, self._node.gateway_address, self._node.http_address)

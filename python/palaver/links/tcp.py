@@ -74,7 +74,7 @@ class ClusterLinks(OpenLinks[Link]):
         self._answered: dict[str, float] = {}
         """Time of the last acknowledged ping, by node id."""
         self.handshaker = Handshaker(cluster.keeper.keys, cluster.keeper.cluster, self.me, self.refused)
-        self._unpaired: dict[tuple[NodeIncarnation, int], LinkConnection] = {}
+        self._unpaired: dict[tuple[NodeIncarnation, int], tuple[LinkConnection, asyncio.TimerHandle]] = {}
         """Connections after the handshake that wait for the second connection of their link."""
         self._diallers: dict[str, Dialler] = {}
         """Tasks that open and reopen links, by node id. Of two nodes, only the one with the smaller id has such a task."""
@@ -142,7 +142,8 @@ class ClusterLinks(OpenLinks[Link]):
             timer.cancel()
         for dialler in self._diallers.values():
             dialler.task.cancel()
-        for link_connection in self._unpaired.values():
+        for link_connection, timeout in self._unpaired.values():
+            timeout.cancel()
             link_connection.socket.close()
         self._unpaired.clear()
         for link in self._links.values():
@@ -266,11 +267,13 @@ class ClusterLinks(OpenLinks[Link]):
     def _pair(self, link_connection: LinkConnection) -> None:
         """Open a link once both of its connections have arrived. The first connection waits for the second until a timeout."""
         key = link_connection.member, link_connection.link
-        other = self._unpaired.pop(key, None)
-        if other is None:
-            self._unpaired[key] = link_connection
-            asyncio.get_running_loop().call_later(HANDSHAKE_SECONDS, self._drop_unpaired, key, link_connection)
-        elif link_connection.is_outgoing == other.is_outgoing:
+        if key not in self._unpaired:
+            timeout = asyncio.get_running_loop().call_later(HANDSHAKE_SECONDS, self._drop_unpaired, key)
+            self._unpaired[key] = link_connection, timeout
+            return
+        other, timeout = self._unpaired.pop(key)
+        timeout.cancel()
+        if link_connection.is_outgoing == other.is_outgoing:
             link_connection.socket.close()
             other.socket.close()
         elif link_connection.is_outgoing:
@@ -278,10 +281,9 @@ class ClusterLinks(OpenLinks[Link]):
         else:
             self.open(other, link_connection)
 
-    def _drop_unpaired(self, key: tuple[NodeIncarnation, int], link_connection: LinkConnection) -> None:
-        if self._unpaired.get(key) is link_connection:
-            del self._unpaired[key]
-            link_connection.socket.close()
+    def _drop_unpaired(self, key: tuple[NodeIncarnation, int]) -> None:
+        link_connection, _ = self._unpaired.pop(key)
+        link_connection.socket.close()
 
     # --- for Dialler and Link ---
 

@@ -8,6 +8,7 @@ import random
 import time
 from collections.abc import Callable
 from functools import partial
+from itertools import count
 from typing import Final, TypeVar
 
 from palaver.core import events
@@ -34,6 +35,29 @@ LAST_HANDOVER_SECONDS: Final = 2.0
 POLL_SECONDS: Final = 0.005
 
 
+class LoopTimers:
+    """Timers on the running event loop, which `close` cancels. The loop may outlive the node."""
+
+    def __init__(self) -> None:
+        self._pending: dict[int, asyncio.TimerHandle] = {}
+        self._numbers = count()
+        self._is_closed = False
+
+    def call_later(self, seconds: float, call: Callable[[], None]) -> None:
+        if not self._is_closed:
+            number = next(self._numbers)
+            self._pending[number] = asyncio.get_running_loop().call_later(seconds, self._fire, number, call)
+
+    def _fire(self, number: int, call: Callable[[], None]) -> None:
+        del self._pending[number]
+        call()
+
+    def close(self) -> None:
+        self._is_closed = True
+        while self._pending:
+            self._pending.popitem()[1].cancel()
+
+
 class RoomRouterDriver:
     """Adapter that runs the RoomRouter in a real node: provides its links and timers, and passes on changes of the membership."""
 
@@ -41,7 +65,8 @@ class RoomRouterDriver:
         self.forwarding = DeferredRoomRouter()
         self.media_nodes: dict[str, MediaNode] = {}
         """Reachable media nodes by node id, which the router updates."""
-        self.hosted_media = MediaRpcServer(_call_later, _call_soon, self.forwarding.owns, engine)
+        self.timers = LoopTimers()
+        self.hosted_media = MediaRpcServer(self.timers.call_later, _call_soon, self.forwarding.owns, engine)
         self.links: InterNodeLinks | None = None
         self._worker_handoff = worker_handoff
         self._weight = settings.cluster.weight
@@ -66,7 +91,7 @@ class RoomRouterDriver:
             links=self.links,
             media_nodes=self.media_nodes,
             hosted_media=self.hosted_media,
-            later=_call_later,
+            later=self.timers.call_later,
             soon=_call_soon,
             clock=time.monotonic,
             random=random.random,
@@ -218,10 +243,6 @@ class RoomRouterDriver:
 def resolve_future(future: asyncio.Future[T], result: T) -> None:
     if not future.done():  # the waiting task may have been cancelled
         future.set_result(result)
-
-
-def _call_later(seconds: float, call: Callable[[], None]) -> None:
-    asyncio.get_running_loop().call_later(seconds, call)
 
 
 def _call_soon(call: Callable[[], object]) -> None:

@@ -71,6 +71,8 @@ class SignalingNode:
         """Event that is set when `start` has succeeded."""
         self.on_close: Callable[[], Awaitable[None]] | None = None
         """Function that `close` awaits after the last call of the application, while the admin API still works."""
+        self.has_left_others = False
+        """Whether `close` has disconnected this node from other nodes, so that the admin API no longer covers the cluster."""
         self._drain = parts.drain
         self._http_address: tuple[str, int] | None = None
         self._drain_seconds: float | None = None
@@ -202,6 +204,8 @@ class SignalingNode:
         self.recorders.request_replacements()
         await self._drain.drain_before_shutdown(self._drain_seconds)
         await self.recorders.wait_for_replacements()
+        if self.webhooks is not None and self.rooms is not None and self.rooms.has_other_nodes:
+            await self.webhooks.wait_for_callback()
 
     async def reload(self) -> bool:
         """Reload the settings and apply those that can change at runtime. A warning lists those that need a restart.
@@ -238,6 +242,7 @@ class SignalingNode:
         await self.recorders.close()
         replicated = frozenset[str]() if self.rooms is None else self.rooms.replicated
         if self.rooms is not None:
+            self.has_left_others |= self.rooms.has_other_nodes
             await self.rooms.stop()
         if self.cluster is not None:
             await self.cluster.close()
@@ -267,6 +272,8 @@ class SignalingNode:
             await self.webhooks.close(replicated.__contains__)
         if self.spans is not None:
             await self.spans.close()
+        if self.rooms is not None:
+            self.rooms.timers.close()
         parts.release_locks(self)
 
     def _end_rooms(self, continued: frozenset[str]) -> None:

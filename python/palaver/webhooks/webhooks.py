@@ -42,6 +42,8 @@ FLUSH_SECONDS: Final = 5.0
 `docker stop`."""
 FLUSH_RETRY_SECONDS: Final = 0.75
 """Time that a stopping node waits while only failing receivers have events left, in seconds. Enough for one retry."""
+CALLBACK_WAIT_SECONDS: Final = 1.0
+"""Maximum time that a drained node stays in its cluster for a callback that may use the admin API, in seconds."""
 FLUSH_POLL_SECONDS: Final = 0.005
 CLOSING_EVENTS: Final = ("track_unpublished", "recording_ended", "participant_left", "room_finished")
 
@@ -183,8 +185,10 @@ class WebhookService:
         )
         self._webhook_deliveries: list[EventSender] = [*self._http_deliveries]
         """Deliveries that the metrics and health issues of webhooks cover. NATS has its own."""
+        self._callback_delivery = None
         if callback is not None:
-            self._webhook_deliveries.append(CallbackEventSender(callback, settings, self._read_event, self._mark_done))
+            self._callback_delivery = CallbackEventSender(callback, settings, self._read_event, self._mark_done)
+            self._webhook_deliveries.append(self._callback_delivery)
         self._deliveries = [*self._webhook_deliveries]
         if self._nats_delivery is not None:
             self._deliveries.append(self._nats_delivery)
@@ -345,6 +349,14 @@ class WebhookService:
             if now >= min(began + FLUSH_SECONDS, working_at + FLUSH_RETRY_SECONDS) or not may_wait():
                 counts = {sender.receiver_name: len(sender.queue) for sender in pending}
                 log.warning("the node stops with undelivered events", extra={"events": counts})
+                return
+            await asyncio.sleep(FLUSH_POLL_SECONDS)
+
+    async def wait_for_callback(self) -> None:
+        """Wait until the application's callback has all events or fails, for at most CALLBACK_WAIT_SECONDS."""
+        sender, deadline = self._callback_delivery, time.monotonic() + CALLBACK_WAIT_SECONDS
+        while sender is not None and (sender.queue or self._journal_writer.is_writing):
+            if sender.is_failing or time.monotonic() >= deadline:
                 return
             await asyncio.sleep(FLUSH_POLL_SECONDS)
 

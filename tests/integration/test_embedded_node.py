@@ -1,0 +1,389 @@
+"""A node inside a program: its settings, its life cycle, and what it leaves to the program."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import logging
+import os
+import resource
+import signal
+import socket
+import threading
+import weakref
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+
+import aiohttp
+import anyio
+import pytest
+from fastapi import FastAPI, Request
+from fastapi.testclient import TestClient
+
+from harness.embedding import NO_MEDIA, joined, recording_app
+from harness.raw_client import connected_client
+from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET, node_settings
+from harness.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.app import App, embed
+from palaver.app.embedded import create_node
+from palaver.client import TestTone
+from palaver.errors import SettingsError, StartError
+from palaver.server import AdminError, read_token
+from palaver.settings.embedded import EmbeddedSettings
+
+ON_BOTH_LOOPS = pytest.mark.parametrize("loop", ["asyncio", pytest.param("uvloop", marks=pytest.mark.uvloop)])
+CLUSTER = {
+    "cluster.enabled": True,
+    "cluster.port": 0,
+    "cluster.link_timeout_seconds": LONG_LINK_TIMEOUT_SECONDS,
+    "auth.keys": {KEY_ID: SECRET},
+}
+
+
+@asynccontextmanager
+async def raw_joined(node, identity, room="room"):
+    """Join with a client that neither reconnects nor starts threads."""
+    async with connected_client(node.url) as client:
+        await client.call("join", room=room, token=node.make_token(identity, room))
+        yield client
+
+
+@ON_BOTH_LOOPS
+async def test_default_node_carries_audio_on_loopback_and_writes_no_files(loop, tmp_path, monkeypatch):
+    for variable in ("HOME", "XDG_STATE_HOME"):
+        monkeypatch.setenv(variable, str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    async with embed() as node, joined(node, "alice") as alice, joined(node, "bob") as bob:
+        assert node.url.startswith("ws://127.0.0.1:") and node.http_url.startswith("http://127.0.0.1:")
+        tone = await alice.publish(TestTone())
+        subscription = await bob.subscribe(tone.id)
+        async with asyncio.timeout(TIMEOUT_SECONDS):
+            while max(memoryview((await subscription.track.recv()).planes[0]).cast("h")) < 1000:
+                pass
+    assert [*tmp_path.iterdir()] == []
+
+
+async def test_nodes_of_one_process_have_their_own_ports_keys_and_rooms():
+    async with embed(settings=NO_MEDIA) as first, embed(settings=NO_MEDIA) as second, raw_joined(first, "alice"):
+        assert await second.admin.rooms() == []
+        async with connected_client(second.url) as client:
+            reply = await client.ask("join", room="room", token=first.make_token("alice", "room"))
+        assert reply["error"]["data"]["reason"] == "token_invalid"
+
+
+async def test_local_pages_may_connect_only_to_a_node_that_is_not_public():
+    async with embed(settings=NO_MEDIA) as node:
+        async with connected_client(node.url, origin="http://localhost:8000") as client:
+            assert "you" in await client.call("join", room="room", token=node.make_token("alice", "room"))
+        with pytest.raises(aiohttp.WSServerHandshakeError, match="403"):
+            await AsyncExitStack().enter_async_context(connected_client(node.url, origin="https://example.org"))
+    async with embed(settings={"gateway.url": "wss://example.org/v1", **NO_MEDIA}) as node:
+        settings = (await node.admin.call("GET", "node"))["settings"]
+        assert node.url == "wss://example.org/v1"
+        assert (settings["gateway"]["origins"], settings["media"]["addresses"]) == ([], [])
+
+
+@pytest.mark.parametrize("form", ["paths", "groups", "file", "tree"])
+async def test_settings_can_be_a_dict_a_file_or_a_tree(form, tmp_path):
+    (secret := tmp_path / "secret").write_text(SECRET)
+    (file := tmp_path / "palaver.toml").write_text(f'[auth]\naudience = "clinic"\nkeys.{KEY_ID} = "file:{secret}"\n')
+    settings = {
+        "paths": {"auth.audience": "clinic", f"auth.keys.{KEY_ID}": SECRET},
+        "groups": {"auth": {"audience": "clinic", "keys": {KEY_ID: SECRET}}},
+        "file": file,
+        "tree": node_settings(auth={"audience": "clinic"}),
+    }[form]
+    async with embed(settings=settings) as node, raw_joined(node, "alice"):
+        assert read_token(node.make_token("alice", "room"), {KEY_ID: SECRET})["aud"] == "clinic"
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"gateway.prot": 1}, "unknown setting gateway.prot; did you mean gateway.port?"),
+        ({"gateway": {"port": -1}}, "gateway.port must be"),
+        ({"auth.keys": {"key": "short"}}, "auth.keys.key must be a secret of at least 32 bytes"),
+        ({"auth.keys": {}}, "auth.keys is empty"),
+        ({"gateway.workers": 2}, "gateway.workers has no effect here: an embedded node is one process"),
+        ({"log.level": "info"}, "log.level has no effect here: the program configures logging"),
+        (node_settings(log={"format": "json"}), "log.format has no effect here"),
+        ({"node.app": "clinic:app"}, "node.app has no effect here: pass the App"),
+        ({"cluster.enabled": True}, "cluster.enabled requires auth.keys"),
+        ({"cluster.seeds": ["127.0.0.1:1"]}, "cluster.seeds has no effect while cluster.enabled is false"),
+        ("missing.toml", "missing.toml"),
+    ],
+)
+async def test_invalid_or_useless_settings_are_refused_with_their_cause(settings, message):
+    with pytest.raises(SettingsError) as refusal:
+        async with embed(settings=settings):
+            pass
+    assert message in str(refusal.value)
+
+
+async def test_settings_in_place_of_the_app_are_refused():
+    with pytest.raises(TypeError, match=r"embed\(settings=…\)"):
+        async with embed({"gateway.port": 0}):
+            pass
+
+
+async def test_second_node_in_a_state_directory_is_refused_and_leaves_the_first_alone(tmp_path):
+    app, events = recording_app()
+    settings = NO_MEDIA | {"node.state_dir": tmp_path}
+    async with embed(app, settings) as node:
+        with pytest.raises(StartError, match=r"already uses this state directory.*several workers"):
+            async with embed(settings=settings):
+                pass
+        assert (tmp_path / "node.lock").read_text().startswith(f"process {os.getpid()}")
+        async with raw_joined(node, "alice"):
+            await wait_until(lambda: len(events) == 2)
+
+
+def process_state():
+    """Return everything of the process that a node must leave as it is, even while it runs."""
+    loop = asyncio.get_running_loop()
+    loggers = [logging.root, *map(logging.getLogger, ("palaver", "asyncio", "aiohttp.server", "opentelemetry"))]
+    return {
+        "signals": [signal.getsignal(number) for number in signal.valid_signals()],
+        "signal mask": signal.pthread_sigmask(signal.SIG_BLOCK, ()),
+        "logging": [(logger.level, [*logger.handlers], [*logger.filters], logger.propagate) for logger in loggers],
+        "loop": (loop.get_exception_handler(), loop.get_task_factory(), loop.get_debug()),
+        "gc": gc.get_threshold(),
+        "open files": resource.getrlimit(resource.RLIMIT_NOFILE),
+        "environment": (dict(os.environ), os.getcwd()),
+    }
+
+
+def resources():
+    """Return the tasks, timers, threads and descriptors of the process, except the workers of the loop's default executor."""
+    pool = {thread.native_id for thread in threading.enumerate() if thread.name.startswith(("asyncio_", "ThreadPool"))}
+    descriptors = [entry for entry in [*Path("/proc/self/fd").iterdir()] if entry.is_symlink()]
+    return {
+        *asyncio.all_tasks(),
+        *(repr(timer) for timer in getattr(asyncio.get_running_loop(), "_scheduled", ()) if not timer.cancelled()),
+        *(f"thread {name}" for name in os.listdir("/proc/self/task") if int(name) not in pool),
+        *(f"descriptor {entry.name} {entry.readlink()}" for entry in descriptors),
+    }
+
+
+@asynccontextmanager
+async def nothing_left():
+    """Fail if the block leaves resources behind. Only the eventfds of native objects may wait for the garbage collector."""
+    await asyncio.get_running_loop().getaddrinfo("127.0.0.1", 0)  # starts the thread pool of libuv
+    (await asyncio.get_running_loop().create_server(asyncio.Protocol, "127.0.0.1")).close()  # and its spare descriptor
+    before = resources()
+    gc.disable()
+    try:
+        yield
+
+        def left():
+            return [resource for resource in resources() - before if "[eventfd]" not in str(resource)]
+
+        # The kernel lists a thread for a moment after its join.
+        await wait_until(lambda: not left(), lambda: f"the end of {left()}", seconds=1)
+    finally:
+        gc.enable()
+
+
+@ON_BOTH_LOOPS
+async def test_node_leaves_the_process_alone_and_frees_everything(loop, tmp_path, caplog):
+    caplog.set_level(logging.DEBUG, "palaver")
+    app, _ = recording_app()
+    settings = CLUSTER | {"node.state_dir": tmp_path, "doors.whip": True, "doors.livekit": True}
+    hangup = asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, hangup.set)
+    before = process_state()
+    for _ in range(2):
+        gc.collect()
+        resources_before = resources()
+        async with nothing_left(), embed(app, settings) as node, raw_joined(node, "alice"):
+            plane = weakref.ref(node._node.plane)
+            await node.admin.ban("mallory")
+            async with aiohttp.ClientSession() as session, session.get(f"{node.http_url}/metrics") as response:
+                assert 'receiver="on_event"' in await response.text()
+            assert process_state() == before
+    assert process_state() == before
+    signal.raise_signal(signal.SIGHUP)
+    await asyncio.wait_for(hangup.wait(), TIMEOUT_SECONDS)
+    asyncio.get_running_loop().remove_signal_handler(signal.SIGHUP)
+    logged = str([vars(record) for record in caplog.records])
+    assert "serving" in logged and SECRET not in logged and "eyJ" not in logged
+    gc.collect()
+    assert plane() is None and node.url and resources() <= resources_before
+
+
+@pytest.mark.parametrize("port", ["gateway.port", "http.port", "media.port", "cluster.port"])
+async def test_failed_start_names_the_port_and_frees_everything(port, tmp_path):
+    app, _ = recording_app()
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        settings = CLUSTER | {"node.state_dir": tmp_path, port: taken.getsockname()[1]}
+        async with nothing_left():
+            with pytest.raises(StartError, match=port) as failure:
+                async with embed(app, settings):
+                    pass
+    assert "several workers" in str(failure.value)
+
+
+async def test_damaged_cluster_key_fails_the_start_and_frees_everything(tmp_path):
+    settings = CLUSTER | {"node.state_dir": tmp_path}
+    async with embed(settings=settings):
+        pass
+    for file in (tmp_path / "cluster").iterdir():
+        if file.is_file():
+            file.write_text("damaged")
+    async with nothing_left():
+        with pytest.raises(SettingsError, match=str(tmp_path)):
+            async with embed(settings=settings):
+                pass
+
+
+async def test_exception_in_the_block_disconnects_clients_and_frees_everything():
+    app, events = recording_app()
+    async with nothing_left(), AsyncExitStack() as clients:
+        with pytest.raises(KeyError):  # noqa: PT012
+            # A node without others has no reason to spread its disconnects over this time.
+            async with embed(app, {"gateway.drain_seconds": 3600}) as node:
+                both = [await clients.enter_async_context(raw_joined(node, name)) for name in ("alice", "bob")]
+                closed = asyncio.gather(*(client.closed() for client in both))
+                raise KeyError
+        assert await closed == [4001, 4001]
+    assert (events[-1]["event"], events[-1]["reason"]) == ("room_finished", "shutdown")
+
+
+@pytest.mark.parametrize("turns", [1, 3, 10])
+async def test_node_that_is_cancelled_in_every_turn_of_the_loop_frees_everything(turns, tmp_path):
+    async def program():
+        async with embed(settings=CLUSTER | {"node.state_dir": tmp_path}):
+            await asyncio.Event().wait()
+
+    async with nothing_left():
+        task = asyncio.create_task(program())
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        while task.cancel():
+            await asyncio.sleep(0)
+        assert task.cancelled()
+
+
+async def test_cancelled_scope_of_anyio_still_delivers_the_closing_events():
+    app, events = recording_app()
+    async with nothing_left():
+        with anyio.CancelScope() as scope:
+            async with embed(app, NO_MEDIA) as node:
+                async with raw_joined(node, "alice"):
+                    pass
+                scope.cancel()
+                await asyncio.Event().wait()
+    assert scope.cancelled_caught and events[-1]["event"] == "room_finished"
+
+
+async def test_cancelled_node_waits_neither_for_its_drain_nor_for_a_hanging_callback(monkeypatch):
+    monkeypatch.setattr("palaver.app.embedded.CANCEL_SECONDS", 0.05)
+    monkeypatch.setattr("palaver.webhooks.webhooks.FLUSH_SECONDS", 3600)
+    app, is_leaving = App(), asyncio.Event()
+    settings = {"gateway.alternatives": ["ws://127.0.0.1:1/v1"], "gateway.drain_seconds": 3600, **NO_MEDIA}
+
+    @app.on_event
+    async def hang(node, event):
+        await asyncio.Event().wait()
+
+    async def program(clients):
+        async with embed(app, settings | {"webhooks.timeout_seconds": 3600}) as node:
+            for name in ("alice", "bob"):
+                await clients.enter_async_context(raw_joined(node, name))
+            is_leaving.set()
+
+    async with nothing_left(), AsyncExitStack() as clients:
+        task = asyncio.create_task(program(clients))
+        await is_leaving.wait()
+        task.cancel()
+        await asyncio.wait({task}, timeout=TIMEOUT_SECONDS)
+        assert task.cancelled()
+
+
+def member_settings(name, *seeds):
+    addresses = [seed._node.cluster.address for seed in seeds]
+    return CLUSTER | NO_MEDIA | {"node.name": name, "gateway.drain_seconds": 0.1, "cluster.seeds": addresses}
+
+
+async def room_owned_by(owner, other):
+    """Wait until two nodes are linked, and return the name of a room that the first one would own."""
+    await wait_until(lambda: len(owner._node.rooms.statuses()) == len(other._node.rooms.statuses()) == 2)
+    ownerships = [node._node.rooms.router.ownership for node in (owner, other)]
+
+    def first_room_of(ownership):
+        return next(filter(ownership.is_first, map(str, range(64))), None)
+
+    await wait_until(lambda: all(map(first_room_of, ownerships)))
+    return first_room_of(ownerships[0])
+
+
+async def test_room_survives_the_end_of_its_embedded_owner():
+    app, events, results = App(), [], []
+
+    @app.on_event
+    async def record(node, event):
+        results.append(await node.admin.rooms())
+        events.append(event["event"])
+
+    async with nothing_left(), AsyncExitStack() as stack:
+        staying = await stack.enter_async_context(embed(app, member_settings("staying")))
+        async with embed(app, member_settings("leaving", staying)) as leaving:
+            name = await room_owned_by(leaving, staying)
+            alice = await stack.enter_async_context(raw_joined(staying, "alice", name))
+            await staying.admin.update(name, attributes={"topic": "teeth"})
+            (room,) = await staying.admin.rooms()
+            assert room["node"]["name"] == "leaving"
+        (room,) = await staying.admin.rooms()
+        assert (room["node"]["name"], room["attributes"]) == ("staying", {"topic": "teeth"})
+        assert (await alice.call("roomInfo"))["counts"]["peers"] == 1
+        assert "participant_left" not in events and "room_finished" not in events
+    assert events[-1] == "room_finished" and results[-1] == []
+
+
+async def test_next_owner_gets_the_events_that_on_event_has_not_accepted(monkeypatch):
+    monkeypatch.setattr("palaver.webhooks.webhooks.FLUSH_RETRY_SECONDS", 0.2)
+    (app, events), stuck, refusals = recording_app(), App(), []
+
+    @stuck.on_event
+    async def fail_after_the_departure(node, event):
+        await wait_until(lambda: owner.has_left_others)
+        try:
+            await node.admin.ban("mallory")
+        except AdminError as error:
+            refusals.append(error.message)
+            raise
+
+    async with AsyncExitStack() as stack:
+        staying = await stack.enter_async_context(embed(app, member_settings("staying")))
+        owner, leaving = create_node(stuck, EmbeddedSettings(member_settings("leaving", staying)).load())
+        stack.push_async_callback(owner.close)
+        await owner.start()
+        await stack.enter_async_context(raw_joined(staying, "alice", await room_owned_by(leaving, staying)))
+        await owner.close()  # without a drain, so that the room continues from its replica
+        await wait_until(lambda: len(events) >= 2)
+    assert [event["event"] for event in events[:2]] == ["room_started", "participant_joined"]
+    assert refusals[0] == "the node is stopping, and has left its cluster"
+
+
+@pytest.mark.parametrize("options", [{}, {"use_uvloop": True}], ids=["asyncio", "uvloop"])
+def test_node_runs_in_the_lifespan_of_fastapi_under_its_test_client(options):
+    app, events = recording_app()
+
+    @asynccontextmanager
+    async def lifespan(api):
+        async with embed(app) as node:
+            yield {"node": node}
+
+    api = FastAPI(lifespan=lifespan)
+
+    @api.get("/rooms")
+    async def rooms(request: Request):
+        return [room["id"] for room in await request.state.node.admin.rooms()]
+
+    async def visit(client):
+        async with raw_joined(client.app_state["node"], "alice"):
+            return client.get("/rooms").json()
+
+    with TestClient(api, backend_options=options) as client:
+        assert asyncio.run(visit(client)) == ["room"]
+    assert events[-1]["event"] == "room_finished"
