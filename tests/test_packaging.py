@@ -40,7 +40,7 @@ def imported() -> set[str]:
                 modules |= {each.name for each in node.names}
             elif isinstance(node, ast.ImportFrom) and node.level == 0 and node.module:
                 modules |= {node.module}
-    optional = {"opentelemetry", "requests", "nats", "botocore"}
+    optional = {"opentelemetry", "requests", "nats", "botocore", "pytest"}
     outside = {each.split(".")[0] for each in modules} - sys.stdlib_module_names - {"palaver"} - optional
     homes = distributions_by_module() | {
         "livekit": ["livekit-protocol"],
@@ -114,7 +114,7 @@ def test_the_editable_wheel_installs_entry_point_dependencies_and_source_path(tm
     (there,) = distributions(path=[str(tmp_path / "there")])
     assert (there.name, there.version) == (PROJECT["name"], PROJECT["version"])
     assert [each for each in there.requires or () if "extra ==" not in each] == NEEDED
-    assert [each.value for each in there.entry_points] == ["palaver.cli:main"]
+    assert [each.value for each in there.entry_points] == ["palaver.cli:main", "palaver.pytest_plugin"]
     assert (tmp_path / "there/palaver.pth").read_text().strip() == str(ROOT / "python")
 
 

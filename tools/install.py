@@ -286,12 +286,14 @@ def editable_wheel(folder: Path) -> Path:
     metadata += [f"Requires-Dist: {each}" for each in project["dependencies"]]
     for extra, wanted in project["optional-dependencies"].items():
         metadata += [f"Provides-Extra: {extra}", *(f"Requires-Dist: {each}; extra == '{extra}'" for each in wanted)]
-    scripts = [f"{name} = {target}" for name, target in project["scripts"].items()]
+    entry_points = []
+    for group, entries in {"console_scripts": project["scripts"], **project["entry-points"]}.items():
+        entry_points += [f"[{group}]", *(f"{name} = {target}" for name, target in entries.items())]
     files = {
         "palaver.pth": [str(ROOT / "python")],
         f"{stem}.dist-info/METADATA": metadata,
         f"{stem}.dist-info/WHEEL": ["Wheel-Version: 1.0", "Root-Is-Purelib: true", "Tag: py3-none-any"],
-        f"{stem}.dist-info/entry_points.txt": ["[console_scripts]", *scripts],
+        f"{stem}.dist-info/entry_points.txt": entry_points,
     }
     files[f"{stem}.dist-info/RECORD"] = [f"{name},," for name in (*files, f"{stem}.dist-info/RECORD")]
     path = folder / f"{stem}-py3-none-any.whl"

@@ -1,0 +1,52 @@
+"""Node on a thread with its own event loop, for tests that are synchronous or have another loop."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import contextmanager
+
+from palaver.app.application import App
+from palaver.app.embedded import embed
+from palaver.app.local_admin import LocalAdmin
+from palaver.app.running_node import RunningNode
+from palaver.server import AsyncAdmin
+from palaver.settings.embedded import GivenSettings
+
+
+class CrossThreadAdmin(AsyncAdmin):
+    """AsyncAdmin that runs each request on the event loop of a LocalAdmin, and can be awaited on any other."""
+
+    def __init__(self, admin: LocalAdmin) -> None:
+        self._url = admin._url
+        self._admin = admin
+
+    async def _send(self, method: str, path: str, query: dict[str, str], body: bytes | None) -> tuple[int, bytes]:
+        self._admin._open_node()
+        request = self._admin._send(method, path, query, body)
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(request, self._admin._loop))
+
+
+@contextmanager
+def node_on_thread(app: App | None, settings: GivenSettings) -> Iterator[RunningNode]:
+    """Run `embed` on a new thread for the duration of the block. Raise the errors of `embed`."""
+    started: Future[RunningNode] = Future()
+    stopping: Future[None] = Future()
+
+    async def serve() -> None:
+        async with embed(app, settings) as node:
+            assert isinstance(node.admin, LocalAdmin), "`embed` creates a LocalAdmin"
+            started.set_result(RunningNode(node.admin._open_node(), CrossThreadAdmin(node.admin)))
+            await asyncio.wrap_future(stopping)
+
+    with ThreadPoolExecutor(1, "palaver node") as thread:
+        serving = thread.submit(asyncio.run, serve())
+        try:
+            wait([started, serving], return_when=FIRST_COMPLETED)  # type: ignore[misc]
+            if started.done():
+                yield started.result()
+        finally:
+            if not stopping.cancelled():
+                stopping.set_result(None)
+        serving.result()
