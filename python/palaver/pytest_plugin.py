@@ -1,4 +1,4 @@
-"""Fixtures for the tests of an application. Every pytest run imports this module, so it imports nothing else before a test asks."""
+"""Fixtures for the tests of an application. Every run of pytest loads this module, so the node is imported late."""
 
 from __future__ import annotations
 

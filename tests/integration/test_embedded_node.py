@@ -305,16 +305,15 @@ def member_settings(name, *seeds):
     return CLUSTER | NO_MEDIA | {"node.name": name, "gateway.drain_seconds": 0.1, "cluster.seeds": addresses}
 
 
-async def room_owned_by(owner, other):
-    """Wait until two nodes are linked, and return the name of a room that the first one would own."""
-    await wait_until(lambda: len(owner._node.rooms.statuses()) == len(other._node.rooms.statuses()) == 2)
-    ownerships = [node._node.rooms.router.ownership for node in (owner, other)]
-
-    def first_room_of(ownership):
-        return next(filter(ownership.is_first, map(str, range(64))), None)
-
-    await wait_until(lambda: all(map(first_room_of, ownerships)))
-    return first_room_of(ownerships[0])
+async def join_at_second_node(stack, app, owner):
+    """Open a room at a node that is alone, start a second node, and join the room there. Return that node and its client."""
+    await stack.enter_async_context(raw_joined(owner, "alice"))
+    staying = await stack.enter_async_context(embed(app, member_settings("staying", owner)))
+    await wait_until(lambda: len(owner._node.rooms.statuses()) == len(staying._node.rooms.statuses()) == 2)
+    bob = await stack.enter_async_context(raw_joined(staying, "bob"))
+    await wait_until(lambda: owner._node.rooms.replicated)
+    await staying.admin.update("room", attributes={"topic": "teeth"})
+    return staying, bob
 
 
 async def test_room_survives_the_end_of_its_embedded_owner():
@@ -326,16 +325,13 @@ async def test_room_survives_the_end_of_its_embedded_owner():
         events.append(event["event"])
 
     async with nothing_left(), AsyncExitStack() as stack:
-        staying = await stack.enter_async_context(embed(app, member_settings("staying")))
-        async with embed(app, member_settings("leaving", staying)) as leaving:
-            name = await room_owned_by(leaving, staying)
-            alice = await stack.enter_async_context(raw_joined(staying, "alice", name))
-            await staying.admin.update(name, attributes={"topic": "teeth"})
+        async with embed(app, member_settings("leaving")) as leaving:
+            staying, bob = await join_at_second_node(stack, app, leaving)
             (room,) = await staying.admin.rooms()
             assert room["node"]["name"] == "leaving"
-        (room,) = await staying.admin.rooms()
+        (room,) = await wait_until(staying.admin.rooms)
         assert (room["node"]["name"], room["attributes"]) == ("staying", {"topic": "teeth"})
-        assert (await alice.call("roomInfo"))["counts"]["peers"] == 1
+        assert (await bob.call("roomInfo"))["counts"]["peers"] == 2
         assert "participant_left" not in events and "room_finished" not in events
     assert events[-1] == "room_finished" and results[-1] == []
 
@@ -354,11 +350,10 @@ async def test_next_owner_gets_the_events_that_on_event_has_not_accepted(monkeyp
             raise
 
     async with AsyncExitStack() as stack:
-        staying = await stack.enter_async_context(embed(app, member_settings("staying")))
-        owner, leaving = create_node(stuck, EmbeddedSettings(member_settings("leaving", staying)).load())
+        owner, leaving = create_node(stuck, EmbeddedSettings(member_settings("leaving")).load())
         stack.push_async_callback(owner.close)
         await owner.start()
-        await stack.enter_async_context(raw_joined(staying, "alice", await room_owned_by(leaving, staying)))
+        await join_at_second_node(stack, app, leaving)
         await owner.close()  # without a drain, so that the room continues from its replica
         await wait_until(lambda: len(events) >= 2)
     assert [event["event"] for event in events[:2]] == ["room_started", "participant_joined"]
