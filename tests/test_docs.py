@@ -39,9 +39,11 @@ OTHERS = {
     "http.server",
     "log.next_seq",
     "media.enabled",
+    "node.admin",
     "node.example",
     "node.lock",
     "node.membership",
+    "node.url",
     "node/node.py",
     "recording.json",
 }
