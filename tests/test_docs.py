@@ -16,8 +16,9 @@ from typing import Any
 import pytest
 import typer
 
-from compat.surface import PACKAGES, exported
+from compat.surface import NODE_PACKAGES, PACKAGES, exported
 from palaver import core
+from palaver.app import RunningNode
 from palaver.cli.app import build_app
 from palaver.client import placement
 from palaver.doors.livekit.section_map import NegotiationPacer
@@ -46,6 +47,8 @@ OTHERS = {
     "node.url",
     "node/node.py",
     "recording.json",
+    "node.admin",
+    *(f"node.{member}" for member in dir(RunningNode)),
 }
 """What only looks like a setting."""
 EVERY_PAGE = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
@@ -112,7 +115,7 @@ def test_example_programs_in_the_docs_import_only_stable_public_names(page: Path
         f"palaver.{module}.{name}"
         for module, names in imported
         for name in names.split(", ")
-        if module not in PACKAGES or name not in exported(module)
+        if module not in PACKAGES + NODE_PACKAGES or name not in exported(module)
     ]
     assert others == []
 

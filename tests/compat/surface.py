@@ -36,8 +36,10 @@ import palaver
 
 Schema = dict[str, Any]
 
-PACKAGES = ("client", "cluster", "core", "errors", "server", "settings", "worker")
+PACKAGES = ("app", "client", "cluster", "core", "errors", "server", "settings", "worker")
 """Those of palaver that programs import."""
+NODE_PACKAGES = ("gateway", "signaling")
+"""Packages whose classes programs import, too, but of which docs/building-on.md promises only some members."""
 
 
 def python() -> Iterator[str]:
@@ -53,7 +55,9 @@ def exports() -> Iterator[str]:
         package = module.name.removeprefix("palaver.")
         if module.ispkg and package.partition(".")[0] not in PACKAGES:
             for name, value in exported(package).items():
-                yield from _described(f"{module.name}.{name}", value)
+                path = f"{module.name}.{name}"
+                # test_founding_signaling.py calls the few members of these classes that are promised.
+                yield from [path] if package == "signaling" else _described(path, value)
 
 
 def exported(package: str) -> dict[str, Any]:

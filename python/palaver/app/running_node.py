@@ -13,8 +13,16 @@ if TYPE_CHECKING:
     from datetime import timedelta
     from uuid import UUID
 
+    from palaver.gateway import ClientGateway
     from palaver.node import SignalingNode
     from palaver.settings import Settings
+    from palaver.signaling import (
+        AdmissionController,
+        SessionManager,
+        SignalingMessageHandler,
+        SignalingRouter,
+        StreamRouter,
+    )
     from palaver.token_issuing import RoomScope
 
 
@@ -27,7 +35,7 @@ class _StoppedNode(NamedTuple):
 class RunningNode:
     """Node in this process, as the application sees it. `embed` yields one, and every callback gets one.
 
-    `admin` must be awaited on the node's event loop. All other members can be used from any thread.
+    `url`, `http_url` and `make_token` can be used from any thread, and all other members only on the node's event loop.
     """
 
     def __init__(self, node: SignalingNode, admin: AsyncAdmin) -> None:
@@ -71,3 +79,34 @@ class RunningNode:
     def _release_node(self) -> None:
         """Keep only the settings and addresses, because a program may hold this handle for long after the node's end."""
         self._node = _StoppedNode(self._node.settings, self._node.gateway_address, self._node.http_address)
+
+    # --- parts of the node, whose stable members docs/building-on.md lists ---
+
+    @property
+    def gateway(self) -> ClientGateway:
+        return self._running_node().gateway
+
+    @property
+    def message_handler(self) -> SignalingMessageHandler:
+        return self._running_node().plane.messages
+
+    @property
+    def router(self) -> SignalingRouter:
+        return self._running_node().plane.router
+
+    @property
+    def admission(self) -> AdmissionController:
+        return self._running_node().plane.admission
+
+    @property
+    def sessions(self) -> SessionManager:
+        return self._running_node().plane.sessions
+
+    @property
+    def streams(self) -> StreamRouter:
+        return self._running_node().plane.streams
+
+    def _running_node(self) -> SignalingNode:
+        if isinstance(self._node, _StoppedNode):
+            raise RuntimeError("the node has stopped")
+        return self._node

@@ -298,7 +298,7 @@ class InProcessClient(Outbox):
         """Submit the requests that were deferred while the node caught up after a stall. `data` is unused."""
         requests, self._deferred = self._deferred, []
         if self.is_open:
-            self._gateway.handle_messages(self, requests)
+            self._gateway.handle_message(self, requests)
 
     # --- details ---
 
@@ -310,7 +310,7 @@ class InProcessClient(Outbox):
             self._deferred.append(_encode(request))
             table.deferred_data[self] = b""
         else:
-            self._gateway.handle_messages(self, [_encode(request)])
+            self._gateway.handle_message(self, [_encode(request)])
 
     def _receive(self, message: bytes) -> None:
         incoming = _decode(message)

@@ -162,7 +162,7 @@ class ClientGateway:
         self.table = ConnectionTable(
             settings=settings,
             handler=handler,
-            deliver=self.handle_messages,
+            deliver=self.handle_message,
             clock=clock,
             close_seconds=close_seconds,
             linger_seconds=linger_seconds,
@@ -397,16 +397,21 @@ class ClientGateway:
         peer = transport.get_extra_info("peername")[0]
         PendingUpgrade(self.table, self._policy, self._connected, peer).handle_request(transport, head)
 
-    def handle_message(self, websocket: Connection, message: Message) -> None:
-        """Pass one message to the handler. If the handler raises, log the error and close the connection with code 1011."""
-        self.handle_messages(websocket, [message])
+    def handle_message(self, websocket: Connection, message: Message | str | list[Message]) -> None:
+        """Pass a client's message, or the list of all messages of one read, to the handler.
 
-    def handle_messages(self, websocket: Connection, messages: list[Message]) -> None:
-        """Pass messages that arrived in one read to the handler, with the same error handling as `handle_message`."""
+        If the handler raises, log the error and close the connection with code 1011.
+        """
+        if not isinstance(message, list):
+            message = [message.encode() if isinstance(message, str) else message]
         try:
-            self._receive(websocket, messages)
+            self._receive(websocket, message)
         except Exception:
             self.table.handler_failed(websocket)
+
+    def handle_messages(self, websocket: Connection, messages: list[Message]) -> None:
+        """Call `handle_message`. Exists for programs of earlier releases."""
+        self.handle_message(websocket, messages)
 
     def _make_policy(self, settings: GatewaySettings, token_in_query: bool) -> HandshakePolicy:
         return HandshakePolicy(

@@ -354,15 +354,19 @@ class WebSocketConnection(Outbox):
 
     # --- what the message handler calls ---
 
-    def send(self, message: bytes, droppable: bool = False) -> bool:
+    def send(self, message: bytes | str, droppable: bool = False) -> bool:
         """Queue one message and return whether it was accepted. All messages of a loop turn are sent together.
+
+        A string is sent as text. Bytes are sent as text, too, unless the client's first message was binary.
 
         Limits for slow readers: above `outbox_shed_bytes`, `droppable` messages are discarded and reading from the client stops,
         so that it cannot request more. Above `outbox_close_bytes`, the connection is closed with code 4002.
         """
+        if isinstance(message, str):
+            return self.send_frame(data_frame(TEXT, message.encode()), droppable)
         return self.send_frame(data_frame(BINARY if self.binary else TEXT, message), droppable)
 
-    def close(self, code: int, reason: str = "") -> None:
+    def close(self, code: int = CloseCode.NORMAL, reason: str = "") -> None:
         """Send the queued messages, then a CLOSE frame. A code that must not be sent is replaced by 1011.
 
         For STATE_GAP with `may_reset`, the handler sees the same end of this connection, and then a new one on the same socket.

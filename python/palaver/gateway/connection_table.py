@@ -23,6 +23,9 @@ from palaver.signaling.ports import Connection
 
 log = logging.getLogger("palaver.gateway")
 
+_next_connection_id = count(1).__next__
+"""Source of connection ids for the whole process, because several gateways may share one message handler."""
+
 READ_BYTES = 16 * 1024
 """Maximum number of bytes read from a client at once, so that others get their turn. Large enough for a browser's SDP."""
 WRITE_BYTES = 128 * 1024
@@ -174,7 +177,7 @@ class ConnectionTable:
             MAX_TICK_SECONDS, max(0.005, min(self.keepalive_seconds, settings.handshake_seconds) / 8)
         )
         self.wheel = TimerWheel(min(self._tick_seconds, MAX_TICK_SECONDS_WHEN_BUSY), clock())
-        self.next_id = count(1).__next__
+        self.next_id = _next_connection_id
         self.scratch = memoryview(bytearray(64 * 1024))
         """Shared buffer for incoming data that is processed or discarded immediately."""
         self.read_buffer = self.scratch[:READ_BYTES]

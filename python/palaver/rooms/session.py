@@ -11,6 +11,7 @@ from msgspec import Struct
 from palaver.native import EventLogTail, RoomEventListener
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import JSON, MSGPACK, Codec, codec_of
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.events import (
     Event,
     TransportAnswer,
@@ -462,6 +463,7 @@ class SignalingSession(RoomEventListener):
     def send_answer(
         self, from_peer: str, transport: str, sdp: str, generation: int, muted: Sequence[Source] = ()
     ) -> None:
+        """Send the answer of another peer to this client."""
         self._send_event(TransportAnswer(from_peer, transport, sdp, generation, [*muted]))
 
     def add_ice_candidate(
@@ -472,8 +474,10 @@ class SignalingSession(RoomEventListener):
         candidates: list[Candidate | str],
         end: bool = False,
     ) -> None:
+        """Send ICE candidates of another peer to this client. `end`: the peer has no further candidates."""
         self._send_event(TransportIce(from_peer, transport, generation, candidates, end))
 
     def _send_event(self, event: Event) -> None:
-        assert self.room is not None and self.participant is not None, "only a joined session receives events"
+        if self.room is None or self.participant is None:
+            raise ProtocolError("wrong_state", "the session is not in a room")
         self.room.notify(event, to=self.participant.peer)

@@ -8,7 +8,7 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import chain, islice
-from typing import Any, Final, Generic, Literal, TypeVar
+from typing import Any, Final, Generic, Literal, Protocol, TypeVar, overload
 
 from msgspec import Struct
 
@@ -280,6 +280,13 @@ class JoinRequest(Struct, frozen=True):
         return {**self.claims.attributes, **(self.attributes or {})}
 
 
+class JoinMessage(Protocol):
+    """Client's `join` whose token and limits have not been checked yet: a `palaver.signaling.Message`."""
+
+    @property
+    def method(self) -> str: ...
+
+
 class SessionManager:
     """Owner of all rooms and sessions of a node.
 
@@ -325,6 +332,8 @@ class SessionManager:
         """Highest epoch (incarnation number) used or seen. All rooms share it, so closed rooms need not be remembered."""
         self._version = 0
         """Highest version that any closed room had. New rooms start above it, so that a reopened room never repeats a version."""
+        self.handle_join: Callable[[Any], Any] | None = None
+        """Function that checks a JoinMessage and then calls `create_or_join` with a JoinRequest. Set by the message handler."""
         self.message_listeners: list[MessageListener] = []
         """Functions that are called for each message in a room of this node."""
         self.join_listeners: list[Callable[[Room, Participant], None]] = []
@@ -403,11 +412,30 @@ class SessionManager:
         self.room_timers.set(room, "empty", self.now() + wait_seconds)
         return room
 
-    def create_or_join(self, request: JoinRequest) -> Participant:
+    @overload
+    def create_or_join(self, message: JoinRequest) -> Participant: ...
+
+    @overload
+    def create_or_join(self, message: JoinMessage) -> Any: ...
+
+    @overload
+    def create_or_join(self, *, request: JoinRequest) -> Participant: ...
+
+    def create_or_join(
+        self, message: JoinRequest | JoinMessage | None = None, *, request: JoinRequest | None = None
+    ) -> Any:
         """Add the session to a room, which is created if necessary.
 
         An earlier session of the same identity is replaced. Raises the errors of `check_join`, and then changes nothing.
+
+        A JoinMessage first passes admission and the checks of its token, and the result is that of
+        `SignalingMessageHandler.handle_join`. `request` is the keyword of earlier releases.
         """
+        if isinstance(message, JoinRequest):
+            request = message
+        elif request is None:
+            assert self.handle_join is not None, "only a message handler makes messages"
+            return self.handle_join(message)
         self.check_join(request)
         session, claims = request.session, request.claims
         config = None if request.room.startswith(REGISTRY) else claims.room_config

@@ -101,6 +101,10 @@ class JoinQueue:
         """Whether joins are blocked or paced, so that a burst of them would mostly be added to this queue."""
         return self._pace < math.inf
 
+    def is_released(self, message: Message) -> bool:
+        """Return whether a join is being handled again after its wait."""
+        return message is self._released
+
     def admit(self, message: Message, room: str, kind: JoinKind) -> None:
         """Count a join as admitted. Raise JoinMustWait if it must first be passed to `add`."""
         if message is not self._released and (self._order[kind] or not self._may_admit(kind)):

@@ -13,13 +13,13 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
 from itertools import chain, islice
-from typing import Final, Protocol, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 from palaver.native import first_bad_sdp_line
 from palaver.protocol.errors import NodeBusyError, ProtocolError
 from palaver.protocol.events import ConsumerLayers
 from palaver.protocol.methods.producer import CreateProducer, CreateProducerResult, OwnProducerInfo, description_of
-from palaver.protocol.methods.session import JoinOffer
+from palaver.protocol.methods.session import JoinOffer, RoomInfoResult, RoomProperties
 from palaver.protocol.methods.transport import SdpOfferResult
 from palaver.protocol.types import CallKind, IceServer, Kind, Role, Source
 from palaver.rooms.media_router import RoomMediaRouter
@@ -204,11 +204,21 @@ class StreamRouter:
         serving = Counter(room.media.media_at for room in self.sessions.rooms.values())
         return min(self.nodes, key=lambda name: (serving[name], name))
 
-    def assign_node(self, room: Room, participant: Participant | None = None) -> MediaNode:
+    def assign_node(
+        self,
+        room_info: Room | RoomInfoResult | Mapping[str, Any] | str | None = None,
+        participant: Participant | None = None,
+        *,
+        room: Room | None = None,
+    ) -> MediaNode:
         """Return a participant's media node, assigning one if needed. Raise what `choose_node` raises.
 
         Without a participant, assign a media node to everybody in the room, and return the node with the most participants.
+
+        `room_info` is a room, its name, the result of `roomInfo`, or a room of the admin API. Raise ProtocolError not_found
+        unless the room is open at this node. `room` is the keyword of earlier releases.
         """
+        room = room_info if isinstance(room_info, Room) else room or self._find_room(room_info)
         if participant is None:
             for member in room.participants.values():
                 self.assign_node(room, member)
@@ -217,6 +227,21 @@ class StreamRouter:
         if room.media.commands_for(participant) is not node:
             self.assign(room, participant, node)
         return node
+
+    def _find_room(self, room_info: object) -> Room:
+        match room_info:
+            case (
+                str(name)
+                | {"id": str(name)}
+                | {"room": {"id": str(name)}}
+                | RoomInfoResult(room=RoomProperties(id=name))
+            ):
+                if (room := self.sessions.find_room(name)) is None:
+                    raise ProtocolError("not_found", f"the room {name!r} is not open at this node")
+                return room
+        raise TypeError(
+            f"room_info must be a room's name, a result of roomInfo or a room of the admin API, not {room_info!r}"
+        )
 
     def find_node(self, room: Room, participant: Participant) -> MediaNode | None:
         """Return a participant's media node, assigning one if needed, or None if there are no media nodes."""

@@ -227,6 +227,8 @@ class Message(Struct, eq=False, gc=False):
     """Number of items that the handler examined or changed. The rate limiter charges one request for every 20."""
     result: Any = None
     """Result of a completed request whose reply waits until the change is replicated to the room's standby node."""
+    finish: Callable[[Message, Any], Any] | None = None
+    """Function that the router applies to the handler's outcome if a program has made the request, so that no reply follows."""
 
     @property
     def session(self) -> SignalingSession:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
 from types import CoroutineType
 from typing import Any, Final, cast
 
 import msgspec
-from msgspec import UNSET, Raw
+from msgspec import UNSET, Raw, Struct
 
 from palaver.observe import Histogram
 from palaver.observe.histogram import JOIN_SECONDS
@@ -69,6 +69,8 @@ MAX_REQUESTS_BEHIND_JOIN: Final = 32
 MAX_BYTES_BEHIND_JOIN: Final = 64 << 10
 """Maximum total size of one client's requests that wait with its join, in bytes. Exceeds two offers of a browser."""
 
+_MessageOrCaller = Message | ClientConnectionState | None
+
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class SignalingMessageHandler:
@@ -104,6 +106,13 @@ class SignalingMessageHandler:
         """Durations from connecting to having joined a room."""
         self._turns = self.sessions.turns
         self._callers: dict[int, ClientConnectionState] = {}
+        self._entry_points: dict[str, Callable[[Message], Outcome]] = {
+            "join": self.handle_join,
+            "sdpOffer": self.handle_offer,
+            "sdpAnswer": self.handle_answer,
+            "iceCandidate": self.handle_ice,
+        }
+        self.sessions.handle_join = self.handle_join
         self.fast_paths = FastPathFactory(
             admission=self.admission,
             sessions=self.sessions,
@@ -352,22 +361,92 @@ class SignalingMessageHandler:
         else:  # the connection has been forwarded
             self.disconnected(connection, backlog.close_code)
 
-    # --- typed entry points without encoding ---
+    # --- entry points into the router ---
+    # Each returns and raises what `SignalingRouter.route` does. Earlier releases took a caller and params instead of a message.
 
-    def handle_join(self, caller: ClientConnectionState, join: Join) -> Outcome:
-        return self._route_typed(caller, "join", join)
+    def handle_join(
+        self, message: _MessageOrCaller = None, join: Join | None = None, *, caller: _MessageOrCaller = None
+    ) -> Outcome:
+        """Handle a `join`: let the sender enter a room, or resume its session."""
+        if type(message) is not Message or message.method != "join":
+            message = self._from_caller("join", message or caller, join)
+        if not self.admission.joins.is_released(message):
+            return self.router.route(message)
+        outcome = self.router.call_handler(message)  # the join was counted and validated before its wait
+        self.admission.charge_work(message)
+        return outcome
 
-    def handle_offer(self, caller: ClientConnectionState, offer: SdpOffer) -> Outcome:
-        return self._route_typed(caller, "sdpOffer", offer)
+    def handle_offer(
+        self, message: _MessageOrCaller = None, offer: SdpOffer | None = None, *, caller: _MessageOrCaller = None
+    ) -> Outcome:
+        """Handle an `sdpOffer`: pass it to a peer, or get the media node's answer."""
+        if type(message) is not Message or message.method != "sdpOffer":
+            message = self._from_caller("sdpOffer", message or caller, offer)
+        return self.router.route(message)
 
-    def handle_answer(self, caller: ClientConnectionState, answer: SdpAnswer) -> Outcome:
-        return self._route_typed(caller, "sdpAnswer", answer)
+    def handle_answer(
+        self, message: _MessageOrCaller = None, answer: SdpAnswer | None = None, *, caller: _MessageOrCaller = None
+    ) -> Outcome:
+        """Handle an `sdpAnswer`: pass it to the peer or media node that has made the offer."""
+        if type(message) is not Message or message.method != "sdpAnswer":
+            message = self._from_caller("sdpAnswer", message or caller, answer)
+        return self.router.route(message)
 
-    def handle_ice(self, caller: ClientConnectionState, candidates: IceCandidate) -> Outcome:
-        return self._route_typed(caller, "iceCandidate", candidates)
+    def handle_ice(
+        self,
+        message: _MessageOrCaller = None,
+        candidates: IceCandidate | None = None,
+        *,
+        caller: _MessageOrCaller = None,
+    ) -> Outcome:
+        """Handle an `iceCandidate`: pass the candidates to a peer or the media node."""
+        if type(message) is not Message or message.method != "iceCandidate":
+            message = self._from_caller("iceCandidate", message or caller, candidates)
+        return self.router.route(message)
 
-    def _route_typed(self, caller: ClientConnectionState, method: str, params: Params) -> Outcome:
-        return self.router.route(Message(caller, JSON, method, UNSET, self.clock(), 0, params))
+    def _from_caller(self, method: str, caller: _MessageOrCaller, params: Params | None) -> Message:
+        """Return the message for a caller and params. Raise ValueError for a message of another method, or TypeError."""
+        if isinstance(caller, Message):
+            raise ValueError(f"expected a message of the method {method}, not of {caller.method}")
+        if not isinstance(caller, ClientConnectionState) or params is None:
+            raise TypeError(f"expected a message from make_message, not {type(caller).__name__}")
+        return Message(caller, JSON, method, UNSET, self.clock(), 0, params, finish=self._finish_for_program)
+
+    # --- requests that a program makes for a client ---
+
+    def make_message(
+        self, sender: SignalingSession | Connection, method: str, params: Mapping[str, Any] | None = None
+    ) -> Message:
+        """Return a request of a connected client, for `SignalingRouter.route` and the `handle_` methods.
+
+        The request has the rights and rate limits of the client. The program gets its result or error, and the client only the
+        resulting events. Raise ProtocolError method_not_found, or wrong_state if the client is not connected to this handler.
+        """
+        if method not in self._methods:
+            raise ProtocolError("method_not_found", f"there is no method {method!r}")
+        if isinstance(sender, SignalingSession) and sender.room is not None:
+            self._turns.finish_operation(sender.room.id)
+        caller = self._caller_of(sender) if isinstance(sender, SignalingSession) else self._callers.get(sender.id)
+        if caller is None:
+            raise ProtocolError("wrong_state", "the client is not connected, or its room is at another node")
+        raw = msgspec.json.encode(params)  # encoded, so that the limits of all fields apply
+        return Message(
+            caller, JSON, method, UNSET, self.clock(), len(raw), raw=Raw(raw), finish=self._finish_for_program
+        )
+
+    def _finish_for_program(self, message: Message, outcome: Outcome) -> Outcome:
+        """Replicate the changes of a program's request and send its events, as soon as its handler has finished."""
+
+        async def finish_later(work: Coroutine[Any, Any, Struct]) -> Struct:
+            result = await work
+            self._finish_for_program(message, result)
+            return result
+
+        if isinstance(outcome, Coroutine):
+            return finish_later(outcome)
+        message.caller.pending[message] = None
+        self._succeed_after_wait(message, outcome, None)
+        return outcome
 
     # --- request processing ---
 
@@ -383,16 +462,18 @@ class SignalingMessageHandler:
             return
         if len(message) > LARGE_BYTES and not self.admission.admits_large(caller, len(message), self.clock()):
             connection.close(CloseCode.RATE_LIMITED, "the client sends more bytes than the rate limit allows")
-        else:
-            self._decode(caller, MSGPACK if connection.binary else JSON, message)
-
-    def _decode(self, caller: ClientConnectionState, codec: Codec, message: bytes) -> None:
-        request = codec.request(message)
-        if request is not None:
-            if type(request.params) is Join:
-                caller.wanted_room = request.params.room
-            self._handle_request(caller, codec, request, len(message), None)
             return
+        codec = MSGPACK if connection.binary else JSON
+        request = codec.request(message)
+        if request is None:
+            self._handle_envelopes(caller, codec, message)
+            return
+        if type(request.params) is Join:
+            caller.wanted_room = request.params.room
+        self._handle_request(caller, codec, request, len(message), None)
+
+    def _handle_envelopes(self, caller: ClientConnectionState, codec: Codec, message: bytes) -> None:
+        """Handle a batch, or a request that could not be decoded in one pass."""
         requests, is_batch = codec.requests(message)
         batch = self._begin_batch(caller, codec, len(requests)) if is_batch else None
         for entry in requests:
@@ -428,8 +509,9 @@ class SignalingMessageHandler:
     def _route(self, message: Message, batch: BatchReplies | None) -> None:
         if batch is not None:
             batch.joins += message.method == "join"
+        entry_point = self._entry_points.get(message.method)
         try:
-            outcome = self.router.route(message)
+            outcome = self.router.route(message) if entry_point is None else entry_point(message)
         except KeyRefreshPending as pending:
             outcome = self._route_after_key_refresh(message, pending)
         except RoomOwnedByOtherNode as error:
@@ -467,7 +549,7 @@ class SignalingMessageHandler:
 
     async def _route_after_key_refresh(self, message: Message, pending: KeyRefreshPending) -> Any:
         await pending.fetched
-        outcome = self.router.route(message)
+        outcome = self._entry_points.get(message.method, self.router.route)(message)
         return await outcome if isinstance(outcome, Coroutine) else outcome
 
     async def _await_outcome(
@@ -527,7 +609,7 @@ class SignalingMessageHandler:
         try:
             if refusal is not None:
                 raise refusal
-            outcome = self.router.call_handler(message)
+            outcome = self.handle_join(message)
         except (NodeBusyError, RoomOwnedByOtherNode, KeyRefreshPending) as error:
             self._fail_after_wait(message, error, batch)
             for request in followers:
@@ -535,7 +617,6 @@ class SignalingMessageHandler:
         except Exception as error:
             self._fail_after_wait(message, error, batch)
         else:
-            self.admission.charge_work(message)
             if type(outcome) is CoroutineType:
                 self.spawn(self._await_outcome(message, outcome, batch))
             else:
@@ -608,8 +689,8 @@ class SignalingMessageHandler:
         caller.refusals = 0
         if self._methods[message.method].copied == "soon":
             caller.session.mark_changed()
-        if message.method in FAST_PATH_METHODS and self.tracer is None and caller.backlog is None:
-            # With a tracer, every request must take the slow path to be traced.
+        if message.method in FAST_PATH_METHODS and self.tracer is None and not (caller.backlog or message.finish):
+            # With a tracer, every request must take the slow path to be traced. A program may read its client's socket itself.
             self.fast_paths.enable(caller)
         if message.span is not None:
             message.span.end(message.session.session_id, message.session.room_id)

@@ -87,7 +87,10 @@ class SignalingRouter:
         self.methods[name], self.calls[name], self.seconds[name] = _APP_METHOD, 0, Histogram(REQUEST_SECONDS)
 
     def route(self, message: Message) -> Outcome:
-        """Admit a request, decode its params and call its handler. Raise ProtocolError, with nothing changed."""
+        """Admit a request, decode its params and call its handler. Raise ProtocolError, with nothing changed.
+
+        Return the result, or a coroutine that must be awaited if the handler waits for a media node or the application.
+        """
         method = message.method
         if method not in self._handlers:
             raise ProtocolError("method_not_found", f"there is no method {method!r}")
@@ -95,7 +98,7 @@ class SignalingRouter:
         self._admission.validate(message)
         if message.params is None:
             message.params = message.codec.decode_params(message.raw, self.methods[method].params)
-        room = message.session.room
+        room = message.caller.session.room
         before = 0 if room is None else room.dispatcher.work
         if room is not None and room.dispatcher.audience is not None and message.session.participant is not None:
             room.dispatcher.catch_up(message.session.participant)  # the reply may depend on these events
@@ -104,7 +107,7 @@ class SignalingRouter:
             message.work += room.dispatcher.work - before
         if message.work >= WORK_PER_REQUEST:
             self._admission.charge_work(message)
-        return outcome
+        return outcome if message.finish is None else message.finish(message, outcome)
 
     def call_handler(self, message: Message) -> Outcome:
         """Call the handler of a request that has been admitted and decoded."""

@@ -127,8 +127,8 @@ class DiagnosticsHandler:
             if not fault.applies_to(session) or session.room is None or session.participant is None:
                 continue
             if fault.kind == "mediaFail":
-                for transport in session.participant.transports:
-                    session.room.media.disconnect_transport(session.participant, transport)
+                for handle in self.streams.get_transport_for_session(session.session_id):
+                    session.room.media.disconnect_transport(session.participant, handle.transport)
             elif code is not None and session is message.session:
                 message.close_after_reply = (code, f"chaos: {fault.kind}")
             elif code is not None and session.sink is not None:

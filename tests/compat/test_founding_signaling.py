@@ -1,0 +1,413 @@
+"""The gateway and signaling classes of docs/design.md work with the arguments that docs/building-on.md promises."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import json
+import re
+import runpy
+import subprocess
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+import aiohttp
+import msgspec
+import pytest
+
+from harness.node import running_node
+from harness.plane import SDP, Stage
+from harness.raw_client import joined_client
+from harness.settings import node_settings
+from harness.slow_media import PendingOffer, SlowMedia
+from harness.waiting import wait_until
+from palaver import gateway, signaling
+from palaver.app import ProtocolError, embed
+from palaver.gateway import ClientGateway
+from palaver.protocol.methods.session import Join
+from palaver.protocol.methods.table import METHODS
+from palaver.protocol.methods.transport import IceCandidate, SdpAnswer, SdpOffer
+from palaver.rooms.session_manager import JoinRequest
+from palaver.settings import GatewaySettings
+from palaver.signaling import SignalingMessageHandler
+from palaver.signaling.ports import KeyRefreshPending
+
+ROOT = Path(__file__).parents[2]
+HANDLERS = {
+    "AuthHandler": "auth validateToken refreshToken",
+    "ConsumerHandler": "createConsumer closeConsumer pauseConsumer resumeConsumer preferredLayers",
+    "DiagnosticsHandler": "debugPing traceEvent chaosInject",
+    "MediaControlHandler": "mute unmute networkQuality videoStats audioStats mediaError",
+    "ProducerHandler": "createProducer closeProducer pauseProducer resumeProducer replaceTrack changeEncoding",
+    "RoomAdminHandler": "lockRoom unlockRoom kickUser setRole",
+    "SessionHandler": "join leave disconnect heartbeat roomInfo",
+    "TransportHandler": "sdpOffer sdpAnswer iceCandidate iceRestart connectTransport",
+}
+CANDIDATE = "candidate:1 1 udp 2130706431 192.0.2.1 54321 typ host"
+LINK = {"transport": "t", "generation": 1}
+SFU_OFFER = {**LINK, "direction": "send", "sdp": SDP}
+
+
+@pytest.fixture
+def stage() -> Stage:
+    return Stage(media={"slow": SlowMedia()})
+
+
+@pytest.fixture(params=["by position", "by keyword"])
+def call(request):
+    """Return a function that calls a method with named arguments, in one of the two ways."""
+    if request.param == "by keyword":
+        return lambda method, **arguments: method(**arguments)
+    return lambda method, **arguments: method(*arguments.values())
+
+
+@pytest.fixture
+def entered(monkeypatch) -> list[str]:
+    """Return the names of the entry points that are called, of message handlers that are created afterwards."""
+    names = []
+
+    def spy(original):
+        def entry_point(self, message):
+            names.append(original.__name__)
+            return original(self, message)
+
+        return entry_point
+
+    for name in ("handle_join", "handle_offer", "handle_answer", "handle_ice"):
+        monkeypatch.setattr(SignalingMessageHandler, name, spy(getattr(SignalingMessageHandler, name)))
+    return names
+
+
+def session_of(stage, identity):
+    return next(session for session in stage.plane.sessions.get_active_sessions() if session.client_id == identity)
+
+
+@asynccontextmanager
+async def running(server: ClientGateway, call) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
+    """Run a gateway during the block, and yield a client of it."""
+    task = asyncio.create_task(call(server.run, host="127.0.0.1", port=0))
+    try:
+        await wait_until(lambda: server.is_serving)
+        url = "ws://{}:{}/v1".format(*server.address)
+        async with aiohttp.ClientSession() as http, http.ws_connect(url) as client:
+            yield client
+    finally:
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            await task
+
+
+# --- names ---
+
+
+def test_importing_the_signaling_package_imports_none_of_its_modules():
+    code = "import sys, palaver.signaling; print([name for name in sys.modules if 'palaver.signaling.' in name])"
+    assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout == "[]\n"
+
+
+def test_documented_members_exist_with_their_documented_arguments():
+    page = (ROOT / "docs/building-on.md").read_text("utf-8")
+    rows = re.findall(r"^\| `([A-Z]\w+)` \| .+ \| (.+) \|$", page.partition("### Gateway and signaling")[2], re.M)
+    assert len(rows) == 9
+    for name, members in rows:
+        cls = getattr(gateway, name, None) or getattr(signaling, name)
+        for member, is_method, arguments in re.findall(r"`(\w+)(\(?)([^`)]*)", members):
+            found = getattr(cls, member)
+            if is_method:
+                inspect.signature(found).bind(None, **dict.fromkeys(re.findall(r"(?:^|, )(\w+)", arguments)))
+
+
+def test_each_request_is_routed_to_its_handler(monkeypatch):
+    routed = {}
+
+    def make_router(handlers, *others):
+        routed.update({method: type(handler) for handler in handlers for method in handler.routes})
+        return signaling.SignalingRouter(handlers, *others)
+
+    monkeypatch.setattr("palaver.signaling.plane.SignalingRouter", make_router)
+    Stage()
+    assert {method: handler.__name__ for method, handler in routed.items()} == {
+        name: method.handler for name, method in METHODS.items()
+    }
+    wanted = {method: getattr(signaling, name) for name, methods in HANDLERS.items() for method in methods.split()}
+    assert {method: routed[method] for method in wanted} == wanted
+
+
+# --- calls by a program ---
+
+
+def test_route_returns_the_result_to_the_program_and_sends_the_events(stage, call):
+    alice, bob = stage.enter("alice", role="owner"), stage.enter("bob")
+    message = stage.plane.messages.make_message(session_of(stage, "alice"), "updateRoom", {"attributes": {"a": "b"}})
+    assert call(stage.plane.router.route, message=message).version
+    assert bob.take()[-1]["attributes"] == {"a": "b"}
+    assert alice.replies == {}
+
+
+@pytest.mark.parametrize(
+    ("method", "params", "reason"),
+    [("lockRoom", None, "forbidden"), ("kickUser", {"peer": 1}, "invalid_params"), ("fly", {}, "method_not_found")],
+)
+def test_request_of_a_program_is_checked_like_that_of_its_client(stage, method, params, reason):
+    bob = stage.enter("bob")
+    with pytest.raises(ProtocolError) as refusal:
+        stage.plane.router.route(stage.plane.messages.make_message(bob, method, params))
+    assert refusal.value.reason == reason
+
+
+def test_no_message_can_be_made_for_a_client_without_a_socket(stage):
+    stage.enter("bob").lose()
+    with pytest.raises(ProtocolError, match="not connected"):
+        stage.plane.messages.make_message(session_of(stage, "bob"), "leave")
+
+
+@pytest.mark.parametrize("name", ["handle_join", "create_or_join"])
+def test_join_seats_the_client_who_then_gets_events(stage, call, name):
+    plane, alice, bob = stage.plane, stage.enter("alice"), stage.connect()
+    join = plane.messages.handle_join if name == "handle_join" else plane.sessions.create_or_join
+    with pytest.raises(ProtocolError) as refusal:
+        call(join, message=plane.messages.make_message(bob, "join", {"room": "room", "token": "forged"}))
+    assert refusal.value.reason == "token_invalid"
+    result = call(join, message=plane.messages.make_message(bob, "join", {"room": "room", "token": stage.token("bob")}))
+    sessions = plane.sessions.get_active_sessions()
+    assert [(session.client_id, session.room_id) for session in sessions] == [("alice", "room"), ("bob", "room")]
+    assert sessions[1].session_id == result.session.id
+    assert result.you.peer in str(alice.take())
+    alice.call("sendMessage", topic="chat", data="hello")
+    assert [event["data"] for event in bob.take()] == ["hello"]
+
+
+def test_offer_answer_and_candidates_reach_the_peer(stage, call):
+    messages, alice, bob = stage.plane.messages, stage.enter("alice"), stage.enter("bob")
+    alice.take()
+    offer = {**LINK, "to": bob.peer, "direction": "p2p", "sdp": SDP}
+    call(messages.handle_offer, message=messages.make_message(alice, "sdpOffer", offer))
+    assert [(event["event"], event["sdp"]) for event in bob.take()] == [("transportOffer", SDP)]
+    call(
+        messages.handle_answer, message=messages.make_message(bob, "sdpAnswer", {**LINK, "to": alice.peer, "sdp": SDP})
+    )
+    assert [(event["event"], event["sdp"]) for event in alice.take()] == [("transportAnswer", SDP)]
+    candidates = {**LINK, "to": bob.peer, "candidates": [CANDIDATE]}
+    call(messages.handle_ice, message=messages.make_message(alice, "iceCandidate", candidates))
+    assert [event["candidates"] for event in bob.take()] == [[CANDIDATE]]
+    assert alice.fast_path is None, "a program that reads the socket itself would miss messages"
+
+
+@pytest.mark.parametrize("name", ["handle_join", "handle_offer", "handle_answer", "handle_ice"])
+def test_entry_point_refuses_anything_but_a_message_of_its_method(stage, name):
+    messages = stage.plane.messages
+    with pytest.raises(ValueError, match="not of leave"):
+        getattr(messages, name)(messages.make_message(stage.enter("bob"), "leave"))
+    with pytest.raises(TypeError, match="make_message"):
+        getattr(messages, name)({"method": "join"})
+
+
+async def test_join_that_waits_for_the_media_node_is_finished_when_awaited(stage):
+    messages, alice, bob = stage.plane.messages, stage.enter("alice"), stage.connect()
+    params = {"room": "room", "token": stage.token("bob"), "offer": SFU_OFFER}
+    result = await messages.handle_join(messages.make_message(bob, "join", params))
+    assert result.answer.sdp == "v=0\r\n"
+    alice.call("sendMessage", topic="chat", data="hello")
+    assert bob.take()[-1]["data"] == "hello"
+
+
+def test_validate_refuses_requests_by_state_and_rate_without_handling_them(stage, call):
+    make_message, validate = stage.plane.messages.make_message, stage.plane.admission.validate
+    with pytest.raises(ProtocolError) as refusal:
+        call(validate, message=make_message(stage.connect(), "leave"))
+    assert refusal.value.reason == "unauthenticated"
+    message = make_message(stage.enter("bob"), "leave")
+    for _ in range(int(stage.settings.limits.request_burst) - 1):
+        call(validate, message=message)
+    with pytest.raises(ProtocolError) as refusal:
+        call(validate, message=message)
+    assert (refusal.value.reason, session_of(stage, "bob").room_id) == ("rate_limited", "room")
+
+
+def test_session_sends_offer_answer_and_candidates_to_its_client(stage, call):
+    bob = stage.enter("bob")
+    session = session_of(stage, "bob")
+    call(session.send_offer, from_peer="p", transport="t", sdp="offer", generation=1)
+    call(session.send_answer, from_peer="p", transport="t", sdp="answer", generation=1)
+    call(session.add_ice_candidate, from_peer="p", transport="t", generation=1, candidates=[CANDIDATE])
+    stage.plane.sessions.advance(stage.now)
+    assert [event.get("sdp") or event["candidates"] for event in bob.take()] == ["offer", "answer", [CANDIDATE]]
+    bob.call("leave")
+    with pytest.raises(ProtocolError, match="not in a room"):
+        session.send_offer("p", "t", "offer", 2)
+
+
+@pytest.mark.parametrize("form", ["name", "admin API", "roomInfo", "roomInfo as JSON"])
+def test_assign_node_gives_the_participants_of_a_room_a_media_node(stage, call, form):
+    bob = stage.enter("bob")
+    room_info = {
+        "name": "room",
+        "admin API": {"id": "room", "participants": 1},
+        "roomInfo": stage.plane.router.route(stage.plane.messages.make_message(bob, "roomInfo")),
+        "roomInfo as JSON": bob.call("roomInfo"),
+    }[form]
+    assert call(stage.plane.streams.assign_node, room_info=room_info).node == "slow"
+    assert session_of(stage, "bob").participant.media_at == "slow"
+
+
+def test_assign_node_refuses_a_room_that_is_not_open(stage):
+    with pytest.raises(ProtocolError, match="not open"):
+        stage.plane.streams.assign_node("nowhere")
+    with pytest.raises(TypeError, match="room_info"):
+        stage.plane.streams.assign_node({})
+
+
+async def test_transports_of_a_session_are_those_that_it_has_negotiated(stage, call):
+    messages, bob = stage.plane.messages, stage.enter("bob")
+    session, find = session_of(stage, "bob"), stage.plane.streams.get_transport_for_session
+    assert call(find, session_id=session.session_id) == []
+    await messages.handle_offer(messages.make_message(session, "sdpOffer", SFU_OFFER))
+    (transport,) = call(find, session_id=session.session_id)
+    assert (transport.node, transport.room, transport.peer, transport.transport) == ("slow", "room", bob.peer, "t")
+
+
+async def test_injected_media_failure_closes_the_transports_that_the_stream_router_lists():
+    media = SlowMedia()
+    stage = Stage(node_settings(chaos=True), media={"slow": media})
+    bob = stage.enter_with("bob", chaos=True)
+    bob.request("sdpOffer", **SFU_OFFER)
+    await stage.spawned.pop()
+    bob.call("chaosInject", fault="mediaFail", scope="session", ttlS=1)
+    assert media.closed == stage.plane.streams.get_transport_for_session(session_of(stage, "bob").session_id) != []
+
+
+async def test_gateway_exchanges_messages_with_a_client_and_closes_its_socket(call):
+    server = ClientGateway(GatewaySettings())
+    async with running(server, call) as client:
+        websocket = await server.accept()
+        await client.send_str("from the client")
+        assert await websocket.receive() == b"from the client"
+        for message in ("text", b"bytes"):
+            call(server.handle_message, websocket=websocket, message=message)
+            call(websocket.send, message=message)
+        assert [await websocket.receive(), await websocket.receive()] == [b"text", b"bytes"]
+        assert [await client.receive_str(), await client.receive_str()] == ["text", "bytes"]
+        websocket.close()
+        assert (await client.receive()).data == 1000
+        assert await websocket.receive() is None
+
+
+async def test_client_of_the_programs_own_gateway_meets_a_client_of_the_node(call):
+    server = ClientGateway(GatewaySettings())
+    async with (
+        embed() as node,
+        running(server, call) as bob,
+        aiohttp.ClientSession() as http,
+        http.ws_connect(node.url) as alice,
+    ):
+        join = {"room": "room", "token": node.make_token("alice", "room")}
+        await alice.send_json({"jsonrpc": "2.0", "id": 1, "method": "join", "params": join})
+        await alice.receive_json()
+        websocket, handler = await server.accept(), node.message_handler
+        handler.connected(websocket)
+        message = handler.make_message(websocket, "join", {"room": "room", "token": node.make_token("bob", "room")})
+        node.admission.validate(message)
+        handler.handle_join(message)
+        assert "bob" in await alice.receive_str()
+        first, second = node.sessions.get_active_sessions()
+        node.router.route(handler.make_message(first, "sendMessage", {"topic": "chat", "data": "hello"}))
+        assert (await bob.receive_json())["params"]["data"] == "hello"
+        assert node.streams.get_transport_for_session(second.session_id) == []
+        node.gateway.handle_message(websocket, json.dumps({"jsonrpc": "2.0", "id": 1, "method": "leave"}))
+        assert "result" in await bob.receive_json()
+        handler.disconnected(websocket, 1000)
+        assert node.sessions.get_active_sessions() == [first]
+    with pytest.raises(RuntimeError, match="has stopped"):
+        node.sessions.get_active_sessions()
+
+
+def test_example_of_the_manual_changes_a_participant_through_the_router(capsys):
+    runpy.run_path(str(ROOT / "examples/signaling/route.py"))
+    assert capsys.readouterr().out == "{'hand': 'raised'}\n"
+
+
+def test_call_forms_of_earlier_releases_work(stage, call):
+    plane, alice, bob = stage.plane, stage.enter("alice"), stage.connect()
+    messages, caller = plane.messages, plane.messages.caller(bob)
+    peer = call(messages.handle_join, caller=caller, join=Join(room="room", token=stage.token("bob"))).you.peer
+    alice.take()
+    offer = msgspec.convert({**LINK, "to": alice.peer, "direction": "p2p", "sdp": SDP}, SdpOffer)
+    call(messages.handle_offer, caller=caller, offer=offer)
+    candidates = msgspec.convert({**LINK, "to": alice.peer, "candidates": [CANDIDATE]}, IceCandidate)
+    call(messages.handle_ice, caller=caller, candidates=candidates)
+    answer = msgspec.convert({**LINK, "to": peer, "sdp": SDP}, SdpAnswer)
+    call(messages.handle_answer, caller=messages.caller(alice), answer=answer)
+    assert [event["event"] for event in alice.take() + bob.take()] == [
+        "transportOffer",
+        "transportIce",
+        "transportAnswer",
+    ]
+    assert call(plane.streams.assign_node, room=plane.sessions.rooms["room"]).node == "slow"
+    carol = stage.connect(bearer=stage.token("carol"))
+    session = messages.caller(carol).session
+    request = JoinRequest(session, session.claims, "room", "p_carol")
+    assert call(plane.sessions.create_or_join, request=request).identity == "carol"
+
+
+# --- requests of clients ---
+
+
+def test_requests_of_clients_pass_through_the_four_entry_points(entered):
+    stage = Stage()
+    alice, bob = stage.enter("alice"), stage.enter("bob")
+    alice.call("sdpOffer", **LINK, to=bob.peer, direction="p2p", sdp=SDP)
+    bob.call("sdpAnswer", **LINK, to=alice.peer, sdp=SDP)
+    params = {**LINK, "to": bob.peer, "candidates": [CANDIDATE]}
+    alice.receive(json.dumps([{"jsonrpc": "2.0", "method": "iceCandidate", "params": params}]).encode())
+    assert entered == ["handle_join", "handle_join", "handle_offer", "handle_answer", "handle_ice"]
+
+
+def test_join_passes_through_its_entry_point_after_waiting_for_admission(entered):
+    stage = Stage()
+    stage.plane.admission.update_pressure(stage.now, {"memory": 1.0}, is_saturated=True)
+    bob = stage.connect()
+    request = bob.request("join", room="room", token=stage.token("bob"))
+    assert (entered, bob.replies) == (["handle_join"], {})
+    stage.now += 1
+    stage.plane.admission.update_pressure(stage.now, {}, is_saturated=False)
+    stage.plane.messages.finish_waiting_joins()
+    assert bob.result(request)["you"]["identity"] == "bob"
+    assert (entered, stage.plane.router.calls["join"]) == (["handle_join"] * 2, 1)
+
+
+async def test_join_passes_through_its_entry_point_after_a_key_refresh(entered, monkeypatch):
+    stage = Stage()
+
+    def verify(token):
+        monkeypatch.setattr(stage.plane.verifier, "verify", known_key)
+        raise KeyRefreshPending(PendingOffer())
+
+    known_key = stage.plane.verifier.verify
+    monkeypatch.setattr(stage.plane.verifier, "verify", verify)
+    bob = stage.connect()
+    request = bob.request("join", room="room", token=stage.token("bob"))
+    await stage.spawned.pop()
+    assert bob.result(request)["you"]["identity"] == "bob"
+    assert entered == ["handle_join"] * 2
+
+
+async def test_messages_of_sockets_and_doors_pass_through_the_gateway_and_the_entry_point(entered, monkeypatch):
+    handle_message = ClientGateway.handle_message
+
+    def spy(self, websocket, message):
+        entered.append("handle_message")
+        handle_message(self, websocket, message)
+
+    monkeypatch.setattr(ClientGateway, "handle_message", spy)
+    async with (
+        running_node(doors={"livekit": True}) as node,
+        joined_client(node, "alice"),
+        aiohttp.ClientSession() as http,
+    ):
+        assert entered == ["handle_message", "handle_join"]
+        livekit_url = f"{node.url.removesuffix('/v1')}/rtc?protocol=15&access_token={node.token('bob', room='room')}"
+        async with http.ws_connect(livekit_url) as bob:
+            await bob.receive_bytes()
+        assert entered[:4] == ["handle_message", "handle_join"] * 2
