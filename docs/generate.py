@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 import capacity
+import diagrams
 import headlines
 import server_code
 
@@ -28,7 +29,7 @@ from palaver.sharing.wire import Message
 
 sys.path.append(str(Path(__file__).resolve().parent.parent / "tests"))
 
-from compat.surface import PACKAGES, exported
+from compat.surface import NODE_PACKAGES, PACKAGES, exported
 from harness import failure_table
 from harness.livekit.scenarios import BROWSER_FEATURES, FEATURES
 from harness.livekit.server_scenarios import SERVER_FEATURES
@@ -68,7 +69,7 @@ def all_settings() -> str:
 def packages() -> str:
     """Return a table of the public packages with their exported names."""
     lines = ["| package | names |", "|---|---|"]
-    for package in PACKAGES:
+    for package in sorted(PACKAGES + NODE_PACKAGES):
         names = exported(package).keys() - (MESSAGE_PATH if package == "core" else set())
         lines.append(f"| `palaver.{package}` | {name_list(names)} |")
     return "\n".join(lines)
@@ -149,6 +150,8 @@ def main() -> None:
         whole = f"{before}<!-- {name} -->\n{text()}\n<!-- /{name} -->{after}"
         (DOCS / page).write_text(whole)
     headlines.CHART.write_text(headlines.chart(), "utf-8")
+    for path, diagram in diagrams.DIAGRAMS.items():
+        path.write_text(diagrams.draw(diagram), "utf-8")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Rules for imports beyond the layers that `make lint` checks, and the accuracy of docs/architecture.md."""
+"""Rules for imports beyond the layers that `make lint` checks, and the accuracy of docs/architecture.md and docs/design.md."""
 
 from __future__ import annotations
 
@@ -7,6 +7,11 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+
+from harness.program_import import import_program
+from palaver import cluster, gateway, signaling
+from palaver.core import _native
+from palaver.protocol.methods.table import METHODS
 
 ROOT = Path(__file__).parent.parent
 
@@ -62,3 +67,27 @@ def test_the_architecture_page_lists_every_package_and_only_existing_files() -> 
     files = {each for each in named if "/" in each or each.endswith((".py", ".rs"))}
     assert len(files) > 40
     assert [each for each in sorted(files) if not any([*place.glob(each)] for place in places)] == []
+
+
+def test_the_design_page_gives_the_file_of_each_class_in_its_current_diagrams() -> None:
+    """To mend an outdated diagram: `make docs`."""
+    diagrams, page = import_program("diagrams", "docs"), (ROOT / "docs/design.md").read_text("utf-8")
+    rows = re.findall(r"^\| (`[A-Z].+`) \| .+ \| `(\S+)` \|$", page, re.MULTILINE)
+    files = {name: file for names, file in rows for name in re.findall(r"\w+", names)}
+    drawn = {name for diagram in diagrams.DIAGRAMS.values() for row in diagram.rows for name in row}
+    assert files.keys() == drawn - {"handlers"}
+    for name, file in files.items():
+        cls = getattr(signaling, name, None) or getattr(gateway, name, None) or getattr(cluster, name)
+        if name in diagrams.NATIVE:
+            assert cls is getattr(_native, name)
+            assert re.search(rf"\bstruct {name}\b", (ROOT / "rust/bindings/src" / file).read_text("utf-8")), name
+        else:
+            assert cls.__module__ == "palaver." + file.removesuffix(".py").replace("/", ".")
+    for path, diagram in diagrams.DIAGRAMS.items():
+        assert path.read_text("utf-8") == diagrams.draw(diagram)
+        assert f"]({path.name})" in page
+
+
+def test_the_design_page_names_every_handler() -> None:
+    page = (ROOT / "docs/design.md").read_text("utf-8")
+    assert {method.handler for method in METHODS.values()} - set(re.findall(r"`(\w+)`", page)) == set()

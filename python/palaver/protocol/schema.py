@@ -89,11 +89,11 @@ def to_ecma_pattern(value: Any) -> Any:
 
 
 def tables() -> str:
-    """Return the Markdown reference of methods, events and errors."""
-    methods = [
-        f"- **{name}** {_field_list(method.params)} → {_result_fields(method.result)}: {method.summary}"
-        for name, method in METHODS.items()
-    ]
+    """Return the Markdown reference of methods by handler, events and errors."""
+    methods_by_handler: dict[str, list[str]] = {}
+    for name, method in METHODS.items():
+        row = f"- **{name}** {_field_list(method.params)} → {_result_fields(method.result)}: {method.summary}"
+        methods_by_handler.setdefault(method.handler, []).append(row)
     event_rows = [
         "Every event also has `epoch`, `seq` and `prev`.",
         "",
@@ -102,7 +102,10 @@ def tables() -> str:
     errors_by_retry: dict[str, list[str]] = {}
     for reason, (code, retry, text) in REASONS.items():
         errors_by_retry.setdefault(retry, []).append(f"- **{reason}** ({code}): {text}")
-    lines = ["### Methods", "", *methods, "", "### Events", "", *event_rows, "", "### Errors"]
+    lines = ["### Methods"]
+    for handler, methods in methods_by_handler.items():
+        lines += ["", f"#### {handler}", "", *methods]
+    lines += ["", "### Events", "", *event_rows, "", "### Errors"]
     for advice, errors in errors_by_retry.items():
         lines += ["", f'These errors have `retry: "{advice}"` by default:', "", *errors]
     return "\n".join(lines)
