@@ -44,10 +44,8 @@ OTHERS = {
     "node.example",
     "node.lock",
     "node.membership",
-    "node.url",
     "node/node.py",
     "recording.json",
-    "node.admin",
     *(f"node.{member}" for member in dir(RunningNode)),
 }
 """What only looks like a setting."""

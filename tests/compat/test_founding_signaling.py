@@ -18,6 +18,7 @@ import msgspec
 import pytest
 
 from harness.node import running_node
+from harness.nodes import Cluster
 from harness.plane import SDP, Stage
 from harness.raw_client import joined_client
 from harness.settings import node_settings
@@ -25,6 +26,7 @@ from harness.slow_media import PendingOffer, SlowMedia
 from harness.waiting import wait_until
 from palaver import gateway, signaling
 from palaver.app import ProtocolError, embed
+from palaver.errors import PalaverError
 from palaver.gateway import ClientGateway
 from palaver.protocol.methods.session import Join
 from palaver.protocol.methods.table import METHODS
@@ -211,6 +213,25 @@ async def test_join_that_waits_for_the_media_node_is_finished_when_awaited(stage
     assert result.answer.sdp == "v=0\r\n"
     alice.call("sendMessage", topic="chat", data="hello")
     assert bob.take()[-1]["data"] == "hello"
+
+
+def test_requests_of_a_program_are_replicated_and_need_the_rooms_owner():
+    cluster = Cluster("a", "b", "c")
+    cluster.enter_at("a", "alice")
+    owner, successor = cluster.owner(), cluster.successor()
+    join = {"room": "room", "token": cluster.token("bob")}
+    messages = cluster.nodes[successor].plane.messages
+    with pytest.raises(PalaverError, match="owned by another node"):
+        messages.handle_join(messages.make_message(cluster.connect_at(successor), "join", join))
+    messages, bob = cluster.nodes[owner].plane.messages, cluster.connect_at(owner)
+    bob.send = lambda *_: True  # the simulated client expects a reply to its join
+    messages.handle_join(messages.make_message(bob, "join", join))
+    cluster.advance(1.0)
+    messages.router.route(messages.make_message(bob, "updatePeer", {"attributes": {"hand": "raised"}}))
+    cluster.advance(1.0)
+    cluster.kill(owner)
+    cluster.advance(3.0)
+    assert session_of(cluster.nodes[cluster.owner()], "bob").participant.attributes == {"hand": "raised"}
 
 
 def test_validate_refuses_requests_by_state_and_rate_without_handling_them(stage, call):
