@@ -363,12 +363,16 @@ export class Admin {
 
   async #listAll(path: string, field: string, query: Record<string, string> = {}): Promise<any[]> {
     const items: unknown[] = [];
+    const silent = new Set<string>();
     for (;;) {
       const page = await this.call("GET", path, null, query);
       items.push(...page[field]);
-      if (!page.cursor) return items;
+      for (const node of page.silent ?? []) silent.add(node.name || node.id);
+      if (!page.cursor) break;
       query = { ...query, cursor: page.cursor };
     }
+    if (silent.size) console.warn(`Admin: the list lacks the ${field} of nodes that have not answered: ${[...silent].join(", ")}`);
+    return items;
   }
 }
 

@@ -197,13 +197,19 @@ class Admin {
     }
     async #listAll(path, field, query = {}) {
         const items = [];
+        const silent = new Set();
         for (;;) {
             const page = await this.call("GET", path, null, query);
             items.push(...page[field]);
+            for (const node of page.silent ?? [])
+                silent.add(node.name || node.id);
             if (!page.cursor)
-                return items;
+                break;
             query = { ...query, cursor: page.cursor };
         }
+        if (silent.size)
+            console.warn(`Admin: the list lacks the ${field} of nodes that have not answered: ${[...silent].join(", ")}`);
+        return items;
     }
 }
 exports.Admin = Admin;
