@@ -195,7 +195,8 @@ async def test_node_leaves_the_process_alone_and_frees_everything(loop, tmp_path
     for _ in range(2):
         gc.collect()
         resources_before = resources()
-        async with nothing_left(), embed(app, settings) as node, raw_joined(node, "alice"):
+        async with nothing_left(), embed(app, settings) as node, raw_joined(node, "alice") as alice:
+            await alice.call("mediaError", where="capture", name="Error", message=node.make_token("alice", "room"))
             plane = weakref.ref(node._node.plane)
             await node.admin.ban("mallory")
             async with aiohttp.ClientSession() as session, session.get(f"{node.http_url}/metrics") as response:

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
+from typing import Any
 
 from palaver.app.application import App
 from palaver.app.embedded import embed
@@ -43,7 +44,8 @@ def node_on_thread(app: App | None, settings: GivenSettings) -> Iterator[Running
     with ThreadPoolExecutor(1, "palaver node") as thread:
         serving = thread.submit(asyncio.run, serve())
         try:
-            wait([started, serving], return_when=FIRST_COMPLETED)  # type: ignore[misc]
+            outcomes: list[Future[Any]] = [started, serving]
+            wait(outcomes, return_when=FIRST_COMPLETED)
             if started.done():
                 yield started.result()
         finally:

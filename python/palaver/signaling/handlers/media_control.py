@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, Literal
 
+from palaver.observe.logs import remove_secrets
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.media_control import (
     AudioLevel,
@@ -143,7 +144,7 @@ class MediaControlHandler:
                 "peer": participant.peer,
                 "where": params.where,
                 "error": params.name,
-                "detail": params.message,
+                "detail": remove_secrets(params.message),  # the log of an embedding program has no such filter
             },
         )
         return MediaErrorResult(reference, self._choose_advice(participant, params, message.now))
