@@ -136,6 +136,7 @@ CLIPPY := PYO3_NO_PYTHON=1 cargo clippy -q --features pyo3/extension-module
 	$(BIN)/ruff check python tests tools benches docs deploy examples
 	$(BIN)/ruff format --check python tests tools benches docs deploy examples
 	$(BIN)/mypy
+	$(BIN)/mypy examples/clinic
 	$(BIN)/lint-imports
 	$(BIN)/python -m mypy.stubtest palaver.core._native palaver.media._engine
 .lint-rust:

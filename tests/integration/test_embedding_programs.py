@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -19,6 +20,7 @@ from palaver.app.node_thread import node_on_thread
 from palaver.errors import SettingsError
 
 ROOT = Path(__file__).parents[2]
+UNRELATED_PLUGINS = [f"-pno:{name}" for name in ("schemathesis", "hypothesispytest", "benchmark", "xdist")]
 
 PROJECT_TESTS = """
 import asyncio
@@ -83,11 +85,17 @@ def test_project_gets_the_fixture_through_the_entry_point(tmp_path):
     (info / "METADATA").write_text("Name: installed\nVersion: 1\n")
     (info / "entry_points.txt").write_text("\n".join(["[pytest11]", *map(" = ".join, entry_points.items())]))
     (tmp_path / "test_project.py").write_text(PROJECT_TESTS)
-    unrelated = [f"-pno:{name}" for name in ("schemathesis", "hypothesispytest", "benchmark", "xdist")]
     run = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", *unrelated], cwd=tmp_path, capture_output=True, text=True
+        [sys.executable, "-m", "pytest", "-q", *UNRELATED_PLUGINS], cwd=tmp_path, capture_output=True, text=True
     )
     assert "4 passed" in run.stdout and run.returncode == 0, run.stdout + run.stderr
+
+
+def test_clinic_of_the_manual_passes_its_own_tests(tmp_path):
+    shutil.copytree(ROOT / "examples/clinic", tmp_path, dirs_exist_ok=True)
+    command = [sys.executable, "-m", "pytest", "-q", "-ppalaver.pytest_plugin", *UNRELATED_PLUGINS]
+    run = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert "2 passed" in run.stdout and run.returncode == 0, run.stdout + run.stderr
 
 
 def test_fixture_raises_the_error_of_invalid_settings():

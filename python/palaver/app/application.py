@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints
 
 from palaver.app.running_node import RunningNode
 from palaver.protocol.types import Role
+from palaver.server import JoinAuthorizationRequest, JoinAuthorizationResponse, WebhookEvent
 from palaver.signaling.app_methods import APP_PREFIX, DEFAULT_SECONDS, Caller, check_method
 
 if TYPE_CHECKING:
     from palaver.signaling.router import SignalingRouter
 
-JoinCallback = Callable[[RunningNode, Any], Awaitable[Any]]
-EventCallback = Callable[[RunningNode, Any], Awaitable[None]]
+JoinCallback = Callable[[RunningNode, JoinAuthorizationRequest], Awaitable[JoinAuthorizationResponse]]
+EventCallback = Callable[[RunningNode, WebhookEvent], Awaitable[None]]
 MethodHandler = (
     Callable[[RunningNode, Caller, Any], Awaitable[object]] | Callable[[RunningNode, Caller], Awaitable[object]]
 )
