@@ -28,7 +28,7 @@ from palaver.app import App, embed
 from palaver.app.embedded import create_node
 from palaver.client import TestTone
 from palaver.errors import SettingsError, StartError
-from palaver.server import AdminError, read_token
+from palaver.server import AdminError, TokenWarning, read_token
 from palaver.settings.embedded import EmbeddedSettings
 
 ON_BOTH_LOOPS = pytest.mark.parametrize("loop", ["asyncio", pytest.param("uvloop", marks=pytest.mark.uvloop)])
@@ -383,3 +383,10 @@ def test_node_runs_in_the_lifespan_of_fastapi_under_its_test_client(options):
     with TestClient(api, backend_options=options) as client:
         assert asyncio.run(visit(client)) == ["room"]
     assert events[-1]["event"] == "room_finished"
+
+
+async def test_warning_about_a_token_names_the_line_of_the_program():
+    async with embed(settings={"media.embedded": False}) as node:
+        with pytest.warns(TokenWarning) as warned:
+            node.make_token("ada", "visit", role="observor")
+    assert warned[0].filename == __file__

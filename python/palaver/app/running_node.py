@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, Unpack
 
 from palaver.errors import SettingsError
-from palaver.server import AsyncAdmin, TokenOptions, make_token
+from palaver.server import AsyncAdmin, TokenOptions
+from palaver.server.tokens import issue_and_warn
 from palaver.settings.addresses import local_address
 from palaver.signaling.tokens import signing_key
 
@@ -74,7 +75,7 @@ class RunningNode:
             raise SettingsError(f"the node cannot make tokens: {error}") from None
         if auth.audience:
             options.setdefault("aud", auth.audience)
-        return make_token(key_id, secret, identity, room, seconds=seconds, **options)
+        return issue_and_warn(key_id, secret, identity, room, seconds, options)
 
     def _release_node(self) -> None:
         """Keep only the settings and addresses, because a program may hold this handle for long after the node's end."""

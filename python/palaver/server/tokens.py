@@ -45,6 +45,18 @@ def make_token(
     Issue a TokenWarning if the room is missing, which also opens every room, and for names and values that nodes ignore. Raise
     ValueError without a secret or identity, and for a name that looks like a misspelled grant or claim.
     """
+    return issue_and_warn(key_id, secret, identity, room, seconds, options)
+
+
+def issue_and_warn(
+    key_id: str,
+    secret: str,
+    identity: str | int | UUID,
+    room: str | int | UUID | RoomScope,
+    seconds: int | timedelta,
+    options: TokenOptions,
+) -> str:
+    """Return a token for a `make_token` function. Warnings name the line that has called that function."""
     subject, room_name = id_to_text(identity), id_to_text(room)
     if subject and not isinstance(subject, str):
         raise TypeError(f"the identity must be a string, an integer or a UUID, not {type(identity).__name__}")
@@ -52,7 +64,7 @@ def make_token(
         seconds = math.ceil(seconds.total_seconds())
     token = issue_token(key_id, secret, subject, "" if room is ANY_ROOM else room_name, seconds, options)
     for mistake in find_mistakes(room_name, options, json.loads(_decode_base64(token.split(".")[1]))):
-        warnings.warn(f"make_token: {mistake}", TokenWarning, stacklevel=2)
+        warnings.warn(f"make_token: {mistake}", TokenWarning, stacklevel=3)
     return token
 
 
