@@ -32,7 +32,7 @@ from palaver.protocol.methods.session import Join
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.methods.transport import IceCandidate, SdpAnswer, SdpOffer
 from palaver.rooms.session_manager import JoinRequest
-from palaver.settings import GatewaySettings
+from palaver.settings import GatewaySettings, Settings
 from palaver.signaling import SignalingMessageHandler
 from palaver.signaling.ports import KeyRefreshPending
 
@@ -247,6 +247,19 @@ def test_validate_refuses_requests_by_state_and_rate_without_handling_them(stage
     assert (refusal.value.reason, session_of(stage, "bob").room_id) == ("rate_limited", "room")
 
 
+def test_argument_of_the_wrong_kind_raises_an_error_that_names_the_right_one(stage):
+    plane = stage.plane
+    for method in (plane.router.route, plane.admission.validate, plane.sessions.create_or_join):
+        with pytest.raises(TypeError, match="from make_message, not dict"):
+            method({"method": "join"})
+    with pytest.raises(TypeError, match=r"a session of get_active_sessions.* not 'ada'"):
+        plane.messages.make_message("ada", "leave")
+    with pytest.raises(TypeError, match=r"settings\.gateway, not Settings"):
+        ClientGateway(Settings())
+    with pytest.raises(KeyError, match=r"no active session .* 'nope'"):
+        plane.streams.get_transport_for_session("nope")
+
+
 def test_session_sends_offer_answer_and_candidates_to_its_client(stage, call):
     bob = stage.enter("bob")
     session = session_of(stage, "bob")
@@ -310,6 +323,8 @@ async def test_gateway_exchanges_messages_with_a_client_and_closes_its_socket(ca
             call(websocket.send, message=message)
         assert [await websocket.receive(), await websocket.receive()] == [b"text", b"bytes"]
         assert [await client.receive_str(), await client.receive_str()] == ["text", "bytes"]
+        with pytest.raises(TypeError, match="bytes or a string, not dict"):
+            websocket.send({"a": 1})
         websocket.close()
         assert (await client.receive()).data == 1000
         assert await websocket.receive() is None

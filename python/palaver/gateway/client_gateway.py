@@ -149,6 +149,8 @@ class ClientGateway:
         queued frames are written at the end of a loop turn. If it returns False, the caller must call `table.flush`
         later.
         """
+        if not isinstance(settings, GatewaySettings):
+            raise TypeError(f"expected GatewaySettings, such as settings.gateway, not {type(settings).__name__}")
         self.settings = settings
         self._accept_queue: ClosableQueue[WebSocketConnection] | None = None
         if handler is None:

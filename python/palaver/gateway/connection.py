@@ -364,7 +364,11 @@ class WebSocketConnection(Outbox):
         """
         if isinstance(message, str):
             return self.send_frame(data_frame(TEXT, message.encode()), droppable)
-        return self.send_frame(data_frame(BINARY if self.binary else TEXT, message), droppable)
+        try:
+            frame = data_frame(BINARY if self.binary else TEXT, message)
+        except TypeError:
+            raise TypeError(f"a message is bytes or a string, not {type(message).__name__}: encode it first") from None
+        return self.send_frame(frame, droppable)
 
     def close(self, code: int = CloseCode.NORMAL, reason: str = "") -> None:
         """Send the queued messages, then a CLOSE frame. A code that must not be sent is replaced by 1011.

@@ -24,7 +24,7 @@ from palaver.rooms.session import SignalingSession, State
 from palaver.settings import LimitSettings, LiveSettings
 from palaver.settings.addresses import limit_key
 from palaver.signaling.join_queue import JoinKind, JoinQueue
-from palaver.signaling.message import ClientConnectionState, Message, RateLimitState, RateLimitTable
+from palaver.signaling.message import ClientConnectionState, Message, RateLimitState, RateLimitTable, not_a_message
 from palaver.signaling.ports import Connection
 
 log = logging.getLogger(__name__)
@@ -280,7 +280,10 @@ class AdmissionController:
 
     def validate(self, message: Message) -> None:
         """Check whether a request is admitted. Raise ProtocolError rate_limited, unauthenticated, wrong_state or forbidden."""
-        caller = message.caller
+        try:
+            caller = message.caller
+        except AttributeError:
+            raise not_a_message(message) from None
         rule = self._rules[message.method]
         state = caller.session.state
         if state == "new":

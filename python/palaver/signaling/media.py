@@ -161,7 +161,8 @@ class StreamRouter:
 
     def get_transport_for_session(self, session_id: str) -> list[SfuTransportId]:
         """Return the transports between a session and its media node. Raise KeyError for an unknown session."""
-        session = self.sessions.sessions[session_id]
+        if (session := self.sessions.sessions.get(session_id)) is None:
+            raise KeyError(f"no active session of this node has the session_id {session_id!r}")
         room, participant = session.room, session.participant
         assert room is not None and participant is not None, "a registered session has joined a room"
         return [room.media.handle(participant, transport.id) for transport in participant.transports.values()]

@@ -288,3 +288,8 @@ def apply_idempotently(
     result = change()
     actor.reply_cache.add(key, result)
     return result
+
+
+def not_a_message(value: object) -> TypeError:
+    """Return the error for a program that has passed something else in place of a Message."""
+    return TypeError(f"expected a message from make_message, not {type(value).__name__}")

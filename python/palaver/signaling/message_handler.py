@@ -39,6 +39,7 @@ from palaver.signaling.message import (
     Message,
     answer_heartbeat,
     as_heartbeat,
+    not_a_message,
 )
 from palaver.signaling.ports import (
     GOING_AWAY,
@@ -409,7 +410,7 @@ class SignalingMessageHandler:
         if isinstance(caller, Message):
             raise ValueError(f"expected a message of the method {method}, not of {caller.method}")
         if not isinstance(caller, ClientConnectionState) or params is None:
-            raise TypeError(f"expected a message from make_message, not {type(caller).__name__}")
+            raise not_a_message(caller)
         return Message(caller, JSON, method, UNSET, self.clock(), 0, params, finish=self._finish_for_program)
 
     # --- requests that a program makes for a client ---
@@ -422,6 +423,8 @@ class SignalingMessageHandler:
         The request has the rights and rate limits of the client. The program gets its result or error, and the client only the
         resulting events. Raise ProtocolError method_not_found, or wrong_state if the client is not connected to this handler.
         """
+        if not isinstance(sender, SignalingSession) and not hasattr(sender, "send"):
+            raise TypeError(f"the sender is a session of get_active_sessions() or a connection, not {sender!r}")
         if method not in self._methods:
             raise ProtocolError("method_not_found", f"there is no method {method!r}")
         if isinstance(sender, SignalingSession) and sender.room is not None:

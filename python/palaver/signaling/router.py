@@ -22,7 +22,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, WORK_PER_REQUEST, AdmissionController
 from palaver.signaling.app_methods import DEFAULT_SECONDS, AppCallRunner, AppHandler, AppMethod, run_without_limits
-from palaver.signaling.message import ClientConnectionState, Message
+from palaver.signaling.message import ClientConnectionState, Message, not_a_message
 from palaver.signaling.ports import (
     ClientForwarder,
     Connection,
@@ -91,7 +91,10 @@ class SignalingRouter:
 
         Return the result, or a coroutine that must be awaited if the handler waits for a media node or the application.
         """
-        method = message.method
+        try:
+            method = message.method
+        except AttributeError:
+            raise not_a_message(message) from None
         if method not in self._handlers:
             raise ProtocolError("method_not_found", f"there is no method {method!r}")
         self.calls[method] += 1
