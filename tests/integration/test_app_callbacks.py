@@ -14,7 +14,7 @@ from harness.entrances import CLIENTS, is_admitted
 from harness.raw_client import connected_client
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import wait_until
-from palaver.app import App, embed
+from palaver.app import App, ProtocolError, embed
 from palaver.client import RequestRefused
 from palaver.errors import SettingsError
 from palaver.server import AdminError, AsyncAdmin
@@ -31,12 +31,15 @@ async def test_on_join_refuses_admits_and_changes_participants():
         assert await node.admin.rooms() == []
         if join["identity"] == "mallory":
             return {"admit": False, "reason": "no appointment"}
+        if join["identity"] == "eve":
+            raise ProtocolError("forbidden", "no appointment")
         return {"admit": True, "role": "moderator", "name": "Dr. Alice"}
 
     async with embed(app, NO_MEDIA) as node:
-        with pytest.raises(RequestRefused, match="no appointment"):
-            async with joined(node, "mallory"):
-                pass
+        for stranger in ("mallory", "eve"):
+            with pytest.raises(RequestRefused, match="no appointment"):
+                async with joined(node, stranger):
+                    pass
         async with joined(node, "alice"):
             (alice,) = await node.admin.participants("room")
     assert (alice["role"], alice["name"]) == ("moderator", "Dr. Alice")

@@ -5,6 +5,7 @@ import sys
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import date
+from functools import partial, wraps
 from typing import Annotated, Literal, TypedDict
 
 import msgspec
@@ -64,10 +65,17 @@ class AsModel(pydantic.BaseModel):
     form: Literal["a", "b"] = "a"
 
 
+@pydantic.dataclasses.dataclass
+class AsPydanticDataclass:
+    day: date
+    pages: list[int]
+    form: Literal["a", "b"] = pydantic.Field("a")
+
+
 @pytest.mark.parametrize("codec", ["json", "msgpack"])
 async def test_params_and_results_have_the_types_of_the_handler(codec):
     app, received = App(), []
-    kinds = (AsDataclass, AsStruct, AsTypedDict, AsModel)
+    kinds = (AsDataclass, AsStruct, AsTypedDict, AsModel, AsPydanticDataclass)
     for kind in kinds:
 
         @app.method(kind.__name__, role="participant")
@@ -75,12 +83,12 @@ async def test_params_and_results_have_the_types_of_the_handler(codec):
             received.append(params)
             return params
 
-    async with node_of(app, limits={"errors_per_window": 100}) as node, joined(node, encoding=codec) as client:
+    async with node_of(app) as node, joined(node, encoding=codec) as client:
         for kind in kinds:
             method = f"app.{kind.__name__}"
             result = await client.call(method, day="2026-03-01", pages=[1, 2.0])
             assert received.pop() == kind(day=date(2026, 3, 1), pages=[1, 2])
-            assert (result["day"], result["pages"]) == ("2026-03-01", [1, 2])
+            assert result == {"day": "2026-03-01", "pages": [1, 2]} | ({} if kind is AsTypedDict else {"form": "a"})
             for params, path in [
                 ({"day": "2026-03-01", "pages": [1, "two"]}, "$.pages[1]"),
                 ({"day": "yesterday", "pages": []}, "$.day"),
@@ -171,6 +179,10 @@ async def refuses_with_unencodable_field():
     raise ProtocolError("conflict", "no", detail=object())
 
 
+async def refuses_with_unknown_reason():
+    raise ProtocolError("sold_out")
+
+
 def returning(result):
     async def handler():
         return result
@@ -184,6 +196,7 @@ FAULTS = {
     "sys.exit": exits,
     "was cancelled": awaits_cancelled_future,
     "cannot contain object": refuses_with_unencodable_field,
+    "is no reason of the protocol": refuses_with_unknown_reason,
     "must return an object": returning([1]),
     "cannot contain Future": returning({"value": asyncio.Future.__new__(asyncio.Future)}),
     f"more than {MAX_RESULT_BYTES}": returning({"value": "x" * MAX_RESULT_BYTES}),
@@ -214,11 +227,12 @@ async def test_a_handler_refuses_with_an_error_of_the_protocol():
 
     @app.method(role="participant")
     async def sign(node, caller):
-        raise ProtocolError("conflict", "The form has changed.", since=date(2026, 3, 1))
+        raise ProtocolError("forbidden", "The form has changed.", since=date(2026, 3, 1))
 
     async with node_of(app) as node, joined(node, encoding="msgpack") as client:
-        error = await refusal(client, "app.sign")
-    assert (error.reason, error.data["since"]) == ("conflict", "2026-03-01") and "The form has changed." in str(error)
+        for _ in range(15):  # more than limits.errors_per_window
+            error = await refusal(client, "app.sign")
+    assert (error.reason, error.data["since"]) == ("forbidden", "2026-03-01") and "The form has changed." in str(error)
 
 
 async def test_a_late_handler_is_cancelled_and_its_request_fails_even_if_it_goes_on():
@@ -306,6 +320,10 @@ async def untyped(node, caller, params): ...
 async def of_text(node, caller, params: str): ...
 async def of_unknown(node, caller, params: "Later"): ...  # noqa: F821
 async def without_node(caller): ...
+async def caller_first(caller: Caller, params: Note): ...
+async def variadic(*arguments): ...
+async def of_constrained(node, caller, params: dict[str, Annotated[int, pydantic.Field(gt=0)]]): ...
+async def of_nested(node, caller, params: dict[str, list[AsPydanticDataclass]]): ...
 def blocking(node, caller): ...
 
 
@@ -321,6 +339,10 @@ def blocking(node, caller): ...
         (of_text, {}, "must be a dataclass"),
         (of_unknown, {}, "'Later' is not defined"),
         (without_node, {}, r"\(node, caller, params\)"),
+        (caller_first, {}, "the node first"),
+        (variadic, {}, "functools.wraps"),
+        (of_constrained, {}, "only validated inside a Pydantic model"),
+        (of_nested, {}, "only validated inside a Pydantic model"),
         (blocking, {}, "async def"),
     ],
 )
@@ -329,6 +351,31 @@ def test_a_mistake_in_a_declaration_is_named_at_once(handler, options, cause):
     app.method("taken", role="participant")(plain)
     with pytest.raises((TypeError, ValueError), match=cause):
         app.method(**{"role": "participant"} | options)(handler)
+
+
+async def test_partials_decorated_functions_and_callable_objects_are_handlers():
+    async def store(node, caller, params: "Note", database):
+        return {database: params.text}
+
+    @wraps(store)
+    async def supplying(node, caller, params):
+        return await store(node, caller, params, "supplied")
+
+    @wraps(supplying)
+    async def passing(*arguments):
+        return await supplying(*arguments)
+
+    class Store:
+        async def __call__(self, node, caller, params: "Note"):
+            return await store(node, caller, params, "object")
+
+    app = App()
+    handlers = {"partial": partial(store, database="partial"), "supplied": passing, "object": Store()}
+    for name, handler in handlers.items():
+        app.method(name, role="participant")(handler)
+    async with node_of(app) as node, joined(node) as client:
+        for name in handlers:
+            assert await client.call(f"app.{name}", text="hi") == {name: "hi"}
 
 
 async def test_an_app_refuses_a_method_that_its_running_node_would_not_get():

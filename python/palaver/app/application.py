@@ -5,9 +5,11 @@ from __future__ import annotations
 import inspect
 from collections.abc import Awaitable, Callable
 from functools import partial
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints
 
 from palaver.app.running_node import RunningNode
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import Role
 from palaver.server import JoinAuthorizationRequest, JoinAuthorizationResponse, WebhookEvent
 from palaver.signaling.app_methods import APP_PREFIX, DEFAULT_SECONDS, Caller, check_method
@@ -50,7 +52,7 @@ class App:
     def on_join(self, callback: J) -> J:
         """Decorate the function `(node, join)` that decides on each join, with the request and the answer of `auth.ask`."""
         self._check_new("on_join", callback, ("node", "join"), is_taken=self._join_callback is not None)
-        self._join_callback = callback
+        self._join_callback = partial(_decide_on_join, callback)
         return callback
 
     def on_event(self, callback: E) -> E:
@@ -69,9 +71,11 @@ class App:
 
         def add(handler: M) -> M:
             method = APP_PREFIX + (name or getattr(handler, "__name__", "")).removeprefix(APP_PREFIX)
-            arguments = [*inspect.signature(handler).parameters]
+            arguments = _positional_arguments(method, handler)
             expected = ("node", "caller") if len(arguments) == 2 else ("node", "caller", "params")
             self._check_new(method, handler, expected, is_taken=method in self._methods)
+            if arguments[0].annotation in (Caller, "Caller"):
+                raise TypeError(f"{method} must take the node first: (node, caller, params)")
             params = None if len(expected) == 2 else _annotation(method, handler, arguments[2])
             check_method(method, params, role, seconds)
             self._methods[method] = _Method(handler, params, role, seconds)
@@ -86,10 +90,10 @@ class App:
             raise RuntimeError(f"{what} comes too late: a node has already started with this App")
         if is_taken:
             raise ValueError(f"{what} is declared twice")
-        if not inspect.iscoroutinefunction(function):
+        if not (inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)):
             raise TypeError(f"{what} must be an `async def` function, because it runs on the node's event loop")
         try:
-            inspect.signature(function).bind(*arguments)
+            _signature(function).bind(*arguments)
         except TypeError:
             raise TypeError(f"{what} must take the arguments ({', '.join(arguments)})") from None
 
@@ -101,24 +105,51 @@ class App:
             router.register(name, bound, params=params, role=role, seconds=seconds)
 
 
+async def _decide_on_join(
+    callback: JoinCallback, node: RunningNode, join: JoinAuthorizationRequest
+) -> JoinAuthorizationResponse:
+    """Call `on_join`, which may also refuse in the way of a method: by raising ProtocolError forbidden."""
+    try:
+        return await callback(node, join)
+    except ProtocolError as error:
+        if error.reason != "forbidden":
+            raise
+        return {"admit": False, "reason": str(error)}
+
+
 def _call_without_params(
     handler: Callable[[RunningNode, Caller], Awaitable[object]], node: RunningNode, caller: Caller, _: None
 ) -> Awaitable[object]:
     return handler(node, caller)
 
 
-def _annotation(method: str, handler: Callable[..., object], argument: str) -> Any:
+def _signature(function: Callable[..., object]) -> inspect.Signature:
+    """Return the signature of a function, or that of the wrapped function if a decorator only passes its arguments on."""
+    own = inspect.signature(function, follow_wrapped=False)
+    is_variadic = any(argument.kind is argument.VAR_POSITIONAL for argument in own.parameters.values())
+    wrapped = getattr(function, "__wrapped__", None)
+    if not is_variadic or wrapped is None:
+        return own
+    return inspect.signature(function) if inspect.ismethod(function) else _signature(wrapped)
+
+
+def _positional_arguments(method: str, handler: Callable[..., object]) -> list[inspect.Parameter]:
+    arguments = _signature(handler).parameters.values()
+    if any(argument.kind is argument.VAR_POSITIONAL for argument in arguments):
+        raise TypeError(f"{method} must name its arguments (node, caller, params); a decorator needs functools.wraps")
+    return [argument for argument in arguments if argument.kind <= argument.POSITIONAL_OR_KEYWORD]
+
+
+def _annotation(method: str, handler: Callable[..., object], argument: inspect.Parameter) -> Any:
     """Return the type of one argument. Other annotations are not evaluated, so they may name types that only mypy imports."""
-    annotation = inspect.signature(handler).parameters[argument].annotation
-    if annotation is inspect.Parameter.empty:
-        raise TypeError(f"{method}: the argument {argument} needs a type annotation, by which params are validated")
-
-    def holder() -> None: ...
-
-    holder.__annotations__ = {argument: annotation}
+    if argument.annotation is argument.empty:
+        raise TypeError(f"{method}: {argument.name} needs a type annotation, by which params are validated")
+    while isinstance(handler := inspect.unwrap(handler), partial):
+        handler = handler.func
+    names = getattr(handler if inspect.isroutine(handler) else type(handler).__call__, "__globals__", {})
+    holder = SimpleNamespace(__annotations__={"params": argument.annotation})
     try:
-        return get_type_hints(holder, getattr(inspect.unwrap(handler), "__globals__", {}), include_extras=True)[
-            argument
-        ]
+        return get_type_hints(holder, names, include_extras=True)["params"]
     except NameError as error:
-        raise TypeError(f"{method}: the type of {argument} must be defined above, at module level: {error}") from None
+        rule = f"the type of {argument.name} must be defined above, at module level"
+        raise TypeError(f"{method}: {rule}: {error}") from None

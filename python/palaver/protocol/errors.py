@@ -52,6 +52,8 @@ class ProtocolError(PalaverError):
     """
 
     def __init__(self, reason: str, message: str | None = None, *, after_ms: int | None = None, **extra: Any) -> None:
+        if reason not in REASONS:
+            raise ValueError(f"{reason!r} is no reason of the protocol; the reasons are {', '.join(REASONS)}")
         self.code, self.retry, default = REASONS[reason]
         super().__init__(message or default)
         self.reason = reason
@@ -81,6 +83,10 @@ class NodeBusyError(ProtocolError):
 
     def __init__(self, after_ms: int) -> None:
         super().__init__("unavailable", "the server is busy: try again shortly", after_ms=after_ms, busy=True)
+
+
+class AppMethodError(ProtocolError):
+    """Refusal by a method of an application. It never closes the connection, because a user's typing can cause any number."""
 
 
 def stale_generation(current: int | None) -> ProtocolError:

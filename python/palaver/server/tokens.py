@@ -107,6 +107,8 @@ def read_webhook(body: bytes, authorization: str | None, keys: Mapping[str, str]
 
 def sign_webhook(body: bytes, key_id: str, secret: str) -> dict[str, str]:
     """Return the headers with which a node would sign `body`, for tests that post a webhook or a join question to your server."""
+    if isinstance(body, str):
+        raise TypeError("the body must be the bytes that you post, such as json.dumps(event).encode()")
     return signature_headers(sign_body(body, key_id, secret_variants(secret)[0], time.time()))
 
 

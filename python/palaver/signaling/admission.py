@@ -15,7 +15,7 @@ from msgspec import Struct
 from palaver.native import RateLimit
 from palaver.observe.logs import remove_secrets
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.errors import NodeBusyError, ProtocolError
+from palaver.protocol.errors import AppMethodError, NodeBusyError, ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessage
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.types import MAX_ATTRIBUTES, Role, Source
@@ -503,6 +503,8 @@ class ClientErrorLimiter:
 
     def count(self, caller: ClientConnectionState, error: ProtocolError, now: float) -> None:
         self.by_reason[error.reason] = self.by_reason.get(error.reason, 0) + 1
+        if isinstance(error, AppMethodError):
+            return
         if error.reason == "rate_limited":
             if not isinstance(error, LoadSheddingError):
                 caller.refusals += 1

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import logging
 import math
 import re
@@ -12,14 +11,14 @@ from functools import partial
 from typing import Any, Final
 
 import msgspec
-from msgspec.inspect import AnyType, CustomType, DataclassType, DictType, Metadata, StructType, TypedDictType, type_info
 
-from palaver.protocol.codec import MSGPACK, floats_to_integers, split_path
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.codec import MSGPACK
+from palaver.protocol.errors import AppMethodError, ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA
 from palaver.protocol.text import normalized_data
 from palaver.protocol.types import Role
 from palaver.rooms.rights import RANK
+from palaver.signaling.app_types import check_params_type, encode_result, to_params
 from palaver.signaling.message import Message
 
 log = logging.getLogger(__name__)
@@ -81,7 +80,10 @@ class AppMethod:
         if participant.rank < RANK[self._role]:
             rule = f"{self.name} needs the role {self._role} or a higher one"
             raise ProtocolError("forbidden", rule, need="role", role=self._role)
-        params = self._decode_params(message)
+        try:
+            params = self._decode_params(message)
+        except ProtocolError as error:
+            raise self._to_refusal(error) from None
         if len(message.caller.pending) >= MAX_CALLS_PER_CLIENT:
             rule = f"at most {MAX_CALLS_PER_CLIENT} requests of a client can wait for their replies"
             raise ProtocolError("unavailable", rule, after_ms=200)
@@ -99,22 +101,7 @@ class AppMethod:
         if len(memoryview(message.raw)) > MAX_PARAMS_BYTES:
             raise ProtocolError("too_large", f"params can have at most {MAX_PARAMS_BYTES} bytes", path="$")
         data = normalized_data(message.codec.decode_data(message.raw))
-        if self._params is None:
-            return None
-        try:
-            try:
-                return self._convert(data)
-            except msgspec.ValidationError as error:
-                if "got `float`" not in str(error):
-                    raise
-                floats_to_integers(data)
-                return self._convert(data)
-        except msgspec.ValidationError as error:
-            rule, path = split_path(str(error))
-            raise ProtocolError("invalid_params", rule, path=path) from None
-
-    def _convert(self, data: dict[str, Any]) -> Any:
-        return msgspec.convert(data, self._params, dec_hook=_to_model, str_keys=True)
+        return None if self._params is None else to_params(data, self._params)
 
     async def _call(self, run: AppCallRunner, handler: Callable[[], Awaitable[object]]) -> dict[str, Any]:
         try:
@@ -123,13 +110,17 @@ class AppMethod:
             log.warning("a method of the application took too long", extra={"method": self.name})
             raise ProtocolError("timeout", f"{self.name} has not finished within {self._seconds:g} s") from None
         except ProtocolError as error:
-            error.extra = self._to_json(error.body())["data"]
-            raise
+            raise self._to_refusal(error) from None
         return {} if result is None else self._to_json(result)
+
+    def _to_refusal(self, error: ProtocolError) -> AppMethodError:
+        refusal = AppMethodError(error.reason, str(error), after_ms=error.after_ms)
+        refusal.extra = self._to_json(error.body())["data"]
+        return refusal
 
     def _to_json(self, value: object) -> dict[str, Any]:
         """Return a result or an error as data that both codecs can encode. Raise an exception if there is no such data."""
-        encoded = msgspec.json.encode(value, enc_hook=_from_model)
+        encoded = encode_result(value)
         if len(encoded) > MAX_RESULT_BYTES:
             raise ValueError(f"the reply of {self.name} has {len(encoded)} bytes, more than {MAX_RESULT_BYTES}")
         data = msgspec.json.decode(encoded)
@@ -137,11 +128,6 @@ class AppMethod:
             raise TypeError(f"{self.name} must return an object, such as a dict, or None, not {type(value).__name__}")
         MSGPACK.reply(0, data)  # raises OverflowError for integers above 64 bits
         return data
-
-
-def _is_model(kind: object) -> bool:
-    """Return whether a type is a model of Pydantic, which applications may use without Palaver depending on it."""
-    return inspect.isclass(kind) and hasattr(kind, "model_validate")
 
 
 def check_method(name: str, params: Any, role: Role, seconds: float) -> None:
@@ -153,28 +139,5 @@ def check_method(name: str, params: Any, role: Role, seconds: float) -> None:
         raise ValueError(f"{name}: {role!r} is no role; the roles are {', '.join(RANK)}")
     if not 0 < seconds < math.inf:
         raise ValueError(f"{name}: the time limit must be a positive number of seconds, not {seconds!r}")
-    info = type_info(Any if params is None else params)
-    while isinstance(info, Metadata):
-        info = info.type
-    is_model = isinstance(info, CustomType) and _is_model(info.cls)
-    if not is_model and not isinstance(info, StructType | DataclassType | TypedDictType | DictType | AnyType):
-        raise TypeError(
-            f"{name}: params must be a dataclass, TypedDict, msgspec.Struct, Pydantic model or dict, not {params!r}"
-        )
-
-
-def _to_model(kind: Any, data: object) -> object:
-    if not _is_model(kind):
-        raise NotImplementedError(f"params cannot contain the type {kind!r}")
-    try:
-        return kind.model_validate_json(msgspec.json.encode(data))
-    except ValueError as error:
-        first = error.errors()[0]  # type: ignore[attr-defined]
-        path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in first["loc"])
-        raise ProtocolError("invalid_params", first["msg"], path=f"${path}") from None
-
-
-def _from_model(value: Any) -> object:
-    if not _is_model(type(value)):
-        raise TypeError(f"a result cannot contain {type(value).__name__}")
-    return value.model_dump(mode="json", by_alias=True)
+    if params is not None:
+        check_params_type(name, params)
