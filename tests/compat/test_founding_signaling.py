@@ -262,15 +262,36 @@ def test_argument_of_the_wrong_kind_raises_an_error_that_names_the_right_one(sta
 
 def test_session_sends_offer_answer_and_candidates_to_its_client(stage, call):
     bob = stage.enter("bob")
-    session = session_of(stage, "bob")
-    call(session.send_offer, from_peer="p", transport="t", sdp="offer", generation=1)
-    call(session.send_answer, from_peer="p", transport="t", sdp="answer", generation=1)
-    call(session.add_ice_candidate, from_peer="p", transport="t", generation=1, candidates=[CANDIDATE])
+    ann = stage.enter("ann")
+    session, peer = session_of(stage, "bob"), session_of(stage, "ann").peer_id
+    assert peer == ann.peer
+    bob.take()
+    call(session.send_offer, from_peer=peer, transport="t", sdp=SDP, generation=1)
+    call(session.send_answer, from_peer=peer, transport="t", sdp=SDP, generation=1)
+    call(session.add_ice_candidate, from_peer=peer, transport="t", generation=1, candidates=[CANDIDATE])
     stage.plane.sessions.advance(stage.now)
-    assert [event.get("sdp") or event["candidates"] for event in bob.take()] == ["offer", "answer", [CANDIDATE]]
+    assert [event.get("sdp") or event["candidates"] for event in bob.take()] == [SDP, SDP, [CANDIDATE]]
     bob.call("leave")
     with pytest.raises(ProtocolError, match="not in a room"):
-        session.send_offer("p", "t", "offer", 2)
+        session.send_offer(peer, "t", SDP, 2)
+
+
+def test_session_refuses_arguments_that_would_make_a_malformed_event(stage):
+    peer, bob = stage.enter("ann").peer, stage.enter("bob")
+    session = session_of(stage, "bob")
+    for method, arguments, cause in (
+        (session.send_offer, ("ann", "t", SDP, 1), "peer_id .* not 'ann'"),
+        (session.send_offer, (peer, SDP, "t", 1), "transport: "),
+        (session.send_answer, (peer, "t", 1, SDP), "sdp: "),
+        (session.send_answer, (peer, "t", "answer", 1), "begins with v=0"),
+        (session.add_ice_candidate, ("t", peer, 1, [CANDIDATE]), "peer_id"),
+        (session.add_ice_candidate, (peer, "t", 1, CANDIDATE), "candidates: Expected `array"),
+        (session.add_ice_candidate, (peer, "t", [CANDIDATE], 1), "generation: "),
+    ):
+        with pytest.raises(ProtocolError, match=cause):
+            method(*arguments)
+    stage.plane.sessions.advance(stage.now)
+    assert bob.take() == []
 
 
 @pytest.mark.parametrize("form", ["name", "admin API", "roomInfo", "roomInfo as JSON"])

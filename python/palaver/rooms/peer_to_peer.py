@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from palaver.native import OfferAnswer, media_of_sdp, narrow_sdp
 from palaver.protocol.errors import ProtocolError, stale_generation
-from palaver.protocol.events import MediaMuted, MediaUnmuted
+from palaver.protocol.events import MediaMuted, MediaUnmuted, TransportAnswer, TransportOffer
 from palaver.protocol.types import Candidate, Source
 from palaver.rooms.participant import MAX_EARLY_CANDIDATES, EarlyCandidates, Participant
 from palaver.rooms.rights import UNRESTRICTED, MediaRights
@@ -251,7 +251,8 @@ class PeerNegotiation:
         connection.reopening, connection.filtered = "", None
         sdp = self._filter_sdp(connection, sender, receiver, sdp)
         muted = self._room.mutes.muted_sources(sender.identity)
-        receiver.session.send_offer(sender.peer, connection.key[0], sdp, connection.generation, glare, muted)
+        offer = TransportOffer(sender.peer, connection.key[0], sdp, connection.generation, glare, [*muted])
+        receiver.session.send_event(offer)
 
     def send_answer(self, connection: PeerConnection, sender: Participant, receiver: Participant, sdp: str) -> None:
         """Forward an SDP answer. In a renegotiation by the node, send the first answer on as an offer, and drop the second."""
@@ -262,7 +263,8 @@ class PeerNegotiation:
             return
         if connection.reopening != "returned":
             muted = self._room.mutes.muted_sources(sender.identity)
-            receiver.session.send_answer(sender.peer, connection.key[0], sdp, connection.generation, muted)
+            answer = TransportAnswer(sender.peer, connection.key[0], sdp, connection.generation, [*muted])
+            receiver.session.send_event(answer)
         connection.reopening = ""
         self._apply_rights_to(connection)
 
@@ -304,7 +306,8 @@ class PeerNegotiation:
     def _offer_as_node(self, connection: PeerConnection, sender: Participant, receiver: Participant, sdp: str) -> None:
         connection.offer_as_node(sender.peer, receiver.peer)
         muted = self._room.mutes.muted_sources(sender.identity)
-        receiver.session.send_offer(sender.peer, connection.key[0], sdp, connection.generation, muted=muted)
+        offer = TransportOffer(sender.peer, connection.key[0], sdp, connection.generation, muted=[*muted])
+        receiver.session.send_event(offer)
 
     def _update_slow_path(self, connection: PeerConnection, one: Participant, other: Participant) -> None:
         """Decide whether the SDPs of a connection must bypass the native fast path and go through Python.

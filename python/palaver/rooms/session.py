@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, Literal, Protocol
+from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeVar
 
+import msgspec
 from msgspec import Struct
 
 from palaver.native import EventLogTail, RoomEventListener
@@ -18,6 +19,7 @@ from palaver.protocol.events import (
     TransportIce,
     TransportOffer,
 )
+from palaver.protocol.methods.transport import IceCandidate, SdpOffer
 from palaver.protocol.types import Candidate, Source
 from palaver.rooms.rights import ClaimOverrides, Claims, shared_identities, viewer_prefix
 from palaver.rooms.term_history import renumber
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
     from palaver.rooms.participant import Participant, SfuTransportId
     from palaver.rooms.room import Room
 
+_P = TypeVar("_P", SdpOffer, IceCandidate)
 
 RELAYED_EVENTS: Final[dict[str, type[Event]]] = {
     kind.method: kind for kind in (TransportOffer, TransportAnswer, TransportIce)
@@ -295,6 +298,11 @@ class SignalingSession(RoomEventListener):
         return self.claims.identity if self.claims else None
 
     @property
+    def peer_id(self) -> str | None:
+        """Id of the participant in events and requests, or None outside a room."""
+        return self.participant.peer if self.participant else None
+
+    @property
     def token_claims(self) -> Claims | None:
         """Claims as the token states them, without overrides by the application's server."""
         return self.claims if self.decision is None else self.decision.token
@@ -457,14 +465,19 @@ class SignalingSession(RoomEventListener):
         glare: bool = False,
         muted: Sequence[Source] = (),
     ) -> None:
-        """Send the offer of another peer to this client, as an event in the room's log."""
-        self._send_event(TransportOffer(from_peer, transport, sdp, generation, glare, [*muted]))
+        """Send the offer of another peer to this client, as an event in the room's log.
+
+        `from_peer` is the `peer_id` of a session in the same room. Raise ProtocolError invalid_params or wrong_state.
+        """
+        self._check_description(from_peer, transport, sdp, generation)
+        self.send_event(TransportOffer(from_peer, transport, sdp, generation, glare, [*muted]))
 
     def send_answer(
         self, from_peer: str, transport: str, sdp: str, generation: int, muted: Sequence[Source] = ()
     ) -> None:
-        """Send the answer of another peer to this client."""
-        self._send_event(TransportAnswer(from_peer, transport, sdp, generation, [*muted]))
+        """Send the answer of another peer to this client. Arguments and errors are those of `send_offer`."""
+        self._check_description(from_peer, transport, sdp, generation)
+        self.send_event(TransportAnswer(from_peer, transport, sdp, generation, [*muted]))
 
     def add_ice_candidate(
         self,
@@ -474,10 +487,39 @@ class SignalingSession(RoomEventListener):
         candidates: list[Candidate | str],
         end: bool = False,
     ) -> None:
-        """Send ICE candidates of another peer to this client. `end`: the peer has no further candidates."""
-        self._send_event(TransportIce(from_peer, transport, generation, candidates, end))
+        """Send a list of ICE candidates of another peer to this client. `end`: the peer has no further candidates.
 
-    def _send_event(self, event: Event) -> None:
+        The other arguments and the errors are those of `send_offer`.
+        """
+        self._check_sender(from_peer)
+        ice = _as_params(IceCandidate, transport=transport, generation=generation, candidates=candidates, end=end)
+        self.send_event(TransportIce(from_peer, transport, generation, ice.candidates, end))
+
+    def _check_description(self, from_peer: str, transport: str, sdp: str, generation: int) -> None:
+        self._check_sender(from_peer)
+        _as_params(SdpOffer, transport=transport, direction="p2p", sdp=sdp, generation=generation)
+        if not isinstance(sdp, str) or not sdp.startswith("v=0"):  # RFC 8866 § 5.1
+            raise ProtocolError("invalid_params", "sdp is a string that begins with v=0", path="$.sdp")
+
+    def _check_sender(self, from_peer: str) -> None:
+        if self.room is None:
+            raise ProtocolError("wrong_state", "the session is not in a room")
+        if not isinstance(from_peer, str) or from_peer not in self.room.participants:
+            rule = f"from_peer is the peer_id of a session in the same room, not {from_peer!r:.80}"
+            raise ProtocolError("invalid_params", rule)
+
+    def send_event(self, event: Event) -> None:
+        """Send an event to this client alone, without checking its fields."""
         if self.room is None or self.participant is None:
             raise ProtocolError("wrong_state", "the session is not in a room")
         self.room.notify(event, to=self.participant.peer)
+
+
+def _as_params(kind: type[_P], **fields: object) -> _P:
+    """Validate a program's arguments like the params of a client's request. Raise ProtocolError invalid_params."""
+    try:
+        return JSON.decode_object(msgspec.json.encode(fields), kind)
+    except ProtocolError as error:
+        raise ProtocolError(
+            "invalid_params", f"{error.extra['path'].removeprefix('$.')}: {error}", **error.extra
+        ) from None

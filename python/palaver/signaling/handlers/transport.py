@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from palaver.protocol.errors import ProtocolError, stale_generation
-from palaver.protocol.events import TransportRestart
+from palaver.protocol.events import TransportIce, TransportRestart
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.protocol.methods.transport import (
     DELIVERED,
@@ -118,7 +118,8 @@ class TransportHandler:
         if outcome != "repeat":
             room.negotiation.send_offer(connection, participant, other, params.sdp, outcome == "glare")
             for candidates, end in connection.take_early_candidates(participant.peer):
-                other.session.add_ice_candidate(participant.peer, params.transport, params.generation, candidates, end)
+                ice = TransportIce(participant.peer, params.transport, params.generation, candidates, end)
+                other.session.send_event(ice)
         return DELIVERED
 
     def request_offer(self, message: Message, params: RequestOffer) -> Coroutine[Any, Any, RequestOfferResult]:
@@ -257,7 +258,8 @@ class TransportHandler:
             connection = self._peer_connection(room, participant, other, params.transport)
             sender, candidates = participant.peer, params.candidates
             if connection.admit_candidates(sender, params.generation, candidates, params.end, message.now):
-                other.session.add_ice_candidate(sender, params.transport, connection.generation, candidates, params.end)
+                ice = TransportIce(sender, params.transport, connection.generation, candidates, params.end)
+                other.session.send_event(ice)
             return EMPTY
         transport = self.publishing.transport(room, participant, params.transport)
         if params.generation == transport.generation:
