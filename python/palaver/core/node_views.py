@@ -137,6 +137,11 @@ class NodeMetrics(dict[str, int], MetricsTracker):
         """Current counters of the engine."""
         return dict(self._node.metrics)
 
+    @property
+    def now(self) -> float:
+        """Current time on the node's clock, to which the heartbeat times refer, in seconds."""
+        return self._node.last_heartbeat
+
     def __reduce__(self) -> tuple[object, ...]:
         return dict, (dict(self),)
 

@@ -1,6 +1,6 @@
 """Cluster of nodes in one process, for tests, teaching and embedding.
 
-Time passes only in calls of `gossip_round`. Real nodes run in the background instead (palaver.gossip.member).
+The nodes run only in calls of `gossip_round`. Real nodes run in the background instead (palaver.gossip.member).
 """
 
 from __future__ import annotations
@@ -17,6 +17,9 @@ MAX_REPLY_HOPS: Final = 16
 MAX_CLOCK_JUMP_SECONDS: Final = 7.5 * 3_600
 """Maximum time by which `now` of a gossip round may be ahead of a new node's clock, in seconds. Beyond this, the other nodes
 would reject the new node's signed record as too old (EngineConfig::record_age)."""
+
+LATEST: Final = 0.0
+"""Value of `now` that leaves the clock of a ProductionNode unchanged, because earlier times count as its latest."""
 
 
 class Cluster:
@@ -42,19 +45,21 @@ class Cluster:
         self._nodes: dict[str, ProductionNode] = {}
         self._new_nodes: dict[str, ProductionNode] = {}
         """Nodes that have not taken part in a round yet."""
+        self._previous_now: float | None = None
+        """`now` of the previous round, in seconds."""
         for node in nodes:
             self.add_node(node)
 
     @property
     def nodes(self) -> Mapping[str, ProductionNode]:
-        """Nodes by id, in the order in which they were added."""
+        """Nodes by id, in the order in which they were added. Names are no keys, because several nodes may have the same."""
         return self._nodes
 
     def add_node(self, node: ProductionNode | Node) -> ProductionNode:
         """Add a node, which the others discover in the next rounds, and return it. Raises ArgumentError if its id is in use.
 
         A `Node` is only a record and has no key. For a Node that is alive, the cluster starts a ProductionNode with the record's
-        metadata, and with the record's id as its name.
+        metadata, and with the record's id as its name. Like any node that starts, this one chooses its own incarnation.
         """
         if isinstance(node, Node):
             node = self._start_node(node)
@@ -81,20 +86,21 @@ class Cluster:
         """Let every node send a heartbeat and gossip with `fanout` others. Return the number of exchanges that changed a view.
 
         All resulting probes, replies and updates are delivered before the call returns. `now` is a monotonic time in seconds that
-        all nodes share, by default the system's clock. A node that has left only announces this. Raises ArgumentError if `now`
-        differs so much from a new node's clock that the others would ignore this node.
+        all nodes share, by default the system's clock, on which detecting a crash takes real seconds. A node whose clock is
+        ahead of `now` advances by the time between the rounds. A node that has left only announces this. Raises ArgumentError if
+        clocks differ so much that nodes ignore each other.
         """
         now = time.monotonic() if now is None else now
         if len(self._nodes) > 1:
             self._check_clocks(now)
-        for node in self._nodes.values():
-            node.heartbeat(now=now)
+        self._advance_clocks(now)
         members = [node for node in self._nodes.values() if node.status == "alive"]
         changed = 0
         for node in members:
             others = [other for other in members if other is not node]
             for other in self._select_partners(node, others):
                 changed += node.gossip_to(other, now=now)
+                _check_acquainted(node, other)
         self._deliver_packets(now)
         return changed
 
@@ -110,6 +116,15 @@ class Cluster:
             raise ArgumentError(f"the cluster has a node {record.node_id} already")
         now = max((node.last_heartbeat for node in self._nodes.values()), default=None)  # the cluster's clock
         return ProductionNode(record.node_id, metadata=record.metadata, now=now)
+
+    def _advance_clocks(self, now: float) -> None:
+        """Run the timers of all nodes. A node whose clock is ahead of `now` advances by the time since the previous round."""
+        elapsed = 0.0 if self._previous_now is None else max(0.0, now - self._previous_now)
+        for node in self._nodes.values():
+            clock = node.last_heartbeat
+            node.heartbeat(now=clock + elapsed if clock > now else now)
+        if now != LATEST:
+            self._previous_now = now
 
     def _check_clocks(self, now: float) -> None:
         for node in self._new_nodes.values():
@@ -141,6 +156,18 @@ class Cluster:
             for sender, (address, payload, stream) in packets:
                 if (receiver := nodes_by_address.get(address)) is not None:
                     receiver.receive_gossip(payload, sender, stream=stream, now=now)
+
+
+def _check_acquainted(node: ProductionNode, other: ProductionNode) -> None:
+    """Raise ArgumentError if two nodes on different clocks have exchanged their views and still ignore each other."""
+    if abs(node.last_heartbeat - other.last_heartbeat) <= MAX_CLOCK_JUMP_SECONDS:
+        return
+    if node.member(other.node_id) is None or other.member(node.node_id) is None:
+        clocks = " and ".join(f"{one.name or one.node_id} at {one.last_heartbeat:.0f}" for one in (node, other))
+        raise ArgumentError(
+            f"two nodes do not accept each other, and their clocks differ ({clocks}): pass `now` of the same clock to "
+            "every call of a node, or to none"
+        )
 
 
 def find_node(cluster: Cluster, id_or_name: str) -> ProductionNode | None:

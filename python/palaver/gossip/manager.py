@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from palaver.core import ArgumentError, ClusterDriver, Member, Node, ProductionNode, Status
 from palaver.gossip.bootstrap import MAX_SEEDS, Address, check_address
-from palaver.gossip.cluster import Cluster, find_node
+from palaver.gossip.cluster import LATEST, Cluster, find_node
 from palaver.settings.addresses import url_host
 from palaver.settings.cluster_rules import parse_seed
-
-LATEST: Final = 0.0
-"""Value of `now` that leaves the clock of a ProductionNode unchanged, because earlier times count as its latest."""
 
 
 class ClusterManager:
@@ -110,6 +105,8 @@ class ClusterManager:
             _synchronize_views(self._driver)
         elif change is None:
             raise ArgumentError("pass the change to send; a node spreads changes of the membership by itself")
+        elif isinstance(change, dict):
+            raise TypeError("members receive a broadcast as bytes: pass json.dumps(change).encode(), not a dict")
         else:
             self._driver.broadcast(change, urgent=urgent)
 

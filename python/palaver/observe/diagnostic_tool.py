@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from palaver.core.node_views import NodeMetrics
 from palaver.observe.metrics_tracker import MetricsTracker
 
 LATE_INTERVALS: Final = 3.0
@@ -38,6 +39,8 @@ class DiagnosticTool:
     """Analysis of a MetricsTracker's counters that reports quiet, suspected and late cluster members."""
 
     def __init__(self, metrics: MetricsTracker) -> None:
+        if not isinstance(metrics, MetricsTracker):
+            raise TypeError(f"expected a MetricsTracker, such as node.metrics, not {type(metrics).__name__}")
         self.metrics = metrics
 
     def report_gossip_activity(self) -> DiagnosticReport:
@@ -63,8 +66,13 @@ class DiagnosticTool:
         return DiagnosticReport("failures", False, tuple(findings))
 
     def report_heartbeat_health(self, now: float | None = None) -> DiagnosticReport:
-        """Report members whose heartbeat is later than usual. `now` is by the tracker's clock, by default `time.monotonic()`."""
-        now = time.monotonic() if now is None else now
+        """Report members whose heartbeat is later than usual.
+
+        `now` is by the tracker's clock. The default is the node's time for the `metrics` of a ProductionNode, and otherwise
+        `time.monotonic()`.
+        """
+        if now is None:
+            now = self.metrics.now if isinstance(self.metrics, NodeMetrics) else time.monotonic()
         heartbeats = self.metrics.heartbeats
         if not heartbeats:
             return DiagnosticReport("heartbeats", False, ("nobody was heard",))

@@ -34,6 +34,8 @@ class MetricsExporter:
 
     def __init__(self, sources: Mapping[str, MetricSource] | MetricsTracker) -> None:
         """Create an exporter for sources by name, or for a tracker, such as the `metrics` of a ProductionNode."""
+        if not isinstance(sources, MetricsTracker | Iterable):
+            raise TypeError(f"expected a MetricsTracker, such as node.metrics, not {type(sources).__name__}")
         self._sources: dict[str, MetricSource] = (
             {"gossip": partial(_gossip_metrics, sources)} if isinstance(sources, MetricsTracker) else dict(sources)
         )

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from harness.suites import for_release
-from palaver.cluster import Cluster, ClusterManager, Node
+from palaver.cluster import Cluster, ClusterManager, DiagnosticTool, MetricsExporter, Node
 from palaver.core import ArgumentError, FanoutStrategy, GossipStrategy, ProductionNode
 
 
@@ -93,6 +93,46 @@ def test_gossip_round_with_a_mismatched_clock_is_refused() -> None:
     cluster.remove_node(stray)
     cluster.add_node(ProductionNode("c", now=now))
     assert cluster.gossip_round(now=now) > 0
+
+
+@pytest.mark.parametrize(("start", "jump"), [(1e6, 0.0), (0.0, 1e4)], ids=["all nodes", "one node"])
+def test_crash_is_detected_by_nodes_whose_clocks_are_ahead_of_the_rounds(start: float, jump: float) -> None:
+    one, two, three = nodes = [ProductionNode(seed=seed, now=start) for seed in range(3)]
+    cluster = Cluster(GossipStrategy(seed=1), nodes=nodes)
+    for second in range(5):
+        cluster.gossip_round(now=second)
+    one.heartbeat(now=jump)
+    cluster.remove_node(three)
+    for second in range(5, 50):
+        cluster.gossip_round(now=second)
+    assert [one.membership[other.node_id][1] for other in nodes] == ["alive", "alive", "dead"]
+    assert [two.membership[other.node_id][1] for other in nodes] == ["alive", "alive", "dead"]
+
+
+def test_gossip_round_reports_nodes_that_ignore_each_other_because_of_their_clocks() -> None:
+    cluster, (one, _) = cluster_of(2)
+    one.heartbeat(now=1e6)
+    with pytest.raises(ArgumentError, match=r"clocks differ \(node-0 at 1000000 and node-1 at 0\)"):
+        cluster.gossip_round(now=0.0)
+
+
+def test_heartbeat_report_uses_the_clock_of_a_simulated_node() -> None:
+    cluster, (one, _, three) = cluster_of(3, beats=10)
+    tool = DiagnosticTool(one.metrics)
+    assert tool.report_heartbeat_health().healthy
+    cluster.remove_node(three)
+    for second in range(10, 20):
+        cluster.gossip_round(now=second)
+    _, late = tool.report_heartbeat_health().findings
+    assert three.node_id in late
+
+
+def test_argument_of_the_wrong_kind_raises_an_error_that_names_the_right_one() -> None:
+    for reader in (DiagnosticTool, MetricsExporter):
+        with pytest.raises(TypeError, match=r"node\.metrics, not ProductionNode"):
+            reader(node(1))  # type: ignore[arg-type]
+    with pytest.raises(TypeError, match=r"json\.dumps"):
+        ClusterManager(node(1)).broadcast_change({"a": 1})  # type: ignore[arg-type]
 
 
 def test_in_process_cluster_prints_the_membership_view_of_every_node(capfd: pytest.CaptureFixture[str]) -> None:
