@@ -691,7 +691,10 @@ class GossipMessage:
     ) -> GossipMessage: ...
     @staticmethod
     def decode(data: bytes, *, cluster: str = "", verify: bool = True) -> GossipMessage:
-        """Decode a message like GossipEnvelope.decode. Raise DecodeError if the envelope has another type."""
+        """Decode a message like GossipEnvelope.decode. Raise DecodeError if the envelope has another type or cluster.
+
+        For ``ProductionNode.gossip_message``, pass the node's ``cluster``, which is ``"palaver"`` by default.
+        """
     def encode(self) -> bytes: ...
     sender_id: Final[str]
     @property
@@ -1138,8 +1141,8 @@ class ProductionNode:
         """Change this node's state and return its status. Arguments that are None change nothing.
 
         ``status="left"`` starts a graceful leave. The caller must transport packets until the event ``Stopped``. Raise
-        ArgumentError for a status that only other nodes can assign, and StoppedError after the end. ``new_status`` is another
-        name for ``status``.
+        ArgumentError for a status that only other nodes can assign, and StoppedError after the end. Leaving is final: to come
+        back, create a new node. ``new_status`` is another name for ``status``.
         """
     def join(self, addresses: Sequence[str], *, now: float | None = None) -> None:
         """Contact the ``IP:PORT`` of seeds until one answers."""
