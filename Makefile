@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-small-calls bench-overload bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -159,9 +159,9 @@ MEASURE = @$(BIN)/python benches/program.py $@
 bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minutes once built; writes a table and a chart to target/bench
 	$(MEASURE) $(BIN)/python benches/headline.py $(ARGS)
 
-PAGE_BENCHES := gateway people rooms overload claims media small-calls networks regions calls livekit agents broadcasts cluster core start
+PAGE_BENCHES := servers gateway people rooms overload claims media small-calls networks regions calls livekit agents broadcasts cluster core start
 
-bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about 90 minutes (needs root, ip, nft, node, chromium)
+bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about 95 minutes (needs root, ip, nft, node, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
@@ -169,6 +169,9 @@ bench-signaling: $(VENV)/.release ## measure the cost of each signaling message 
 
 bench-gateway: $(VENV)/.release ## compare the gateway with relays in C and Go, and with PeerJS; writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/compare_gateway.py $(ARGS)
+
+bench-servers: $(VENV)/.release ## compare a node with Centrifugo and LiveKit's server (needs root, ip, nft, go; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/internals/benchmarks.md
+	$(MEASURE) $(BIN)/python benches/compare_servers.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
 bench-media: $(VENV)/.release ## compare the native media engine with pion and Janus; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/compare_media.py $(ARGS)

@@ -40,6 +40,7 @@ DURATIONS: Final = {
     "bench-people": Duration(3, 20),
     "bench-regions": Duration(3, 15),
     "bench-rooms": Duration(6, 25),
+    "bench-servers": Duration(5, 30),
     "bench-signaling": Duration(3, 15),
     "bench-small-calls": Duration(3, 15),
     "bench-start": Duration(2, 20),

@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 import uvloop
 from compare_media import CALLERS, KIB, VIDEO_BITRATE
-from loaded_node import LoadedNode, print_progress
+from loaded_node import PROGRAM, LoadedNode, print_progress
 from media_bookkeeping import media_thread_seconds
 from media_callers import Callers, PacketCounts
 from media_doors import LOOPBACK, NATIVE, PalaverSignaling
@@ -69,10 +69,10 @@ class Sample(NamedTuple):
 class CallingNode:
     """Node with TLS and its callers. Each participant has one connection to send and one to receive."""
 
-    def __init__(self, stack: AsyncExitStack, program: Path, threads: int) -> None:
+    def __init__(self, stack: AsyncExitStack, program: Path, threads: int, palaver: Path = PROGRAM) -> None:
         self._stack = stack
         self._node = LoadedNode(
-            stack.enter_context(ExitStack()), *NATIVE, "--set", f"media.threads={threads}", tls=True
+            stack.enter_context(ExitStack()), *NATIVE, "--set", f"media.threads={threads}", tls=True, program=palaver
         )
         self.process = ServerProcess(self._node.pid)
         self.callers = stack.enter_context(Callers(program, LOOPBACK))

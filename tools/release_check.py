@@ -49,6 +49,7 @@ BENCHMARKS: Final = {
     "bench-people": ("benches/people.py", "--quick"),
     "bench-regions": ("benches/regions.py", "--quick", *CALLERS),
     "bench-rooms": ("benches/compare_rooms.py", "--quick"),
+    "bench-servers": ("benches/compare_servers.py", "--quick"),
     "bench-signaling": ("-m", "pytest", "benches", "--ignore=benches/test_media.py", "--benchmark-disable"),
     "bench-small-calls": ("benches/small_calls.py", "--quick", *CALLERS),
     "bench-start": ("benches/first_start.py", "--quick"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -10,6 +11,8 @@ from pathlib import Path
 import pytest
 from matplotlib.image import imread
 
+from harness.go import GO
+from harness.host_network import needs_hosts
 from harness.readme import WITHOUT_BUILDS, commands, terminal
 from palaver.core import BroadcastReceived
 
@@ -76,6 +79,27 @@ def test_call_benchmark_fills_a_call_by_every_protocol_and_measures_the_wait_of_
     output = subprocess.check_output([sys.executable, ROOT / "benches" / "call_setup.py", "--quick"], text=True)
     assert len(re.findall(r"CPU for a call of [24]: [^|]+(?:\| [\d,]+ ms ){3}\| [1-9]\d* \| [\d.]+ MB", output)) == 6
     assert re.search(r"longest wait of another room[^|]+\| [\d,]+ ms", output)
+
+
+@pytest.mark.release
+@needs_hosts()
+@pytest.mark.skipif(GO is None, reason="needs Go")
+@pytest.mark.timeout(1800)  # the first run compiles Centrifugo and LiveKit's SDK
+def test_server_benchmark_measures_every_part_beside_centrifugo_and_an_earlier_release() -> None:
+    arguments = ("--quick", "--earlier", sys.executable, "--callers", CALLERS)
+    output = subprocess.check_output([sys.executable, ROOT / "benches" / "compare_servers.py", *arguments], text=True)
+
+    def baselines(what: str) -> list[str]:
+        return re.findall(rf"^\| {what} \|[^|]+\| ([\w ]+): ", output, re.MULTILINE)
+
+    for what in ("CPU per join", "CPU per message", "CPU per leave", "memory per session", "messages a second"):
+        assert baselines(f"{what}, rooms of (?:4|50)") == ["earlier release", "Centrifugo"] * 2, output
+    livekit = ["LiveKit"] if shutil.which("livekit-server") else []
+    for what in ("CPU per packet in calls of four", "eight people: worst time until all tracks"):
+        assert baselines(what) == ["earlier release", *livekit], output
+    assert ("`livekit-server` is not on the PATH" in output) == (not livekit)
+    assert baselines("event loop for a call of four: [^|]+") == ["earlier release"] * 3
+    assert baselines("CPU per packet, 2 audio calls of two") == ["earlier release", "kernel floor"]
 
 
 @pytest.mark.release  # test_livekit_agents.py has the same takeovers

@@ -1,0 +1,342 @@
+"""Comparison of a node with Centrifugo and with LiveKit's server, with the same clients and in alternating rounds.
+
+    make bench-servers                                      # prints the table
+    make bench-servers ARGS=--write                         # and puts it into docs/internals/benchmarks.md
+    make bench-servers ARGS="--only rooms-of-4 --short"     # one part, with fewer rounds
+    make bench-servers EARLIER=../old/.venv/bin/python      # adds an earlier release, and the parts `loop` and `floor`
+
+Centrifugo is built from its Go module unless it is on the PATH. LiveKit's server is measured only if `livekit-server` is on the
+PATH. The program exits with 1 if a server refuses a request, or if a message, event or track does not arrive.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import sys
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, ExitStack, contextmanager
+from functools import cached_property, partial
+from pathlib import Path
+from statistics import median
+from typing import Final, NamedTuple
+
+import uvloop
+from call_setup import PROTOCOLS, fill, in_turns, measured_node
+from compare_media import CALLERS, KIB, VIDEO_BITRATE
+from loaded_node import PROGRAM, print_progress
+from media_floor import AudioCallsFloor
+from page import Section, describe_origin, options, report
+from pairs import LOAD_CORE
+from program import Skipped, reason_of
+from rival_servers import (
+    Side,
+    Step,
+    WorkMissing,
+    build_clients,
+    centrifugo_with_rooms,
+    find_centrifugo,
+    isolated_network,
+    livekit_with_calls,
+    module_version,
+    node_with_calls,
+    node_with_rooms,
+)
+from server_figures import EARLIER, PALAVER, Figure, describe_losses
+from small_calls import CallingNode
+
+from palaver.bench.load_test import raise_file_limit
+
+CENTRIFUGO, LIVEKIT, FLOOR = "Centrifugo", "LiveKit", "kernel floor"
+LEAVES_PER_SECOND: Final = 1_000
+CALLERS_PER_SECOND: Final = 16
+"""Rate at which people join calls, so that eight join within half a second."""
+CROWD: Final = 8
+SET_UP_PAUSE_MS, CROWD_PAUSE_MS = 500, 100
+"""Pause between the frames of a track until a call is set up. Forwarding must hardly count there, but a track arrives only with
+a frame."""
+MICROS, MILLIS, SECONDS = "{:,.1f} µs", "{:,.1f} ms", "{:.2f} s"
+
+
+class Effort(NamedTuple):
+    starts: int = 3
+    """Number of starts of the servers with rooms, because memory can only be measured in a new process."""
+    bursts: int = 4
+    """Number of turns of each server per start and figure. The people join and leave in this many groups."""
+    burst_ms: int = 500
+    scale: float = 1
+    """Factor for the number of rooms and calls."""
+    call_rounds: int = 4
+    crowd_rounds: int = 10
+    loop_rounds: int = 20
+
+    def scaled(self, count: float) -> int:
+        return max(1, round(count * self.scale))
+
+
+SHORT: Final = Effort(starts=1, call_rounds=1, crowd_rounds=3, loop_rounds=6)
+QUICK: Final = Effort(starts=1, bursts=1, burst_ms=100, scale=0.02, call_rounds=1, crowd_rounds=1, loop_rounds=1)
+
+
+class RoomLoad(NamedTuple):
+    size: int
+    rooms: int
+    messages_per_second: int
+    """Rate for the CPU time of a message, which uses a fraction of a core."""
+    join_bars: tuple[float, float] | None
+    message_bars: tuple[float, float]
+    leave_bars: tuple[float, float] | None
+
+
+SMALL_ROOMS: Final = RoomLoad(4, 500, 2_000, join_bars=(0.8, 0.6), message_bars=(0.6, 0.4), leave_bars=(1.0, 0.6))
+LARGE_ROOMS: Final = RoomLoad(50, 20, 400, join_bars=None, message_bars=(0.55, 0.4), leave_bars=None)
+LOOP_BARS: Final = {"palaver": (0.65, 0.3), "livekit": (0.55, 0.3), "livekit-two": (0.55, 0.3)}
+FLOOR_BARS: Final = (1.9, 1.4)
+
+Starter = Callable[[ExitStack], Side]
+
+
+class Turns:
+    """Steps that servers run in turns, with the results of each server."""
+
+    def __init__(self, starters: Mapping[str, Starter], skipped: Skipped) -> None:
+        self._starters = dict(starters)
+        self._skipped = skipped
+        self._sides: dict[str, Side] = {}
+        self._steps: dict[str, dict[str, list[Step]]] = {}
+
+    @contextmanager
+    def started(self) -> Iterator[None]:
+        """Run a new process of each server during the block."""
+        with ExitStack() as stack:
+            self._sides = {name: start(stack) for name, start in self._starters.items()}
+            yield
+
+    def run(self, label: str, command: str, *arguments: int) -> None:
+        """Run a command at each server, in the opposite order of the last round with this label. Raise WorkMissing."""
+        steps = self._steps.setdefault(label, {})
+        for name in list(self._sides)[:: -1 if len(steps.get(PALAVER, ())) % 2 else 1]:
+            try:
+                steps.setdefault(name, []).append(self._sides[name].run(command, *arguments))
+            except WorkMissing as error:
+                if name != EARLIER:
+                    raise WorkMissing(f"{name}: {reason_of(error)}") from error
+                self._skipped[f"the {EARLIER} in a part"] = reason_of(error)
+                del self._sides[name], self._starters[name]
+
+    def steps(self, label: str) -> dict[str, list[Step]]:
+        return {name: self._steps[label][name] for name in self._starters}
+
+    def values(self, label: str, value: Callable[[Step], float]) -> dict[str, list[float]]:
+        return {name: [*map(value, steps)] for name, steps in self.steps(label).items()}
+
+    def cpu_micros(self, label: str) -> dict[str, list[float]]:
+        return self.values(label, lambda step: step.cpu / step.units * 1e6)
+
+    def rate(self, what: str, label: str) -> Figure:
+        loads = {
+            name: (median(step.server_load for step in steps), median(step.client_load for step in steps))
+            for name, steps in self.steps(label).items()
+        }
+        return Figure(what, "{:,.0f}", self.values(label, lambda step: step.units / step.seconds), loads=loads)
+
+
+class Comparison:
+    """One run of the benchmark. Each public method measures a part."""
+
+    def __init__(self, chosen: argparse.Namespace) -> None:
+        self._effort = QUICK if chosen.quick else SHORT if chosen.short else Effort()
+        self._callers: Path = chosen.callers
+        self._pythons: dict[str, Path] = {PALAVER: Path(sys.executable)}
+        if chosen.earlier:
+            self._pythons[EARLIER] = chosen.earlier.absolute()
+        self._nodes = {name: python.with_name(PROGRAM.name) for name, python in self._pythons.items()}
+        self.skipped = Skipped()
+        self.versions: list[str] = []
+        self.notes: list[str] = []
+
+    @cached_property
+    def _room_servers(self) -> dict[str, Starter]:
+        clients = build_clients("rooms")
+        servers = {name: partial(node_with_rooms, palaver, clients) for name, palaver in self._nodes.items()}
+        with self.skipped.unless_possible(CENTRIFUGO):
+            centrifugo = find_centrifugo()
+            self.versions.append(f"{CENTRIFUGO} {module_version(centrifugo)}.")
+            servers[CENTRIFUGO] = partial(centrifugo_with_rooms, centrifugo, clients)
+        return {**servers}
+
+    @cached_property
+    def _call_servers(self) -> dict[str, Callable[[str, ExitStack], Side]]:
+        clients = build_clients("calls")
+        servers = {name: partial(node_with_calls, palaver, clients) for name, palaver in self._nodes.items()}
+        if livekit := shutil.which("livekit-server"):
+            self.versions.append(f"{LIVEKIT} {module_version(Path(livekit).absolute())}.")
+            servers[LIVEKIT] = partial(livekit_with_calls, Path(livekit), clients)
+        else:
+            self.notes.append("Left out: LiveKit's server, because `livekit-server` is not on the PATH.")
+        return {**servers}
+
+    def rooms(self, load: RoomLoad) -> list[Figure]:
+        effort, turns = self._effort, Turns(self._room_servers, self.skipped)
+        group = effort.scaled(load.rooms / effort.bursts)
+        with isolated_network():
+            for _ in range(effort.starts):
+                with turns.started():
+                    turns.run("warm-up", "join", 8, 4)
+                    turns.run("warm-up", "send", 100, load.messages_per_second)
+                    turns.run("warm-up", "leave", 8, LEAVES_PER_SECOND)
+                    for _ in range(effort.bursts):
+                        turns.run("join", "join", group, load.size)
+                    for _ in range(effort.bursts):
+                        turns.run("message", "send", effort.burst_ms, load.messages_per_second)
+                    for _ in range(max(1, effort.bursts // 2)):
+                        turns.run("flood", "send", effort.burst_ms, 0)
+                    for _ in range(effort.bursts):
+                        turns.run("leave", "leave", group, LEAVES_PER_SECOND)
+        memory = {
+            name: [
+                sum(growth[first : first + effort.bursts]) / effort.bursts
+                for first in range(0, len(growth), effort.bursts)
+            ]
+            for name, growth in turns.values("join", lambda step: step.memory / step.units / KIB).items()
+        }
+        rooms = f"rooms of {load.size}"
+        return [
+            Figure(f"CPU per join, {rooms}", MICROS, turns.cpu_micros("join"), load.join_bars),
+            Figure(f"CPU per message, {rooms}", MICROS, turns.cpu_micros("message"), load.message_bars),
+            Figure(f"CPU per leave, {rooms}", MICROS, turns.cpu_micros("leave"), load.leave_bars),
+            Figure(f"memory per session, {rooms}", "{:.1f} KiB", memory, earlier_bars=(1.05, 1)),
+            turns.rate(f"joins a second, {rooms}", "join"),
+            turns.rate(f"messages a second, {rooms}", "flood"),
+        ]
+
+    @contextmanager
+    def _calling(self) -> Iterator[Turns]:
+        servers = self._call_servers
+        with isolated_network() as address:
+            turns = Turns({name: partial(start, address) for name, start in servers.items()}, self.skipped)
+            with turns.started():
+                turns.run("warm-up", "join", 1, 2, CALLERS_PER_SECOND, CROWD_PAUSE_MS)
+                turns.run("warm-up", "leave")
+                yield turns
+
+    def calls(self) -> list[Figure]:
+        with self._calling() as turns:
+            for _ in range(self._effort.call_rounds):
+                # Calls that are set up send few frames, so the servers hardly disturb each other.
+                turns.run("join", "join", self._effort.scaled(5), 4, CALLERS_PER_SECOND, SET_UP_PAUSE_MS)
+                turns.run("play", "play", 4 * self._effort.burst_ms)
+                turns.run("leave", "leave")
+        loop = turns.values("join", lambda step: step.main_thread_cpu / step.units * 1e3)
+        what = "CPU per person to set up calls of four"
+        return [
+            Figure(what, MILLIS, turns.values("join", lambda step: step.cpu / step.units * 1e3)),
+            Figure("… of which on the event loop", MILLIS, {name: loop[name] for name in loop if name != LIVEKIT}),
+            Figure("CPU per packet in calls of four", MICROS, turns.cpu_micros("play")),
+        ]
+
+    def crowd(self) -> list[Figure]:
+        with self._calling() as turns:
+            for _ in range(self._effort.crowd_rounds):
+                turns.run("join", "join", 1, CROWD, CALLERS_PER_SECOND, CROWD_PAUSE_MS)
+                turns.run("leave", "leave")
+        typical = turns.values("join", lambda step: median(step.reply["connectSeconds"]) * 1e3)
+        slowest = turns.values("join", lambda step: max(step.reply["connectSeconds"]) * 1e3)
+        complete = turns.values("join", lambda step: step.seconds)
+        received = turns.values("join", lambda step: step.reply["signalingBytes"] / step.units / KIB)
+        return [
+            Figure("eight people: typical time to connect", "{:,.0f} ms", typical),
+            Figure("eight people: worst time to connect", "{:,.0f} ms", slowest, summary=max),
+            Figure("eight people: typical time until all tracks", SECONDS, complete),
+            Figure("eight people: worst time until all tracks", SECONDS, complete, summary=max),
+            Figure("eight people: signaling that each receives", "{:,.0f} KiB", received),
+        ]
+
+    def loop(self) -> list[Figure]:
+        """Measure the event loop's time for the calls of four of `make bench-calls`."""
+        figures = []
+        with ExitStack() as stack:
+            nodes = [stack.enter_context(measured_node(str(python))) for python in self._pythons.values()]
+            for protocol, title in PROTOCOLS.items():
+                results = in_turns(nodes, self._effort.loop_rounds, partial(fill, protocol=protocol, size=4))
+                millis = {}
+                for name, costs in zip(self._pythons, results, strict=True):
+                    if isinstance(costs, str):
+                        raise WorkMissing(f"{name}: {costs}")
+                    millis[name] = [cost.loop * 1e3 for cost in costs]
+                what = f"event loop for a call of four: {title}"
+                figures.append(Figure(what, MILLIS, millis, earlier_bars=LOOP_BARS[protocol]))
+        return figures
+
+    def floor(self) -> list[Figure]:
+        """Measure the audio calls of `make bench-small-calls` on one media thread."""
+        calls, seconds = self._effort.scaled(100), 4 * self._effort.burst_ms / 1000
+
+        async def measure() -> dict[str, list[float]]:
+            async with AsyncExitStack() as stack:
+                nodes = {name: CallingNode(stack, self._callers, 1, palaver) for name, palaver in self._nodes.items()}
+                floor = AudioCallsFloor(stack, self._callers, 2 * calls, 0)
+                for node in nodes.values():
+                    await node.add_calls(calls, 2, "audio")
+                costs: dict[str, list[float]] = {name: [] for name in (*nodes, FLOOR)}
+                for _ in range(self._effort.call_rounds):
+                    for name, node in nodes.items():
+                        node.callers.ask("send", VIDEO_BITRATE)
+                        costs[name].append((await node.sample(seconds)).packet_micros)
+                        node.callers.ask("send", 0)
+                    costs[FLOOR].append(await floor.burst(seconds))
+                return costs
+
+        with ExitStack() as stack:
+            stack.callback(os.sched_setaffinity, 0, os.sched_getaffinity(0))
+            os.sched_setaffinity(0, {LOAD_CORE})
+            return [Figure(f"CPU per packet, {calls} audio calls of two", MICROS, uvloop.run(measure()), FLOOR_BARS)]
+
+
+PARTS: Final[dict[str, Callable[[Comparison], Sequence[Figure]]]] = {
+    "rooms-of-4": partial(Comparison.rooms, load=SMALL_ROOMS),
+    "rooms-of-50": partial(Comparison.rooms, load=LARGE_ROOMS),
+    "calls": Comparison.calls,
+    "crowd": Comparison.crowd,
+    "loop": Comparison.loop,
+    "floor": Comparison.floor,
+}
+PUBLISHED_PARTS: Final = ("rooms-of-4", "rooms-of-50", "calls", "crowd")
+"""Parts with a rival. The manual has the figures of the others in the sections of their own benchmarks."""
+
+
+def main() -> int:
+    parser = options("Compare a node with Centrifugo and with LiveKit's server.")
+    parser.add_argument("--only", nargs="+", choices=PARTS, help="measure only these parts")
+    parser.add_argument("--short", action="store_true", help="measure the full load in fewer rounds")
+    parser.add_argument(
+        "--earlier", type=Path, metavar="PYTHON", help="Python of an earlier release, which takes turns"
+    )
+    parser.add_argument("--callers", type=Path, default=CALLERS, help="path of the callers of the part `floor`")
+    chosen = parser.parse_args()
+    raise_file_limit(10_000)
+    comparison, rows, published, has_failed = Comparison(chosen), [], [], False
+    for part in chosen.only or (PARTS if chosen.earlier else PUBLISHED_PARTS):
+        began = time.monotonic()
+        try:
+            figures = PARTS[part](comparison)
+        except OSError as error:
+            comparison.notes.append(f"The part `{part}` was not measured: {reason_of(error)}.")
+            figures, has_failed = [], True
+        print_progress(f"{part} {'took' if figures else 'failed after'} {time.monotonic() - began:.0f} s")
+        is_published = part in PUBLISHED_PARTS
+        published += figures if is_published else []
+        rows += [
+            row._replace(is_published=row.is_published and is_published) for figure in figures for row in figure.rows()
+        ]
+    origin = " ".join([describe_origin("bench-servers"), *comparison.versions])
+    notes = "\n\n".join(filter(None, [describe_losses(published), *comparison.notes, str(comparison.skipped)]))
+    is_complete = not (chosen.only or chosen.short or has_failed)
+    status = report(Section("servers", origin, rows, notes), chosen, is_complete=is_complete)
+    return 1 if has_failed else status
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,263 @@
+// Clients that do the same signaling with TLS at a node or at Centrifugo: rooms palaver|centrifugo URL KEY SECRET
+//
+//	join ROOMS SIZE          fills new rooms as fast as the server admits people
+//	send MILLISECONDS RATE   sends RATE messages a second to the rooms, or with 0 as many as the server takes
+//	leave ROOMS RATE         empties the oldest rooms, with RATE people a second
+//
+// Each reply has the count of joins, messages or leaves.
+package main
+
+import (
+	"bytes"
+	"crypto/hmac"
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gorilla/websocket"
+
+	"palaver/clients/commands"
+)
+
+const (
+	concurrentJoins  = 32
+	messagesInFlight = 512
+	// firstMessageID is above the ids of the requests that a join needs.
+	firstMessageID = 3
+)
+
+// protocol has the requests of a server, and the texts by which its replies and events are recognized without parsing them.
+type protocol struct {
+	// join is a format of room and token. The reply with the id 2 lists the people in the room.
+	join string
+	// send is a format of id, room and text.
+	send string
+	// leave precedes the closing handshake, if the protocol has such a request.
+	leave                  string
+	joinedEvent, leftEvent []byte
+	reply                  []byte
+	// echoes is 1 if a client also receives its own messages and its own join.
+	echoes int
+}
+
+var protocols = map[string]protocol{
+	"palaver": {
+		join:        `{"jsonrpc":"2.0","id":2,"method":"join","params":{"room":%[1]q,"token":%[2]q,"call":"p2p"}}`,
+		send:        `{"jsonrpc":"2.0","id":%[1]d,"method":"sendMessage","params":{"topic":"t","data":{"text":"%[3]s"}}}`,
+		leave:       `{"jsonrpc":"2.0","method":"leave"}`,
+		joinedEvent: []byte(`"peerJoined"`),
+		leftEvent:   []byte(`"peerLeft"`),
+		reply:       []byte(`"result":`),
+	},
+	"centrifugo": {
+		join:        `{"id":1,"connect":{"token":%[2]q}}` + "\n" + `{"id":2,"presence":{"channel":%[1]q}}`,
+		send:        `{"id":%[1]d,"publish":{"channel":%[2]q,"data":{"text":"%[3]s"}}}`,
+		joinedEvent: []byte(`"join":{`),
+		leftEvent:   []byte(`"leave":{`),
+		reply:       []byte(`"publish":{`),
+		echoes:      1,
+	},
+}
+
+var (
+	server           = protocols[os.Args[1]]
+	url, key, secret = os.Args[2], os.Args[3], os.Args[4]
+	// Checking the certificate's chain would cost only the clients, which must be faster than the server.
+	dialer = websocket.Dialer{
+		HandshakeTimeout: commands.Timeout,
+		TLSClientConfig:  &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}},
+	}
+	text = "@@" + strings.Repeat("x", 160)
+
+	rooms                   []*room
+	roomCount, messageCount int
+	inFlight                = make(chan struct{}, messagesInFlight)
+	deliveries, closings    atomic.Int64
+)
+
+type room struct {
+	name   string
+	people []*person
+}
+
+type person struct {
+	name      string
+	socket    *websocket.Conn
+	writing   sync.Mutex
+	isLeaving atomic.Bool
+	// joins and leaves count the events that the person has received.
+	joins, leaves atomic.Int64
+}
+
+func (p *person) write(message []byte) {
+	p.writing.Lock()
+	defer p.writing.Unlock()
+	commands.Check(p.socket.WriteMessage(websocket.TextMessage, message))
+}
+
+// read handles frames until the socket closes, and passes on the frame with the list of people.
+func (p *person) read(listed chan<- string) {
+	var buffer bytes.Buffer
+	for hasJoined := false; ; {
+		_, reader, err := p.socket.NextReader()
+		if buffer.Reset(); err == nil {
+			_, err = buffer.ReadFrom(reader)
+		}
+		if err != nil {
+			p.finish(err)
+			return
+		}
+		// Centrifugo puts several messages into a frame, one in each line.
+		for line := range bytes.SplitSeq(buffer.Bytes(), []byte("\n")) {
+			switch {
+			case bytes.Contains(line, []byte("@@")):
+				deliveries.Add(1)
+			case bytes.Contains(line, []byte(`"error":`)):
+				commands.Fail("a request was refused: %s", line)
+			case !hasJoined && bytes.Contains(line, []byte(`"id":2,`)):
+				hasJoined = true
+				listed <- string(line)
+			case bytes.Contains(line, server.reply):
+				<-inFlight
+			case bytes.Contains(line, server.joinedEvent):
+				p.joins.Add(1)
+			case bytes.Contains(line, server.leftEvent):
+				p.leaves.Add(1)
+			case string(line) == "{}": // Centrifugo's ping
+				p.write(line)
+			}
+		}
+	}
+}
+
+// finish waits for the server to close the connection, which RFC 6455 § 7.1.1 leaves to it.
+func (p *person) finish(reason error) {
+	if !p.isLeaving.Load() {
+		commands.Fail("%s was disconnected: %v", p.name, reason)
+	}
+	io.Copy(io.Discard, p.socket.NetConn())
+	p.socket.Close()
+	closings.Add(1)
+}
+
+// token returns a token that both servers accept: `channels` subscribes at Centrifugo, and `video` admits at a node.
+func token(room, name string) string {
+	encode := base64.RawURLEncoding.EncodeToString
+	claims, err := json.Marshal(map[string]any{
+		"iss": key, "sub": name, "exp": time.Now().Add(time.Hour).Unix(),
+		"channels": []string{room}, "video": map[string]any{"room": room, "roomJoin": true},
+	})
+	commands.Check(err)
+	signed := encode([]byte(`{"alg":"HS256","typ":"JWT"}`)) + "." + encode(claims)
+	mac := hmac.New(sha256.New, []byte(secret))
+	mac.Write([]byte(signed))
+	return signed + "." + encode(mac.Sum(nil))
+}
+
+func (r *room) addPerson() {
+	socket, _, err := dialer.Dial(url, nil)
+	commands.Check(err)
+	newcomer := &person{name: fmt.Sprintf("%s-person-%d", r.name, len(r.people)), socket: socket}
+	listed := make(chan string, 1)
+	go newcomer.read(listed)
+	newcomer.write(fmt.Appendf(nil, server.join, r.name, token(r.name, newcomer.name)))
+	select {
+	case list := <-listed:
+		if len(r.people) > 0 && !strings.Contains(list, r.people[0].name) {
+			commands.Fail("the list of people lacks %s: %s", r.people[0].name, list)
+		}
+	case <-time.After(commands.Timeout):
+		commands.Fail("the join of %s got no reply", newcomer.name)
+	}
+	r.people = append(r.people, newcomer)
+}
+
+func join(arguments []int) commands.Reply {
+	count, size := arguments[0], arguments[1]
+	// A room gets one person at a time and then queues again, so that consecutive joins are in different rooms.
+	queue := make(chan *room, count)
+	for range count {
+		roomCount++
+		rooms = append(rooms, &room{name: fmt.Sprint("room-", roomCount)})
+		queue <- rooms[len(rooms)-1]
+	}
+	var unfilled sync.WaitGroup
+	unfilled.Add(count)
+	for range concurrentJoins {
+		go func() {
+			for room := range queue {
+				if room.addPerson(); len(room.people) < size {
+					queue <- room
+				} else {
+					unfilled.Done()
+				}
+			}
+		}()
+	}
+	unfilled.Wait()
+	close(queue)
+	for _, room := range rooms[len(rooms)-count:] {
+		for index, person := range room.people {
+			commands.Await("join events", size-1-index+server.echoes, person.joins.Load)
+		}
+	}
+	return commands.Reply{"count": count * size}
+}
+
+func send(arguments []int) commands.Reply {
+	duration, rate := time.Duration(arguments[0])*time.Millisecond, arguments[1]
+	watchdog := time.AfterFunc(duration+2*commands.Timeout, func() { commands.Fail("messages got no reply") })
+	defer watchdog.Stop()
+	deliveries.Store(0)
+	var message []byte
+	count, expected := 0, 0
+	for began := time.Now(); time.Since(began) < duration; count++ {
+		if rate > 0 {
+			commands.Pace(began, count, rate)
+		}
+		inFlight <- struct{}{}
+		room := rooms[messageCount%len(rooms)]
+		message = fmt.Appendf(message[:0], server.send, firstMessageID+messageCount, room.name, text)
+		room.people[messageCount/len(rooms)%len(room.people)].write(message)
+		messageCount++
+		expected += len(room.people) - 1 + server.echoes
+	}
+	commands.Await("deliveries", expected, deliveries.Load)
+	commands.Await("replies", count, func() int64 { return int64(count - len(inFlight)) })
+	return commands.Reply{"count": count}
+}
+
+func leave(arguments []int) commands.Reply {
+	emptied, rate, size := rooms[:arguments[0]], arguments[1], len(rooms[0].people)
+	rooms = rooms[len(emptied):]
+	closings.Store(0)
+	count, began := len(emptied)*size, time.Now()
+	for index := range count {
+		commands.Pace(began, index, rate)
+		position := index / len(emptied)
+		person := emptied[index%len(emptied)].people[position]
+		commands.Await("leave events", position, person.leaves.Load)
+		person.isLeaving.Store(true)
+		if server.leave != "" {
+			person.write([]byte(server.leave))
+		}
+		// An error means that the server has already begun to close the socket.
+		person.socket.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseNormalClosure, ""), time.Time{})
+	}
+	commands.Await("closed sockets", count, closings.Load)
+	return commands.Reply{"count": count}
+}
+
+func main() {
+	debug.SetGCPercent(400) // the clients have one core, and memory to spare
+	commands.Serve(map[string]func([]int) commands.Reply{"join": join, "send": send, "leave": leave})
+}
