@@ -208,7 +208,8 @@ class Comparison:
             Figure(f"CPU per message, {rooms}", MICROS, turns.cpu_micros("message"), load.message_bars),
             Figure(f"CPU per leave, {rooms}", MICROS, turns.cpu_micros("leave"), load.leave_bars),
             Figure(f"memory per session, {rooms}", "{:.1f} KiB", memory, earlier_bars=(1.05, 1)),
-            turns.rate(f"joins a second, {rooms}", "join"),
+            # A room gets one person at a time, so the few large rooms cannot saturate a server with joins.
+            *([turns.rate(f"joins a second, {rooms}", "join")] if load is SMALL_ROOMS else []),
             turns.rate(f"messages a second, {rooms}", "flood"),
         ]
 

@@ -101,7 +101,10 @@ type person struct {
 func (p *person) write(message []byte) {
 	p.writing.Lock()
 	defer p.writing.Unlock()
-	commands.Check(p.socket.WriteMessage(websocket.TextMessage, message))
+	// The answer to a ping may come after the person has begun to close the socket.
+	if err := p.socket.WriteMessage(websocket.TextMessage, message); err != websocket.ErrCloseSent {
+		commands.Check(err)
+	}
 }
 
 // read handles frames until the socket closes, and passes on the frame with the list of people.
