@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
@@ -17,23 +18,39 @@ T = TypeVar("T")
 class ClosableQueue(Generic[T]):
     """Asynchronous queue that can be closed. After `close`, `get` returns the remaining items and then None."""
 
+    # Not an asyncio.Queue, which would add 2.5 KiB to each connection that has an inbox.
     def __init__(self) -> None:
-        self._items: asyncio.Queue[T | None] = asyncio.Queue()
+        self._items: deque[T] = deque()
+        self._getters: list[asyncio.Future[None]] = []
+        self._is_closed = False
 
     def __len__(self) -> int:
-        return self._items.qsize()
+        return len(self._items)
 
     def put(self, item: T) -> None:
-        self._items.put_nowait(item)
+        self._items.append(item)
+        self._wake_getters()
 
     def close(self) -> None:
-        self._items.put_nowait(None)
+        self._is_closed = True
+        self._wake_getters()
 
     async def get(self) -> T | None:
-        item = await self._items.get()
-        if item is None:
-            self.close()  # for other tasks that wait in `get`
-        return item
+        while not self._items:
+            if self._is_closed:
+                return None
+            getter = asyncio.get_running_loop().create_future()
+            self._getters.append(getter)
+            try:
+                await getter
+            finally:
+                self._getters.remove(getter)
+        return self._items.popleft()
+
+    def _wake_getters(self) -> None:
+        for getter in self._getters:
+            if not getter.done():
+                getter.set_result(None)
 
 
 class Inbox(ClosableQueue[bytes]):
