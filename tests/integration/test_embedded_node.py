@@ -21,6 +21,7 @@ from fastapi import FastAPI, Request
 from fastapi.testclient import TestClient
 
 from harness.embedding import NO_MEDIA, joined, recording_app
+from harness.entrances import LIVEKIT, WORKER, entered
 from harness.raw_client import connected_client
 from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET, node_settings
 from harness.waiting import TIMEOUT_SECONDS, wait_until
@@ -210,6 +211,18 @@ async def test_node_leaves_the_process_alone_and_frees_everything(loop, tmp_path
     assert "serving" in logged and SECRET not in logged and "eyJ" not in logged
     gc.collect()
     assert plane() is None and node.url and resources() <= resources_before
+
+
+async def test_node_that_closes_with_livekit_clients_leaves_no_timers(monkeypatch):
+    monkeypatch.setattr("palaver.doors.livekit.signal_socket.CLOSE_SECONDS", 3600)
+    monkeypatch.setattr("palaver.doors.guard.CLOSE_SECONDS", 0.1)  # these clients never finish the closing handshake
+    settings = NO_MEDIA | {"doors.livekit": True, "auth.keys": {KEY_ID: SECRET}}
+    async with nothing_left(), AsyncExitStack() as clients, embed(App(), settings) as node:
+        async with entered(node.url, LIVEKIT, LIVEKIT.token("gone")) as gone:
+            assert gone.is_admitted
+        for client in (LIVEKIT, WORKER):
+            connection = await clients.enter_async_context(entered(node.url, client, client.token()))
+            assert connection.is_admitted
 
 
 @pytest.mark.parametrize("port", ["gateway.port", "http.port", "media.port", "cluster.port"])

@@ -19,15 +19,20 @@ import pytest
 import trustme
 from aiohttp.test_utils import make_mocked_request
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from livekit.protocol.agent import ServerMessage
+from livekit.protocol.rtc import SignalResponse
 
 from harness.entrances import (
+    BINARY,
     CLIENTS,
     DOORS,
     END_SECONDS,
+    LIVEKIT,
     PARTICIPANT,
     PING,
     ROOM,
     UPGRADE,
+    VALIDATION,
     WITHOUT_TOKEN,
     Client,
     RawConnection,
@@ -43,6 +48,7 @@ from harness.settings import SECRET
 from harness.tls import certificate
 from harness.waiting import wait_until
 from harness.whip import FRAGMENT
+from palaver.doors.entrance import SocketEntrance
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.room_admin import KickUser
 from palaver.signaling.administration import OPERATOR
@@ -95,7 +101,10 @@ async def test_every_livekit_whip_and_whep_route_is_covered_by_the_access_and_li
         requests += [tuple(route.split()) for client in CLIENTS for route in client.other_routes]
         tested = {(await router.resolve(make_mocked_request(*request))).route for request in requests}
         assert [route for route in router.routes() if route not in tested] == []
-        without_token = [entrance for entrance in node.node._parts.doors.entrances if entrance.holder is None]
+        entrances = node.node._parts.doors.entrances
+        sockets = {route for entrance in entrances if isinstance(entrance, SocketEntrance) for route in entrance.routes}
+        assert sockets and sockets <= {*requests}
+        without_token = [entrance for entrance in entrances if entrance.holder is None]
         assert sum(len(entrance.routes) for entrance in without_token) == len(WITHOUT_TOKEN)
 
 
@@ -234,6 +243,26 @@ async def test_request_without_a_valid_websocket_upgrade_does_not_replace_the_ex
         assert [*node.node.plane.sessions.sessions] == sessions
         connection.writer.write(frame(client.ping, client.opcode))
         assert await connection.receive() is not None
+
+
+@each(client for client in CLIENTS if client.opcode == BINARY)
+async def test_livekit_websocket_opens_with_a_double_slash_http_1_0_and_an_early_first_message(client: Client) -> None:
+    request = client.request(client.token()).replace(b"GET /", b"GET //", 1).replace(b"HTTP/1.1", b"HTTP/1.0", 1)
+    first = client.greeting or client.ping
+    async with node_with() as node, raw_connection(node.url, request + frame(first)) as connection:
+        assert (await connection.read_response()).status == 101
+        kind, answer = (ServerMessage, "register") if client.greeting else (SignalResponse, "pong")
+        async with asyncio.timeout(END_SECONDS):
+            while not kind.FromString(await connection.receive()).HasField(answer):
+                pass
+
+
+async def test_refused_livekit_websocket_gets_the_same_response_as_its_validation() -> None:
+    async with node_with() as node:
+        for token in ("", LIVEKIT.token(roomJoin=False)):
+            refusal, verdict = [await exchange(node.url, client.request(token)) for client in (LIVEKIT, VALIDATION)]
+            del verdict.headers["date"]
+            assert refusal.status == 401 and refusal == verdict
 
 
 # --- sizes, rates and times ---
@@ -383,4 +412,5 @@ async def test_node_frees_the_abandoned_connections_and_sessions_of_every_client
         for room in [*node.node.plane.sessions.rooms.values()]:
             node.node.plane.administration.close_room(room, OPERATOR)
         await wait_until(lambda: not (table.sockets or table.half_open or table.followers[0].sockets))
+        await wait_until(lambda: not table.followers[0].half_open)
         await wait_until(lambda: not node.node._parts.doors._server._guard._tasks)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from http import HTTPStatus
 from typing import Final
 
 from aiohttp import web
-from aiohttp.typedefs import Handler, Middleware
 
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation
@@ -15,6 +15,7 @@ from palaver.admin.requests import AdminRequest
 from palaver.doors.entrance import Entrance
 from palaver.doors.guard import EntranceGuard
 from palaver.doors.media_session_table import AskOwner, MediaSessionTable
+from palaver.doors.requests import RequestHead
 from palaver.doors.server import AdapterHttpServer
 from palaver.doors.stream_keys import StreamKeys
 from palaver.doors.whip import WhipAdapter
@@ -115,8 +116,9 @@ class ProtocolAdapters:
             )
             self.entrances += whip.entrances()
         self._gateway = gateway
-        guard = EntranceGuard(gateway, plane, checks_origins=settings.check_origins)
-        self._server = AdapterHttpServer(guard, self.entrances, [_require_native_engine(engine_refusal)])
+        early_refusal = partial(_require_native_engine, engine_refusal)
+        guard = EntranceGuard(gateway, plane, checks_origins=settings.check_origins, early_refusal=early_refusal)
+        self._server = AdapterHttpServer(guard, self.entrances)
 
     async def start(self) -> None:
         await self._server.start()
@@ -130,24 +132,19 @@ async def _no_other_owner(room: str, request: bytes) -> None:
     return None
 
 
-def _require_native_engine(engine_refusal: EngineRefusal) -> Middleware:
-    """Return a middleware that refuses joins while the node waits for its native media engine."""
-
-    @web.middleware
-    async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
-        clients = NEED_NATIVE_ENGINE.get((request.method, request.path.split("/")[1]))
-        error = None if clients is None else engine_refusal(clients)
-        if error is None:
-            return await handler(request)
-        headers = {"Access-Control-Allow-Origin": "*", "Access-Control-Expose-Headers": "retry-after"}
-        if error.after_ms is not None:
-            headers["Retry-After"] = str(error.after_ms // 1000)
-        # LiveKit's JavaScript SDK shows the text only for 401 and 403. The other SDKs send neither of these headers.
-        is_script = "Origin" in request.headers or "Sec-Fetch-Mode" in request.headers
-        hides_text = is_script and request.path.endswith("/validate")
-        status = HTTPStatus.FORBIDDEN if hides_text else HTTPStatus.SERVICE_UNAVAILABLE
-        # FFmpeg prints the reason phrase, and not the body.
-        reason = " ".join(str(error).encode("ascii", "replace").decode().split())
-        return web.Response(status=status, reason=reason, text=f"{error}\n", headers=headers)
-
-    return check
+def _require_native_engine(engine_refusal: EngineRefusal, head: RequestHead) -> web.Response | None:
+    """Return the refusal for a join while the node waits for its native media engine, or else None."""
+    clients = NEED_NATIVE_ENGINE.get((head.method, head.path.split("/")[1]))
+    error = None if clients is None else engine_refusal(clients)
+    if error is None:
+        return None
+    headers = {"Access-Control-Allow-Origin": "*", "Access-Control-Expose-Headers": "retry-after"}
+    if error.after_ms is not None:
+        headers["Retry-After"] = str(error.after_ms // 1000)
+    # LiveKit's JavaScript SDK shows the text only for 401 and 403. The other SDKs send neither of these headers.
+    is_script = head.header("origin") or head.header("sec-fetch-mode")
+    hides_text = is_script and head.path.endswith("/validate")
+    status = HTTPStatus.FORBIDDEN if hides_text else HTTPStatus.SERVICE_UNAVAILABLE
+    # FFmpeg prints the reason phrase, and not the body.
+    reason = " ".join(str(error).encode("ascii", "replace").decode().split())
+    return web.Response(status=status, reason=reason, text=f"{error}\n", headers=headers)

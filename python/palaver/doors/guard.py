@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
-from typing import Final, cast
+from typing import Final, NamedTuple, TypeVar, cast
 
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
 
 from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused, RequestRefusedAsBusy
-from palaver.doors.entrance import Entrance, HttpError
-from palaver.doors.http_connection import DoorHttpConnection
-from palaver.doors.websocket import DoorWebSocket, new_socket_table
+from palaver.doors.entrance import Entrance, HttpEntrance, HttpError, SocketEntrance
+from palaver.doors.http_connection import SERVER, DoorHttpConnection
+from palaver.doors.requests import RequestHead
+from palaver.doors.websocket import DoorWebSocket, PendingSocket, new_socket_table
 from palaver.gateway import ClientGateway
 from palaver.gateway.handshake import AcceptedUpgrade, Request, host_name, origin_refusal, upgrade_refusal
 from palaver.gateway.refusal import HttpRefusal
@@ -43,23 +43,44 @@ WAITING_SECONDS: Final = 1.0
 would otherwise reach gateway.max_half_open, and keep resuming clients out."""
 _RETRYABLE: Final = (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.TOO_MANY_REQUESTS)
 
+A = TypeVar("A", bound="AdmittedRequest")
+R = TypeVar("R")
+
+
+class _Caller(NamedTuple):
+    """Sender of an admitted request."""
+
+    address: str
+    token: str
+    claims: Claims | None
+    budget: RequestBudget
+
 
 class EntranceGuard:
-    """Admission of requests at all entrances of the doors. Call `start` before `serve`, and await `close`.
+    """Admission of requests at all entrances of the doors. Call `start` first, and await `close`.
 
     A request waits for its share of a turn, newcomers last; the gateway's limits for unfinished handshakes bound that queue. Then
     the guard checks, in this order: the origin, the node's capacity, the token with its revocations, and the rate limits. The
-    socket is not read until the handler asks for the body or the WebSocket.
+    data behind the head is not parsed until the handler asks for the body or the WebSocket.
     """
 
-    def __init__(self, gateway: ClientGateway, plane: SignalingPlane, *, checks_origins: bool) -> None:
+    def __init__(
+        self,
+        gateway: ClientGateway,
+        plane: SignalingPlane,
+        *,
+        checks_origins: bool,
+        early_refusal: Callable[[RequestHead], web.Response | None],
+    ) -> None:
+        """Create the guard. `early_refusal` returns the response for a request that is refused before all checks, or None."""
         self.gateway = gateway
         self.plane = plane
         self.turns = TurnShare()
         self.sockets = new_socket_table(gateway.table)
         self._checks_origins = checks_origins
-        self._tasks: set[asyncio.Task[object]] = set()
-        """Tasks that serve requests. aiohttp no longer tracks those whose socket has become a WebSocket."""
+        self._early_refusal = early_refusal
+        self._tasks: set[asyncio.Task[None]] = set()
+        """Tasks that serve WebSockets."""
 
     def start(self) -> None:
         self.sockets.start()
@@ -71,18 +92,45 @@ class EntranceGuard:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self.sockets.wait_until_empty(CLOSE_SECONDS)  # an aborted socket cancels its timers in the next turn
         self.sockets.stop()
 
-    async def serve(self, entrance: Entrance, request: web.Request) -> web.Response:
-        """Admit a request and call the entrance's handler. Return any failure in the error format of the entrance."""
-        task = asyncio.current_task()
-        assert task is not None, "aiohttp runs each handler in a task"
+    async def serve_http(self, entrance: HttpEntrance, request: web.Request) -> web.Response:
+        """Admit an HTTP request, and return the response of the entrance's handler or a refusal."""
+        head = _head_of(request)
+        return await self._serve(entrance, head, partial(AdmittedHttpRequest, self, head, request), entrance.handler)
+
+    def serve_socket(self, entrance: SocketEntrance, head: RequestHead, pending: PendingSocket) -> None:
+        """Start a task that admits a request for a WebSocket and runs the entrance's handler, or sends a refusal."""
+
+        async def serve() -> None:
+            try:
+                refusal = await self._serve(
+                    entrance, head, partial(AdmittedUpgrade, self, head, entrance, pending), entrance.handler
+                )
+                if refusal is not None:
+                    pending.refuse(_encode_response(refusal))
+            finally:
+                self._tasks.discard(task)
+
+        task = self.sockets.loop.create_task(serve(), name="WebSocket of a door")
         self._tasks.add(task)
+
+    async def _serve(
+        self,
+        entrance: Entrance,
+        head: RequestHead,
+        new_request: Callable[[_Caller], A],
+        handler: Callable[[A], Awaitable[R]],
+    ) -> R | web.Response:
+        """Admit a request and return the result of its handler. Return any failure in the error format of the entrance."""
         admitted, retry_seconds = None, RETRY_SECONDS
         try:
-            await self.turns.wait(rank=int(entrance.is_newcomer(request)))
-            admitted = await self._admit(entrance, request)
-            return await entrance.handler(admitted)
+            if (refusal := self._early_refusal(head)) is not None:
+                return refusal
+            await self.turns.wait(rank=int(entrance.is_newcomer(head)))
+            admitted = new_request(await self._admit(entrance, head))
+            return await handler(admitted)
         except HttpError as error:
             status, message = error.status, str(error)
         except (RequestRefused, ProtocolError) as error:
@@ -96,31 +144,30 @@ class EntranceGuard:
             self.gateway.table.log_exception("the handler of a door failed", extra=caller)
             status, message = HTTPStatus.INTERNAL_SERVER_ERROR, "internal error"
         finally:
-            self._tasks.discard(task)
-            if admitted is not None and admitted.socket is not None:
-                admitted.socket.close()
+            if admitted is not None:
+                admitted.finish()
         response = entrance.error_response(status, message)
         if status in _RETRYABLE:
             response.headers["Retry-After"] = str(retry_seconds)
         return response
 
-    async def _admit(self, entrance: Entrance, request: web.Request) -> AdmittedRequest:
-        gateway, head = self.gateway, _head_of(request)
-        address = gateway.client_address(request.remote or "", head.all("x-forwarded-for"))
+    async def _admit(self, entrance: Entrance, head: RequestHead) -> _Caller:
+        gateway, headers = self.gateway, head.headers
+        address = gateway.client_address(head.peer, headers.all("x-forwarded-for"))
         if self._checks_origins:
-            self.refuse_if(origin_refusal(head, head.all("origin"), gateway.policy), request, address)
+            self.refuse_if(origin_refusal(headers, headers.all("origin"), gateway.policy), head, address)
         if entrance.needs_capacity:
-            self.refuse_if(gateway.capacity_refusal(address), request, address)
-        token = entrance.token_of(request) if entrance.holder else ""
+            self.refuse_if(gateway.capacity_refusal(address), head, address)
+        token = entrance.token_of(head) if entrance.holder else ""
         claims = await self._verify(entrance, token, address) if entrance.holder else None
         budget = self.plane.admission.new_budget(address, claims)
         self.plane.admission.charge_request(budget, 0, gateway.table.clock())
-        return AdmittedRequest(self, entrance, request, address, host_name(request.host) or "", token, claims, budget)
+        return _Caller(address, token, claims, budget)
 
-    def refuse_if(self, refusal: HttpRefusal | None, request: web.Request, address: str) -> None:
+    def refuse_if(self, refusal: HttpRefusal | None, head: RequestHead, address: str) -> None:
         """Raise HttpError for a refusal by one of the gateway's rules, and report it as the gateway does. Ignore None."""
         if refusal is not None:
-            record_refusal(self.gateway.table, refusal, request.remote or "", address)
+            record_refusal(self.gateway.table, refusal, head.peer, address)
             raise HttpError(refusal.status, refusal.reason)
 
     async def _verify(self, entrance: Entrance, token: str, address: str) -> Claims:
@@ -129,22 +176,22 @@ class EntranceGuard:
         return await self.plane.auth.verify_at_door(token, address, is_server=entrance.holder == "server")
 
 
-@dataclass(eq=False, repr=False)
 class AdmittedRequest:
-    """Request that has passed the guard. The body and the WebSocket are available only through this object, within the limits."""
+    """Request that has passed the guard. The body or the WebSocket is available only through a subclass, within the limits."""
 
-    _guard: EntranceGuard
-    _entrance: Entrance
-    http: web.Request
-    """Request line and headers."""
-    address: str
-    """IP address of the client. X-Forwarded-For counts only in requests from gateway.trusted_proxies."""
-    host: str
-    """Host that the client connected to, without the port, or an empty string if the Host header is invalid."""
-    token: str
-    _claims: Claims | None
-    _budget: RequestBudget
-    socket: DoorWebSocket | None = None
+    def __init__(
+        self, guard: EntranceGuard, head: RequestHead, connection: DoorHttpConnection | PendingSocket, caller: _Caller
+    ) -> None:
+        self.head = head
+        self.address = caller.address
+        """IP address of the client. X-Forwarded-For counts only in requests from gateway.trusted_proxies."""
+        self.host = host_name(head.header("host")) or ""
+        """Host that the client connected to, without the port, or an empty string if the Host header is invalid."""
+        self.token = caller.token
+        self._guard = guard
+        self._connection = connection
+        self._claims = caller.claims
+        self._budget = caller.budget
 
     @property
     def claims(self) -> Claims:
@@ -162,15 +209,18 @@ class AdmittedRequest:
     def connect(self, listener: ClientEventListener, *, can_resume: bool = True) -> InProcessClient:
         """Open a signaling connection on behalf of the client. `can_resume`: its protocol can resume a session.
 
-        Raise HttpError if the entrance needs a WebSocket and the request is no upgrade, so that such a request joins no room.
-        Raise ConnectionError if the client has gone: after a stall of this node, the client may have joined at another one, and
-        its earlier request must not replace that session.
+        Raise ConnectionError if the client has gone, and HttpError if a request for a WebSocket is no valid upgrade.
         """
-        if self.socket is None and self._connection.is_abandoned:
-            raise ConnectionResetError("the connection has ended")
-        if self._entrance.is_websocket and self.socket is None:
-            self._require_upgrade()
+        self._check_client()
         return InProcessClient(self._guard.gateway, listener, self.address, self.host, can_resume=can_resume)
+
+    def _check_client(self) -> None:
+        """Raise ConnectionError if the client has gone.
+
+        After a stall of this node, the client may have joined at another one. Its earlier request must not replace that session.
+        """
+        if self._connection.is_abandoned:
+            raise ConnectionResetError("the connection has ended")
 
     @contextmanager
     def joining(self, client: InProcessClient) -> Iterator[None]:
@@ -196,6 +246,24 @@ class AdmittedRequest:
     async def wait_for_turn(self) -> None:
         """Let other clients run if the doors have used up their share of this turn. For loops over many items."""
         await self._guard.turns.wait()
+
+    def release(self) -> None:
+        """Stop counting the connection as an unfinished handshake. The gateway counts the client's InProcessClient instead."""
+        self._connection.release()
+
+    def finish(self) -> None:
+        """Free what the request holds, after its handler has returned. Does nothing, unless a subclass overrides it."""
+
+
+class AdmittedHttpRequest(AdmittedRequest):
+    """Admitted request at an HttpEntrance."""
+
+    _connection: DoorHttpConnection
+
+    def __init__(self, guard: EntranceGuard, head: RequestHead, http: web.Request, caller: _Caller) -> None:
+        super().__init__(guard, head, cast(DoorHttpConnection, http.protocol), caller)
+        self.http = http
+        """Request line and headers, as aiohttp presents them."""
 
     async def read_body(self, max_bytes: int) -> bytes:
         """Return the decompressed body. Raise HttpError if it is too large, too slow or malformed, or ProtocolError."""
@@ -241,13 +309,29 @@ class AdmittedRequest:
         if offset + size > SMALL_BODY_BYTES:
             self._guard.plane.admission.charge_body(self._budget, size, self._guard.gateway.table.clock())
 
-    def upgrade(self) -> DoorWebSocket:
+
+class AdmittedUpgrade(AdmittedRequest):
+    """Admitted request at a SocketEntrance. Its WebSocket and its timers end when its handler returns."""
+
+    _connection: PendingSocket
+
+    def __init__(
+        self, guard: EntranceGuard, head: RequestHead, entrance: Entrance, pending: PendingSocket, caller: _Caller
+    ) -> None:
+        super().__init__(guard, head, pending, caller)
+        self.socket: DoorWebSocket | None = None
+        self._entrance = entrance
+        self._upgrade_refusal = upgrade_refusal(head.headers, [])
+        self._timers: list[asyncio.TimerHandle] = []
+        self._is_finished = False
+
+    def accept(self) -> DoorWebSocket:
         """Accept the WebSocket. Raise HttpError if the request is no upgrade, or ConnectionError if the client has gone.
 
         The socket counts as an unfinished handshake, with the gateway's limits for their number and time, until `release`.
         """
-        self._require_upgrade()
         guard, connection = self._guard, self._connection
+        guard.refuse_if(self._upgrade_refusal, self.head, self.address)
         transport, data = connection.detach()
         admission, budget, clock = guard.plane.admission, self._budget, guard.gateway.table.clock
         socket = self.socket = DoorWebSocket(
@@ -258,29 +342,53 @@ class AdmittedRequest:
             charge=lambda size: admission.charge_request(budget, size, clock()),
             on_lost=connection.release,
         )
-        upgrade = AcceptedUpgrade(self.http.headers["Sec-WebSocket-Key"], None, None, self.address, self.host)
+        upgrade = AcceptedUpgrade(self.head.header("sec-websocket-key"), None, None, self.address, self.host)
         socket.open(upgrade.response(), data)
         if self._entrance.holder == "server":  # the token of a participant is watched by the participant's session
             socket.watch_token(partial(guard.plane.auth.verify_server, self.token))
         return socket
 
-    def release(self) -> None:
-        """Stop counting the WebSocket as an unfinished handshake. The gateway counts the client's InProcessClient instead."""
-        self._connection.release()
+    def call_later(self, seconds: float, callback: Callable[[], None]) -> asyncio.TimerHandle:
+        """Call `callback` after `seconds`, unless the handler has returned by then. No such timer outlasts the node."""
 
-    def _require_upgrade(self) -> None:
-        self._guard.refuse_if(upgrade_refusal(_head_of(self.http), []), self.http, self.address)
+        def expire() -> None:
+            timer.cancel()  # marks the timer for removal from the list
+            callback()
 
-    @property
-    def _connection(self) -> DoorHttpConnection:
-        return cast(DoorHttpConnection, self.http.protocol)
+        timer = self._guard.sockets.loop.call_later(seconds, expire)
+        if self._is_finished:
+            timer.cancel()
+        self._timers = [*(earlier for earlier in self._timers if not earlier.cancelled()), timer]
+        return timer
+
+    def finish(self) -> None:
+        self._is_finished = True
+        for timer in self._timers:
+            timer.cancel()
+        if self.socket is not None:
+            self.socket.close()
+
+    def _check_client(self) -> None:
+        """Also raise HttpError if the request is no upgrade, so that such a request joins no room."""
+        if self.socket is None:
+            super()._check_client()
+            self._guard.refuse_if(self._upgrade_refusal, self.head, self.address)
 
 
-def _head_of(request: web.Request) -> Request:
-    headers: dict[str, list[str]] = {}
+def _head_of(request: web.Request) -> RequestHead:
+    fields: dict[str, list[str]] = {}
     for name, value in request.headers.items():
-        headers.setdefault(name.lower(), []).append(value)
-    return Request(request.path, headers)
+        fields.setdefault(name.lower(), []).append(value)
+    headers = Request(request.path, fields)
+    return RequestHead(request.method, request.path, request.query, headers, request.match_info, request.remote or "")
+
+
+def _encode_response(response: web.Response) -> bytes:
+    """Return the bytes of a response with a text, after which the connection closes."""
+    body = (response.text or "").encode()
+    headers = {**response.headers, "Content-Length": len(body), "Server": SERVER, "Connection": "close"}
+    lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+    return f"HTTP/1.1 {response.status} {response.reason}\r\n{lines}\r\n".encode() + body
 
 
 def _too_large(max_bytes: int) -> HttpError:

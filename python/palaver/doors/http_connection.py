@@ -49,15 +49,14 @@ class DoorHttpConnection(web.RequestHandler):
         self._reader: _PacedReader | None = None
         self._is_malformed = False
 
-    def open(self, transport: asyncio.Transport, data: bytes) -> None:
-        """Take over the socket. `data` is the head of the request with its blank line, and anything that followed the head."""
-        end = data.index(b"\r\n\r\n") + 4
-        self._reader = _PacedReader(self, transport, self._table.read_buffer, data[end:])
+    def open(self, transport: asyncio.Transport, head: bytes, rest: bytes) -> None:
+        """Take over the socket. `head` has no final blank line, and `rest` is what followed that line."""
+        self._reader = _PacedReader(self, transport, self._table.read_buffer, rest)
         transport.pause_reading()
         transport.set_protocol(self._reader)
         self.connection_made(transport)
         # aiohttp turns bytes that are not UTF-8 into lone surrogates, which raise errors wherever such text is encoded again.
-        self.data_received(data[:end].decode(errors="replace").encode())
+        self.data_received(head.decode(errors="replace").encode() + b"\r\n\r\n")
 
     async def feed_parser(self, max_bytes: int) -> int:
         """Pass the next data from the socket to aiohttp's parser, and return its size. Raise ConnectionError."""
@@ -94,15 +93,6 @@ class DoorHttpConnection(web.RequestHandler):
             if not transport.is_closing():
                 transport.pause_reading()
 
-    def detach(self) -> tuple[asyncio.Transport, bytes]:
-        """Take the paused socket away from aiohttp, and return it with the data that was not parsed. Raise ConnectionError."""
-        transport, reader = self.transport, self._reader
-        if transport is None or reader is None or transport.is_closing():
-            raise ConnectionResetError("the connection has ended")
-        self.transport = None
-        self.connection_lost(None)
-        return transport, reader.unread
-
     async def finish_response(
         self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
     ) -> tuple[web.StreamResponse, bool]:
@@ -138,7 +128,7 @@ class _PacedReader(asyncio.BufferedProtocol):
     def __init__(
         self, connection: DoorHttpConnection, transport: asyncio.Transport, buffer: memoryview, unread: bytes
     ) -> None:
-        self.unread = unread
+        self._unread = unread
         self.on_close: Callable[[], None] | None = None
         self._connection: DoorHttpConnection | None = connection
         self._release = connection.release
@@ -150,18 +140,18 @@ class _PacedReader(asyncio.BufferedProtocol):
 
     async def read(self, max_bytes: int) -> bytes:
         """Return the next data. Raise ConnectionError."""
-        while not self.unread:
+        while not self._unread:
             if self._connection is None:
                 raise ConnectionResetError("the connection has ended")
             self._has_news.clear()
             self._transport.resume_reading()
             await self._has_news.wait()
-        data, self.unread = self.unread[:max_bytes], self.unread[max_bytes:]
+        data, self._unread = self._unread[:max_bytes], self._unread[max_bytes:]
         return data
 
     def discard(self, seconds: float) -> None:
         """Discard incoming data until the client closes the socket, for at most `seconds`."""
-        self._connection, self.unread = None, b""
+        self._connection, self._unread = None, b""
         if not self._transport.is_closing():
             self._close_timer = asyncio.get_running_loop().call_later(seconds, self._transport.close)
             if self._transport.can_write_eof():
@@ -177,7 +167,7 @@ class _PacedReader(asyncio.BufferedProtocol):
             if self._discarded > MAX_DISCARDED_BYTES:
                 self._transport.abort()
             return
-        self.unread += self._buffer[:nbytes]
+        self._unread += self._buffer[:nbytes]
         self._transport.pause_reading()
         self._has_news.set()
 

@@ -1,16 +1,18 @@
-"""Data that the WHIP and LiveKit adapters read in the same way: a request's token, its claims, and admin API errors."""
+"""Data that the WHIP and LiveKit adapters read in the same way: a request's head, its token's claims, and admin API errors."""
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import Annotated, Final, NamedTuple
 
 import jwt
 import msgspec
-from aiohttp import web
 from msgspec import Meta, Struct
 
 from palaver.admin import AdminResponse
 from palaver.admin.openapi import STATUS
+from palaver.gateway.handshake import Request
 from palaver.signaling.tokens import parts_of
 
 HTTP_STATUS: Final = STATUS | {
@@ -29,6 +31,24 @@ SERVER_TOKEN_STATUS: Final = HTTP_STATUS | {"banned": 401}
 """HTTP status for each error code at LiveKit's server API and /agent, where every unusable token gets 401."""
 
 Text = Annotated[str, Meta(max_length=128)]
+
+
+class RequestHead(NamedTuple):
+    """Request line and headers of a request at a door, whether the gateway or aiohttp has parsed them."""
+
+    method: str
+    path: str
+    query: Mapping[str, str]
+    """First value of each query parameter."""
+    headers: Request
+    path_parameters: Mapping[str, str]
+    peer: str
+    """IP address of the socket's peer, which may be a proxy."""
+
+    def header(self, name: str) -> str:
+        """Return the first value of a header, or an empty string. `name` must be in lower case."""
+        values = self.headers.all(name)
+        return values[0] if values else ""
 
 
 class VideoGrantsClaim(Struct, frozen=True, rename="camel"):
@@ -66,6 +86,7 @@ class TokenClaims(Struct, frozen=True):
 _read_claims: Final = msgspec.json.Decoder(TokenClaims).decode
 
 
+@lru_cache(maxsize=32)  # the steps of one join each read a claim of the same token
 def claims_of(token: str) -> TokenClaims:
     """Return the claims of a token without verifying it. Return empty claims for an invitation code or an invalid token."""
     try:
@@ -74,9 +95,9 @@ def claims_of(token: str) -> TokenClaims:
         return TokenClaims()
 
 
-def bearer_of(request: web.Request) -> str:
+def bearer_of(head: RequestHead) -> str:
     """Return the token of the Authorization header, with or without the word Bearer, or an empty string."""
-    header = request.headers.get("Authorization", "").strip()
+    header = head.header("authorization").strip()
     return header[7:].lstrip() if header[:7].lower() == "bearer " else header
 
 

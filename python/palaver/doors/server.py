@@ -1,4 +1,4 @@
-"""HTTP server of the WHIP and LiveKit adapters (doors), on the gateway's port."""
+"""Routing of the requests for the WHIP and LiveKit adapters (doors), which arrive at the gateway's port."""
 
 from __future__ import annotations
 
@@ -7,13 +7,17 @@ import re
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
+from urllib.parse import parse_qsl
 
 from aiohttp import web
-from aiohttp.typedefs import Middleware
 
-from palaver.doors.entrance import Entrance
+from palaver.doors.entrance import Entrance, HttpEntrance, SocketEntrance
 from palaver.doors.guard import EntranceGuard
 from palaver.doors.http_connection import SERVER, DoorHttpConnection
+from palaver.doors.requests import RequestHead
+from palaver.doors.websocket import PendingSocket
+from palaver.gateway.handshake import parse_request
+from palaver.gateway.refusal import HttpRefusal
 
 MAX_BODY_BYTES: Final = 1 << 20
 """Maximum size of a request to a server API, in bytes."""
@@ -25,23 +29,23 @@ class AdapterHttpServer:
     """HTTP server without a listening socket. The gateway hands over each connection that requests a WHIP or LiveKit path.
 
     Every request passes the guard. A connection serves one request, because the gateway limits the number and the duration of
-    connections that have not joined a room.
+    connections that have not joined a room. Requests for WebSockets do not pass through aiohttp.
     """
 
-    def __init__(
-        self, guard: EntranceGuard, entrances: Sequence[Entrance], middlewares: Sequence[Middleware] = ()
-    ) -> None:
+    def __init__(self, guard: EntranceGuard, entrances: Sequence[Entrance]) -> None:
         self._guard = guard
-        routes = [
-            web.route(method, path, partial(guard.serve, entrance))
-            for entrance in entrances
-            for method, path in entrance.routes
-        ]
-        self._paths = frozenset(re.findall(rb"^/\w+", route.path.encode())[0] for route in routes)
+        self._paths: set[bytes] = set()
         """First path segments of the routes, such as "/whip"."""
-        app = web.Application(middlewares=middlewares)
-        for route in routes:  # `add_routes` would serve HEAD wherever GET is allowed
-            app.router.add_route(route.method, route.path, route.handler)
+        self._socket_entrances: dict[bytes, SocketEntrance] = {}
+        """Entrances for WebSockets, by path."""
+        app = web.Application()
+        for entrance in entrances:
+            for method, path in entrance.routes:
+                self._paths.add(re.findall(rb"^/\w+", path.encode())[0])
+                if isinstance(entrance, SocketEntrance):
+                    self._socket_entrances[path.encode()] = entrance
+                elif isinstance(entrance, HttpEntrance):  # `add_routes` would serve HEAD wherever GET is allowed
+                    app.router.add_route(method, path, partial(guard.serve_http, entrance))
         app.on_response_prepare.append(_close_after_response)
         self._runner = web.AppRunner(app, handle_signals=False, shutdown_timeout=CLOSE_SECONDS, access_log=None)
 
@@ -55,15 +59,31 @@ class AdapterHttpServer:
 
     def serves(self, head: bytes) -> bool:
         """Return whether the request's path belongs to an enabled protocol adapter, such as WHIP."""
-        _, _, rest = _without_double_slash(head).partition(b" ")
-        path = rest.partition(b" ")[0].partition(b"?")[0]
-        return b"/" + path[1:].partition(b"/")[0] in self._paths
+        return b"/" + _path_of(_without_double_slash(head))[1:].partition(b"/")[0] in self._paths
 
-    def handle_request(self, transport: asyncio.Transport, data: bytes, release: Callable[[], None]) -> None:
-        """Take over a connection from the gateway and serve its request. `data` is what the gateway has already read."""
-        assert self._runner.server is not None, "the gateway starts after the doors"
-        connection = DoorHttpConnection(self._runner.server, self._guard.gateway.table, release)
-        connection.open(transport, _without_double_slash(data))
+    def handle_request(
+        self, transport: asyncio.Transport, peer: str, head: bytes, rest: bytes, release: Callable[[], None]
+    ) -> HttpRefusal | None:
+        """Take over a connection from the gateway and serve its request. Return the refusal for a malformed handshake."""
+        head, guard = _without_double_slash(head), self._guard
+        entrance = self._socket_entrances.get(_path_of(head))
+        if entrance is None:
+            assert self._runner.server is not None, "the gateway starts after the doors"
+            DoorHttpConnection(self._runner.server, guard.gateway.table, release).open(transport, head, rest)
+            return None
+        # Without `proxy_http_version`, nginx forwards upgrades as HTTP/1.0.
+        request = parse_request(head.replace(b" HTTP/1.0\r\n", b" HTTP/1.1\r\n", 1))
+        if isinstance(request, HttpRefusal):
+            return request
+        path, _, query = request.target.partition("?")
+        parameters = dict(reversed(parse_qsl(query, keep_blank_values=True)))
+        pending = PendingSocket(guard.sockets, transport, rest, release)
+        guard.serve_socket(entrance, RequestHead("GET", path, parameters, request, {}, peer), pending)
+        return None
+
+
+def _path_of(head: bytes) -> bytes:
+    return head.partition(b" ")[2].partition(b" ")[0].partition(b"?")[0]
 
 
 def _without_double_slash(request: bytes) -> bytes:

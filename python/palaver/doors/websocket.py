@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Final, Self, cast
 
 from palaver.gateway import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.inbox import Inbox
 from palaver.gateway.message_handler import batch_receiver
+from palaver.net.platform import has_peer_closed
 from palaver.net.turn_share import TurnShare
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
@@ -21,10 +23,83 @@ TOKEN_CHECK_SECONDS: Final = 0.5
 """Interval at which the token of an agent worker is verified again, in seconds."""
 
 
+class PendingSocket(asyncio.BufferedProtocol):
+    """Connection whose request for a WebSocket waits for a door's decision. End the wait with `detach` or `refuse`.
+
+    The socket is read, so that its end is noticed, but only until the first data that follows the request.
+    """
+
+    __slots__ = ("_on_close", "_table", "_transport", "_unread", "release", "wheel_slot")
+
+    def __init__(
+        self, table: ConnectionTable, transport: asyncio.Transport, unread: bytes, release: Callable[[], None]
+    ) -> None:
+        self.release = release
+        """Function that exempts the connection from the gateway's limits for unfinished handshakes."""
+        self.wheel_slot = -1
+        self._table = table
+        self._transport = transport
+        self._unread = unread
+        self._on_close: Callable[[], None] | None = None
+        table.half_open.add(self)  # after `release`, only this table can end the connection when the node closes
+        transport.set_protocol(self)
+
+    @property
+    def is_abandoned(self) -> bool:
+        """Whether the client has closed the connection, even if the event loop has not noticed that yet."""
+        return self._transport.is_closing() or has_peer_closed(self._transport.get_extra_info("socket").fileno())
+
+    @contextmanager
+    def watch_for_close(self, on_close: Callable[[], None]) -> Iterator[None]:
+        """Call `on_close` if the client closes the socket during the block. Raise ConnectionError if it has done so already."""
+        self._require_connected()
+        self._on_close = on_close
+        try:
+            yield
+        finally:
+            self._on_close = None
+
+    def detach(self) -> tuple[asyncio.Transport, bytes]:
+        """Return the socket, and the data that has followed the request. Raise ConnectionError."""
+        self._require_connected()
+        self._table.discard_half_open(self)
+        unread, self._unread = self._unread, b""
+        return self._transport, unread
+
+    def refuse(self, response: bytes) -> None:
+        """Send an HTTP response and close the socket. Has no effect after `detach`."""
+        if self in self._table.half_open and not self._transport.is_closing():
+            self._transport.write(response)
+            self._transport.close()
+
+    def _require_connected(self) -> None:
+        if self._transport.is_closing():
+            raise ConnectionResetError("the connection has ended")
+
+    # --- what the transport and the connection table call ---
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._table.read_buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._unread += self._table.read_buffer[:nbytes]
+        self._transport.pause_reading()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._table.discard_half_open(self)
+        self.release()
+        if self._on_close is not None:
+            self._on_close()
+
+    def handle_deadline(self, now: float) -> None:
+        """Abort the connection. The table calls this only when the node closes, because the entry has no deadline."""
+        self._transport.abort()
+
+
 class DoorWebSocket(WebSocketConnection):
     """WebSocket with binary messages. The limits of `gateway` and `limits` apply as at the gateway's own path.
 
-    `AdmittedRequest.upgrade` creates and opens the socket. Sending never waits. The guard closes the socket when the handler of
+    `AdmittedUpgrade.accept` creates and opens the socket. Sending never waits. The guard closes the socket when the handler of
     the request returns.
     """
 

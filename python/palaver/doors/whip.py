@@ -18,11 +18,11 @@ from aiohttp import web
 
 from palaver.admin import AdminResponse
 from palaver.doors.client import RequestRefused
-from palaver.doors.entrance import Entrance, HttpError
-from palaver.doors.guard import SMALL_BODY_BYTES, AdmittedRequest
+from palaver.doors.entrance import Entrance, HttpEntrance, HttpError
+from palaver.doors.guard import SMALL_BODY_BYTES, AdmittedHttpRequest
 from palaver.doors.media_session import ICE_CREDENTIALS, IcePatchResult, MediaSessionRecord, answer_sdp
 from palaver.doors.media_session_table import IcePatchBody, MediaSessionTable
-from palaver.doors.requests import HTTP_STATUS, bearer_of, error_of
+from palaver.doors.requests import HTTP_STATUS, RequestHead, bearer_of, error_of
 from palaver.doors.stream_keys import StreamKeys
 from palaver.protocol.types import IceServer
 from palaver.sdp.text import SdpError
@@ -64,8 +64,8 @@ class WhipAdapter:
         self._accepts_tokens = accepts_tokens
 
     def entrances(self) -> list[Entrance]:
-        entrance = partial(Entrance, error_response=_refusal, statuses=STATUS)
-        entrances = []
+        entrance = partial(HttpEntrance, error_response=_refusal, statuses=STATUS)
+        entrances: list[Entrance] = []
         players = [("/whep", _player_token)] if self._accepts_tokens else []
         for path, token_of in (("/whip", self._encoder_token), *players):
             posts = [("POST", path + "{end:/?}"), ("POST", path + "/{room}{end:/?}")]
@@ -79,7 +79,7 @@ class WhipAdapter:
                     holder="participant",
                     token_of=token_of,
                     needs_capacity=True,
-                    is_newcomer=lambda request: True,
+                    is_newcomer=lambda head: True,
                 ),
                 entrance(routes=[("PATCH", session)], handler=self._answer_patch, holder=None),
                 entrance(routes=[("DELETE", session)], handler=self._answer_delete, holder=None),
@@ -88,29 +88,29 @@ class WhipAdapter:
 
     # --- stream keys ---
 
-    def _stream_key(self, request: web.Request) -> str:
+    def _stream_key(self, head: RequestHead) -> str:
         """Return the stream key of a POST, which is the bearer token or the last segment of the path; or an empty string."""
         keys = self._stream_keys
-        return next((text for text in _token_and_room(request) if keys is not None and keys.is_key(text)), "")
+        return next((text for text in _token_and_room(head) if keys is not None and keys.is_key(text)), "")
 
-    def _encoder_token(self, request: web.Request) -> str:
-        if self._stream_keys is not None and (key := self._stream_key(request)):
+    def _encoder_token(self, head: RequestHead) -> str:
+        if self._stream_keys is not None and (key := self._stream_key(head)):
             return self._stream_keys.token_of(self._stream_keys.publisher_of(key))
         if not self._accepts_tokens:
             raise HttpError(401, "without the setting doors.whip, an encoder needs the stream key of a LiveKit ingress")
-        token, _ = _token_and_room(request)
+        token, _ = _token_and_room(head)
         return f"{token}~{ENCODER_SUFFIX}" if _INVITATION.fullmatch(token) else token
 
     # --- HTTP requests ---
 
-    async def _answer_empty(self, request: AdmittedRequest) -> web.Response:
+    async def _answer_empty(self, request: AdmittedHttpRequest) -> web.Response:
         """Answer OPTIONS and GET. Endpoints and sessions have no representation (RFC 9725 § 4.1)."""
         return web.Response(status=204, headers=CORS | {"Accept-Post": SDP, "Accept-Patch": FRAGMENT})
 
-    async def _answer_post(self, request: AdmittedRequest) -> web.Response:
+    async def _answer_post(self, request: AdmittedHttpRequest) -> web.Response:
         path, grants = request.http.path.split("/")[1], request.claims.grants
-        key = self._stream_key(request.http) if path == "whip" else ""
-        room = grants.room if key else _token_and_room(request.http)[1] or grants.room
+        key = self._stream_key(request.head) if path == "whip" else ""
+        room = grants.room if key else _token_and_room(request.head)[1] or grants.room
         if not room:
             raise HttpError(400, "neither the URL nor the token names a room: add one to the URL, as in /whip/studio")
         if path == "whep" and not grants.can_subscribe:
@@ -152,7 +152,7 @@ class WhipAdapter:
             headers["Link"] = ", ".join(links)
         return web.Response(status=201, body=answer_sdp(joined).encode(), content_type=SDP, headers=headers)
 
-    async def _answer_patch(self, request: AdmittedRequest) -> web.Response:
+    async def _answer_patch(self, request: AdmittedHttpRequest) -> web.Response:
         """Restart ICE if the client has new credentials.
 
         Candidates are ignored: the node learns the client's address from ICE checks (RFC 8445 § 2.5). Clients that omit
@@ -174,7 +174,7 @@ class WhipAdapter:
         headers = CORS | {"ETag": f'"{result.version}"'}
         return web.Response(body=result.fragment.encode(), content_type=FRAGMENT, headers=headers)
 
-    async def _answer_delete(self, request: AdmittedRequest) -> web.Response:
+    async def _answer_delete(self, request: AdmittedHttpRequest) -> web.Response:
         path = request.http.match_info
         response = await self._sessions.end(path["room"], path["session"])
         # Some clients close the media connection first, which ends the session, too.
@@ -196,19 +196,19 @@ def _wanted_publishers(request: web.Request, *, is_player: bool) -> tuple[str, .
     return names
 
 
-def _token_and_room(request: web.Request) -> tuple[str, str]:
+def _token_and_room(head: RequestHead) -> tuple[str, str]:
     """Return the token and the room of a POST. Clients without a field for a token have an invitation code in the URL."""
-    token, room = bearer_of(request), request.match_info.get("room", "")
+    token, room = bearer_of(head), head.path_parameters.get("room", "")
     return (room, "") if not token and _INVITATION.fullmatch(room) else (token, room)
 
 
-def _player_token(request: web.Request) -> str:
+def _player_token(head: RequestHead) -> str:
     """Return the token of a player. Viewers may share a token or an invitation code, so each gets a random suffix."""
-    token, _ = _token_and_room(request)
+    token, _ = _token_and_room(head)
     return f"{token}~{secrets.token_urlsafe(12)}" if token and "~" not in token else token
 
 
-async def _read_text(request: AdmittedRequest, content_type: str, max_bytes: int) -> str:
+async def _read_text(request: AdmittedHttpRequest, content_type: str, max_bytes: int) -> str:
     """Return the body of a request as text. Raise HttpError."""
     if request.http.content_type != content_type:
         raise HttpError(415, f"the Content-Type must be {content_type}")

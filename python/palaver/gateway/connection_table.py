@@ -13,7 +13,7 @@ from typing import Protocol
 from palaver.gateway.counters import GatewayCounters
 from palaver.gateway.keepalive import CHECKS_PER_PING
 from palaver.gateway.message_handler import Message, MessageHandler
-from palaver.gateway.refusal import RefusalLog
+from palaver.gateway.refusal import HttpRefusal, RefusalLog
 from palaver.native import Outboxes
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings
@@ -135,8 +135,13 @@ class HttpRequestHandler(Protocol):
     def serves(self, head: bytes) -> bool:
         """Return whether this handler is responsible for an HTTP request, given its request line and headers."""
 
-    def handle_request(self, transport: asyncio.Transport, data: bytes, release: Callable[[], None]) -> None:
-        """Take over a connection and answer the HTTP request in `data`. Call `release` to cancel the gateway's deadline."""
+    def handle_request(
+        self, transport: asyncio.Transport, peer: str, head: bytes, rest: bytes, release: Callable[[], None]
+    ) -> HttpRefusal | None:
+        """Take over a connection and answer its HTTP request, or leave the connection alone and return a refusal.
+
+        `head` has no final blank line, and `rest` is what followed that line. Call `release` to cancel the gateway's deadline.
+        """
 
 
 @dataclass(kw_only=True, eq=False, repr=False)
@@ -283,11 +288,15 @@ class ConnectionTable:
 
     def release_half_open(self, entry: TimerEntry, address: str) -> None:
         if entry in self.half_open:
-            self.half_open.discard(entry)
-            self.counters.half_open = len(self.half_open)
             _decrement(self._half_open_per_address, limit_key(address, self._ipv6_prefix))
-            if not (self.sockets or self.half_open):
-                self._empty.set()
+            self.discard_half_open(entry)
+
+    def discard_half_open(self, entry: TimerEntry) -> None:
+        """Remove an entry of `half_open` that does not count against the limit of its address."""
+        self.half_open.discard(entry)
+        self.counters.half_open = len(self.half_open)
+        if not (self.sockets or self.half_open):
+            self._empty.set()
 
     def queued_bytes(self) -> int:
         """Return the number of bytes that wait to be written to all clients. Iterates over every connection."""

@@ -208,7 +208,9 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._is_answered = True  # the deadline now aborts the connection
             self._table.wheel.set(self, self._table.clock() + DOOR_SECONDS)
             self._head.clear()
-            door.handle_request(self._open_transport(), head + b"\r\n\r\n" + rest, self.clean_up)
+            refusal = door.handle_request(self._open_transport(), self._peer, head, rest, self.clean_up)
+            if refusal is not None:
+                self._refuse(refusal)
             return
         answer = answer_request(head, self._peer, self._policy)
         if isinstance(answer, AcceptedUpgrade) and not self._policy.is_local:

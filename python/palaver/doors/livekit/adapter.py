@@ -7,9 +7,8 @@ import base64
 import math
 import time
 from collections.abc import Mapping
-from functools import partial
 from http import HTTPStatus
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 from aiohttp import web
@@ -17,8 +16,8 @@ from livekit.protocol.models import ClientInfo
 from livekit.protocol.rtc import ConnectionSettings, JoinRequest, WrappedJoinRequest
 
 from palaver.doors.client import ClientEventListener, RequestRefused, RequestRefusedAsBusy
-from palaver.doors.entrance import Entrance, HttpError
-from palaver.doors.guard import AdmittedRequest
+from palaver.doors.entrance import Entrance, HttpEntrance, HttpError, SocketEntrance
+from palaver.doors.guard import AdmittedRequest, AdmittedUpgrade
 from palaver.doors.livekit.agent_worker import report_agent
 from palaver.doors.livekit.parsing import parse_protobuf
 from palaver.doors.livekit.participant import LiveKitParticipant
@@ -26,7 +25,7 @@ from palaver.doors.livekit.resume_state import MAX_ANNOUNCED, split_resume_state
 from palaver.doors.livekit.room_service import AdminApiClient
 from palaver.doors.livekit.room_view import MAX_CAPABILITIES, read_numbers
 from palaver.doors.livekit.signal_socket import SignalSocket
-from palaver.doors.requests import bearer_of, claims_of
+from palaver.doors.requests import RequestHead, bearer_of, claims_of
 from palaver.protocol.compression import decompress
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.auth import Auth, AuthResult, ValidateToken, ValidateTokenResult
@@ -52,24 +51,23 @@ class LiveKitAdapter:
         """Time, message and retry delay of the latest refusal for overload. The busy node may be the room's owner."""
 
     def entrances(self) -> list[Entrance]:
-        entrance = partial(
-            Entrance,
-            error_response=_refusal,
-            holder="participant",
-            token_of=_token_of,
-            needs_capacity=True,
-            is_newcomer=_is_newcomer,
-        )
+        rules: dict[str, Any] = {
+            "error_response": _refusal,
+            "holder": "participant",
+            "token_of": _token_of,
+            "needs_capacity": True,
+            "is_newcomer": _is_newcomer,
+        }
         validations = [(method, path) for method in ("GET", "HEAD") for path in ("/rtc/validate", "/rtc/v1/validate")]
         return [
-            entrance(routes=[("GET", "/rtc"), ("GET", "/rtc/v1")], handler=self._join, is_websocket=True),
-            entrance(routes=validations, handler=self._validate),
+            SocketEntrance(routes=[("GET", "/rtc"), ("GET", "/rtc/v1")], handler=self._join, **rules),
+            HttpEntrance(routes=validations, handler=self._validate, **rules),
         ]
 
-    async def _join(self, request: AdmittedRequest) -> web.Response:
+    async def _join(self, request: AdmittedUpgrade) -> None:
         """Serve a client's WebSocket. Browsers hide why an upgrade failed, so SDKs get the reason from /rtc/validate."""
         room = _room_of(request)
-        _, resume_state = split_resume_state(_credentials_of(request.http))
+        _, resume_state = split_resume_state(_credentials_of(request.head))
         join_request = _join_request_of(request)
         is_agent = bool(request.claims.job)
         socket = SignalSocket(request)
@@ -85,7 +83,6 @@ class LiveKitAdapter:
                 if is_agent:
                     reports = asyncio.create_task(report_agent(participant.client, socket), name="reports of an agent")
                 await participant.serve(join_request)
-            return web.Response()
         except RequestRefusedAsBusy as refusal:
             self._busy_refusal = time.monotonic(), str(refusal), refusal.retry_seconds
             raise
@@ -110,7 +107,7 @@ class LiveKitAdapter:
                 verdict.message or f"the token does not allow this ({verdict.why})", verdict.reason or "forbidden"
             )
         refused_at, message, retry_seconds = self._busy_refusal
-        if time.monotonic() - refused_at < VALIDATION_SECONDS and _is_newcomer(request.http):
+        if time.monotonic() - refused_at < VALIDATION_SECONDS and _is_newcomer(request.head):
             raise RequestRefusedAsBusy(message, retry_seconds)
         return web.Response(text="success", headers=CORS)
 
@@ -121,7 +118,7 @@ def _is_deaf_agent(request: AdmittedRequest, join_request: JoinRequest) -> bool:
     The SDKs for Python and Node then close the peer connection that has made their first offer. That stops the audio device of
     the process for good (`AdmProxy::Terminate` in rust-sdks), so after a retry the agent would speak but hear nothing.
     """
-    _, resume_state = split_resume_state(_credentials_of(request.http))
+    _, resume_state = split_resume_state(_credentials_of(request.head))
     is_first_join = bool(claims_of(request.token).ticket) and resume_state is None and not join_request.reconnect
     has_audio_device = join_request.client_info.sdk in (ClientInfo.PYTHON, ClientInfo.NODE)
     return is_first_join and has_audio_device and join_request.HasField("publisher_offer")
@@ -153,7 +150,7 @@ def _room_of(request: AdmittedRequest) -> str:
 
 def _join_request_of(request: AdmittedRequest) -> JoinRequest:
     """Return the join request of a client. Raise HttpError if it is invalid, or asks for more than the token allows."""
-    join_request, fields = read_join_request(request.http.query)
+    join_request, fields = read_join_request(request.head.query)
     request.charge_items(fields)
     claims = request.claims
     sets_profile = not join_request.reconnect and (join_request.metadata or join_request.participant_attributes)
@@ -229,19 +226,19 @@ def _decode_base64(text: str) -> bytes:
     return base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
 
 
-def _credentials_of(request: web.Request) -> str:
+def _credentials_of(head: RequestHead) -> str:
     """Return the token of a request with its resume state."""
-    return request.query.get("access_token") or bearer_of(request)
+    return head.query.get("access_token") or bearer_of(head)
 
 
-def _is_newcomer(request: web.Request) -> bool:
+def _is_newcomer(head: RequestHead) -> bool:
     """Return whether the token of a request lacks a resume state, which clients get when they have joined."""
-    credentials = _credentials_of(request)
+    credentials = _credentials_of(head)
     return strip_resume_state(credentials) == credentials and not claims_of(credentials).lk_resume
 
 
-def _token_of(request: web.Request) -> str:
-    return strip_resume_state(_credentials_of(request))
+def _token_of(head: RequestHead) -> str:
+    return strip_resume_state(_credentials_of(head))
 
 
 def _refusal(status: int, message: str) -> web.Response:

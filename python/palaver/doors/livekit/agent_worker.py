@@ -38,8 +38,8 @@ from livekit.protocol.models import ParticipantInfo, ParticipantPermission, Room
 
 from palaver.admin.schemas import ParticipantPage, RoomView
 from palaver.doors.client import BackgroundTasks, ClientEventListener, InProcessClient, RequestRefused
-from palaver.doors.entrance import Entrance, HttpError
-from palaver.doors.guard import AdmittedRequest
+from palaver.doors.entrance import HttpError, SocketEntrance
+from palaver.doors.guard import AdmittedUpgrade
 from palaver.doors.livekit.agent_seats import AgentSeats, fetch_chat, fetch_seat, release_seat
 from palaver.doors.livekit.participant import AGENT_STORE, SERVER_INFO
 from palaver.doors.livekit.room_service import AdminApiClient, describe_participant, describe_room
@@ -100,18 +100,17 @@ class AgentWorkerAdapter:
         self._create_token = create_token
         self.operations = AgentSeats(plane.sessions.rooms).operations
 
-    def entrance(self) -> Entrance:
-        return Entrance(
+    def entrance(self) -> SocketEntrance:
+        return SocketEntrance(
             routes=[("GET", "/agent")],
             handler=self._serve,
             error_response=lambda status, message: web.Response(status=status, text=message),
             holder="server",
             statuses=SERVER_TOKEN_STATUS,
             needs_capacity=True,
-            is_websocket=True,
         )
 
-    async def _serve(self, request: AdmittedRequest) -> web.Response:
+    async def _serve(self, request: AdmittedUpgrade) -> None:
         grants = request.claims.grants
         if not grants.agent:
             raise HttpError(HTTPStatus.UNAUTHORIZED, "the token lacks the grant agent")
@@ -127,14 +126,13 @@ class AgentWorkerAdapter:
                 await worker.hand_over()
         finally:
             worker.close()
-        return web.Response()
 
 
 class AgentWorker(ClientEventListener):
     """WebSocket connection of one LiveKit agent worker. Call `register`, then `serve`, and always `close`."""
 
     def __init__(
-        self, request: AdmittedRequest, plane: SignalingPlane, admin: AdminApiClient, create_token: CreateToken
+        self, request: AdmittedUpgrade, plane: SignalingPlane, admin: AdminApiClient, create_token: CreateToken
     ) -> None:
         """Accept the WebSocket. Raise ConnectionError if the worker has gone."""
         self.id = f"AW_{secrets.token_hex(6)}"
@@ -144,7 +142,7 @@ class AgentWorker(ClientEventListener):
         """Grants of the worker's agents, from the permissions with which the worker has registered."""
         self._plane = plane
         self._request = request
-        self._websocket = request.upgrade()
+        self._websocket = request.accept()
         self._create_token = create_token
         self._admin = admin
         self._running: dict[str, tuple[str, str, int]] = {}
@@ -372,7 +370,7 @@ class AgentWorker(ClientEventListener):
             self._terminate(id)
             return
         seconds = self._plane.sessions.settings.agents.connect_seconds
-        asyncio.get_running_loop().call_later(seconds, self._give_up, id, seconds)
+        self._request.call_later(seconds, partial(self._give_up, id, seconds))
         # The SDK reads the token, so the ticket has to be a claim.
         token = create_token(seat=ticket, **self._grants)
         job.state.status = agent.JS_RUNNING

@@ -13,7 +13,7 @@ from livekit.protocol.ingress import IngressInfo, IngressState
 
 from palaver.admin.schemas import ParticipantPage, ParticipantView, RoomView
 from palaver.doors.entrance import HttpError
-from palaver.doors.guard import AdmittedRequest
+from palaver.doors.guard import AdmittedHttpRequest
 from palaver.doors.livekit.ids import participant_sid, room_sid
 from palaver.doors.livekit.ingress_store import IngressStore, new_ingress, publisher_of
 from palaver.doors.livekit.room_service import CODES, AdminApiClient
@@ -55,7 +55,7 @@ class IngressService:
         }
 
     async def create_ingress(
-        self, request: api.CreateIngressRequest, claims: Claims, http: AdmittedRequest
+        self, request: api.CreateIngressRequest, claims: Claims, http: AdmittedHttpRequest
     ) -> IngressInfo:
         _require_grant(http)
         if request.input_type != api.WHIP_INPUT:
@@ -71,7 +71,7 @@ class IngressService:
         return info
 
     async def update_ingress(
-        self, request: api.UpdateIngressRequest, claims: Claims, http: AdmittedRequest
+        self, request: api.UpdateIngressRequest, claims: Claims, http: AdmittedHttpRequest
     ) -> IngressInfo:
         """Change an ingress. The node of a connected encoder applies the change, or ends the encoder's session."""
         _require_grant(http)
@@ -85,7 +85,7 @@ class IngressService:
         return await self._describe(await self._run(update), http)
 
     async def list_ingress(
-        self, request: api.ListIngressRequest, claims: Claims, http: AdmittedRequest
+        self, request: api.ListIngressRequest, claims: Claims, http: AdmittedHttpRequest
     ) -> api.ListIngressResponse:
         _require_grant(http)
         if request.ingress_id:
@@ -106,7 +106,7 @@ class IngressService:
         return response
 
     async def delete_ingress(
-        self, request: api.DeleteIngressRequest, claims: Claims, http: AdmittedRequest
+        self, request: api.DeleteIngressRequest, claims: Claims, http: AdmittedHttpRequest
     ) -> IngressInfo:
         """Delete an ingress. The node of a connected encoder ends the encoder's session."""
         _require_grant(http)
@@ -165,10 +165,10 @@ class IngressService:
         if info.participant_name and not claims.name:
             raise TwirpError("invalid_argument", "participant_name is too long, or has control characters")
 
-    def _url(self, http: AdmittedRequest) -> str:
+    def _url(self, http: AdmittedHttpRequest) -> str:
         return door_url(self._settings.tree, http.http.headers, "/whip")
 
-    async def _describe(self, info: IngressInfo, http: AdmittedRequest) -> IngressInfo:
+    async def _describe(self, info: IngressInfo, http: AdmittedHttpRequest) -> IngressInfo:
         """Add the URL and the current state to a stored ingress."""
         info.url = self._url(http)
         info.state.SetInParent()
@@ -187,7 +187,7 @@ class IngressService:
         return info
 
 
-def _require_grant(http: AdmittedRequest) -> None:
+def _require_grant(http: AdmittedHttpRequest) -> None:
     if claims_of(http.token).video.ingress_admin is not True:
         raise TwirpError("unauthenticated", "the token lacks the grant ingressAdmin")
 

@@ -148,7 +148,7 @@ class LiveKitParticipant(ClientEventListener):
         self._subscriber: SubscriberConnection | None = None
         """Subscriber peer connection, or None if the client publishes and receives on one peer connection."""
         # Clients that send `join_request` use one peer connection. Most send it to /rtc/v1, but the Go SDK to /rtc.
-        if request.http.path == "/rtc" and "join_request" not in request.http.query:
+        if request.head.path == "/rtc" and "join_request" not in request.head.query:
             self._subscriber = SubscriberConnection(
                 self.client, self._sections, self._capacity, self._tracks_of, socket.send, self._count_sdp
             )
@@ -452,7 +452,7 @@ class LiveKitParticipant(ClientEventListener):
         self.publications.on_event(event)
         self.data_tracks.on_event(event)
         if isinstance(event, COUNTED) and self._recount is None:
-            self._recount = asyncio.get_running_loop().call_later(RECOUNT_SECONDS, self._send_counts)
+            self._recount = self._socket.call_later(RECOUNT_SECONDS, self._send_counts)
         if isinstance(event, RESELECTING) and self.subscriptions.omits_tracks:
             self.subscriptions.update()
         match event:
@@ -480,7 +480,7 @@ class LiveKitParticipant(ClientEventListener):
                 self._socket.send(self._view.own_update())
             case events.TransportState() if _is_failure(event):
                 # A leaving client closes its peer connections before it sends `leave`, and must not be asked to rejoin.
-                asyncio.get_running_loop().call_later(LEAVE_SECONDS, self._request_rejoin)
+                self._socket.call_later(LEAVE_SECONDS, self._request_rejoin)
 
     def _send_counts(self) -> None:
         self._recount = None
@@ -649,7 +649,7 @@ class LiveKitParticipant(ClientEventListener):
         elif self._negotiation_timer is None and self._sections.needs_offer(self._kind_of):
             loop = asyncio.get_running_loop()
             if (delay := self._pacer.delay(self._sections.shown_tracks, loop.time())) > 0:
-                self._negotiation_timer = loop.call_later(delay, self._negotiate)
+                self._negotiation_timer = self._socket.call_later(delay, self._negotiate)
             else:
                 self._negotiate()
 

@@ -12,7 +12,7 @@ from typing import Final, TypeVar
 from google.protobuf.message import Message
 from livekit.protocol.rtc import Ping, SignalRequest, SignalResponse
 
-from palaver.doors.guard import AdmittedRequest
+from palaver.doors.guard import AdmittedUpgrade
 from palaver.doors.livekit.parsing import parse_protobuf
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
@@ -44,7 +44,7 @@ class SignalSocket:
     `open`.
     """
 
-    def __init__(self, request: AdmittedRequest) -> None:
+    def __init__(self, request: AdmittedUpgrade) -> None:
         self._request = request
         self._early: list[bytes] = []
         self._is_finished = False
@@ -58,7 +58,7 @@ class SignalSocket:
 
         `on_ping` gets the client's regular pings at once instead of `receive`, so that a busy node does not look dead.
         """
-        socket = self._request.upgrade()
+        socket = self._request.accept()
 
         def handle_pong() -> None:
             self._ponged.set()
@@ -125,6 +125,10 @@ class SignalSocket:
                     if request is None or request.WhichOneof("message") == kind:
                         return
 
+    def call_later(self, seconds: float, callback: Callable[[], None]) -> asyncio.TimerHandle:
+        """Call `callback` after `seconds`, unless the client's connection has ended by then."""
+        return self._request.call_later(seconds, callback)
+
     def finish(self) -> None:
         """Close the socket after the queued messages, without waiting. `receive` then returns None."""
         self._is_finished = True
@@ -136,10 +140,10 @@ class SignalSocket:
 
         SDKs based on Rust take a close that follows a request to resume for a second failure, and join again instead.
         """
-        asyncio.get_running_loop().call_later(CLOSE_SECONDS, self.finish)
+        self.call_later(CLOSE_SECONDS, self.finish)
 
 
-async def receive_message(request: AdmittedRequest, kind: type[M]) -> M | None:
+async def receive_message(request: AdmittedUpgrade, kind: type[M]) -> M | None:
     """Return the next message from the WebSocket of a request, or None at its end. An invalid message closes the WebSocket."""
     socket = request.socket
     assert socket is not None, "the request was upgraded"

@@ -16,8 +16,8 @@ from aiohttp import web
 from google.protobuf import json_format
 from google.protobuf.message import Message
 
-from palaver.doors.entrance import Entrance
-from palaver.doors.guard import AdmittedRequest
+from palaver.doors.entrance import Entrance, HttpEntrance
+from palaver.doors.guard import AdmittedHttpRequest
 from palaver.doors.livekit.parsing import parse_json, parse_protobuf
 from palaver.doors.livekit.request_fields import unsupported_fields
 from palaver.doors.requests import SERVER_TOKEN_STATUS
@@ -79,7 +79,7 @@ class Method(NamedTuple):
     handler: Callable[..., Awaitable[Message]]
     """Function that gets the request and the claims of its token, and returns the response or raises TwirpError."""
     needs_http: bool = False
-    """Whether the handler gets the AdmittedRequest as a third argument, for headers and for grants that `Claims` lacks."""
+    """Whether the handler gets the AdmittedHttpRequest as a third argument, for headers and for grants that `Claims` lacks."""
 
 
 class TwirpServer:
@@ -94,7 +94,7 @@ class TwirpServer:
 
     def entrances(self) -> list[Entrance]:
         entrance = partial(
-            Entrance,
+            HttpEntrance,
             error_response=lambda status, message: _error_response(GUARD_CODES.get(status, "internal"), message),
             statuses=SERVER_TOKEN_STATUS,
         )
@@ -103,7 +103,7 @@ class TwirpServer:
             entrance(routes=[("*", "/twirp/{path:.*}")], handler=self._answer, holder="server"),
         ]
 
-    async def _answer(self, request: AdmittedRequest) -> web.Response:
+    async def _answer(self, request: AdmittedHttpRequest) -> web.Response:
         try:
             name, method = self._method_of(request.http)
         except TwirpError as error:
@@ -144,11 +144,11 @@ class TwirpServer:
         return name, method
 
 
-async def _answer_preflight(request: AdmittedRequest) -> web.Response:
+async def _answer_preflight(request: AdmittedHttpRequest) -> web.Response:
     return web.Response(status=HTTPStatus.NO_CONTENT, headers=PREFLIGHT)
 
 
-def _log_call(request: AdmittedRequest, method: str, result: str) -> None:
+def _log_call(request: AdmittedHttpRequest, method: str, result: str) -> None:
     level = logging.DEBUG if method.startswith(FREQUENT_METHODS) else logging.INFO
     fields = {"method": method, "room": request.claims.grants.room, "result": result}
     log.log(level, "a call of LiveKit's server API", extra=fields | request.log_fields)
