@@ -16,6 +16,7 @@ import os
 import shutil
 import sys
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, contextmanager
 from functools import cached_property, partial
@@ -105,7 +106,8 @@ class Turns:
         self._starters = dict(starters)
         self._skipped = skipped
         self._sides: dict[str, Side] = {}
-        self._steps: dict[str, dict[str, list[Step]]] = {}
+        self._steps: dict[tuple[str, str], list[Step]] = defaultdict(list)
+        """Results by the label of the command and the name of the server."""
 
     @contextmanager
     def started(self) -> Iterator[None]:
@@ -114,12 +116,16 @@ class Turns:
             self._sides = {name: start(stack) for name, start in self._starters.items()}
             yield
 
-    def run(self, label: str, command: str, *arguments: int) -> None:
-        """Run a command at each server, in the opposite order of the last round with this label. Raise WorkMissing."""
-        steps = self._steps.setdefault(label, {})
-        for name in list(self._sides)[:: -1 if len(steps.get(PALAVER, ())) % 2 else 1]:
+    def run(self, **commands: tuple[str, *tuple[int, ...]]) -> None:
+        """Give each server a turn with these commands, and keep the results under their keywords. Raise WorkMissing.
+
+        The order of the servers is the opposite of that in the last round with the same commands.
+        """
+        earlier_rounds = len(self._steps[next(iter(commands)), PALAVER])
+        for name in list(self._sides)[:: -1 if earlier_rounds % 2 else 1]:
             try:
-                steps.setdefault(name, []).append(self._sides[name].run(command, *arguments))
+                for label, command in commands.items():
+                    self._steps[label, name].append(self._sides[name].run(*command))
             except WorkMissing as error:
                 if name != EARLIER:
                     raise WorkMissing(f"{name}: {reason_of(error)}") from error
@@ -127,7 +133,7 @@ class Turns:
                 del self._sides[name], self._starters[name]
 
     def steps(self, label: str) -> dict[str, list[Step]]:
-        return {name: self._steps[label][name] for name in self._starters}
+        return {name: self._steps[label, name] for name in self._starters}
 
     def values(self, label: str, value: Callable[[Step], float]) -> dict[str, list[float]]:
         return {name: [*map(value, steps)] for name, steps in self.steps(label).items()}
@@ -184,17 +190,17 @@ class Comparison:
         with isolated_network():
             for _ in range(effort.starts):
                 with turns.started():
-                    turns.run("warm-up", "join", 8, 4)
-                    turns.run("warm-up", "send", 100, load.messages_per_second)
-                    turns.run("warm-up", "leave", 8, LEAVES_PER_SECOND)
+                    turns.run(warm_up=("join", 8, 4))
+                    turns.run(warm_up=("send", 100, load.messages_per_second))
+                    turns.run(warm_up=("leave", 8, LEAVES_PER_SECOND))
                     for _ in range(effort.bursts):
-                        turns.run("join", "join", group, load.size)
+                        turns.run(join=("join", group, load.size))
                     for _ in range(effort.bursts):
-                        turns.run("message", "send", effort.burst_ms, load.messages_per_second)
+                        turns.run(message=("send", effort.burst_ms, load.messages_per_second))
                     for _ in range(max(1, effort.bursts // 2)):
-                        turns.run("flood", "send", effort.burst_ms, 0)
+                        turns.run(flood=("send", effort.burst_ms, 0))
                     for _ in range(effort.bursts):
-                        turns.run("leave", "leave", group, LEAVES_PER_SECOND)
+                        turns.run(leave=("leave", group, LEAVES_PER_SECOND))
         memory = {
             name: [
                 sum(growth[first : first + effort.bursts]) / effort.bursts
@@ -219,17 +225,14 @@ class Comparison:
         with isolated_network() as address:
             turns = Turns({name: partial(start, address) for name, start in servers.items()}, self.skipped)
             with turns.started():
-                turns.run("warm-up", "join", 1, 2, CALLERS_PER_SECOND, CROWD_PAUSE_MS)
-                turns.run("warm-up", "leave")
+                turns.run(warm_up=("join", 1, 2, CALLERS_PER_SECOND, CROWD_PAUSE_MS), leave=("leave",))
                 yield turns
 
     def calls(self) -> list[Figure]:
         with self._calling() as turns:
             for _ in range(self._effort.call_rounds):
-                # Calls that are set up send few frames, so the servers hardly disturb each other.
-                turns.run("join", "join", self._effort.scaled(5), 4, CALLERS_PER_SECOND, SET_UP_PAUSE_MS)
-                turns.run("play", "play", 4 * self._effort.burst_ms)
-                turns.run("leave", "leave")
+                join = ("join", self._effort.scaled(5), 4, CALLERS_PER_SECOND, SET_UP_PAUSE_MS)
+                turns.run(join=join, play=("play", 4 * self._effort.burst_ms), leave=("leave",))
         loop = turns.values("join", lambda step: step.main_thread_cpu / step.units * 1e3)
         what = "CPU per person to set up calls of four"
         return [
@@ -241,8 +244,7 @@ class Comparison:
     def crowd(self) -> list[Figure]:
         with self._calling() as turns:
             for _ in range(self._effort.crowd_rounds):
-                turns.run("join", "join", 1, CROWD, CALLERS_PER_SECOND, CROWD_PAUSE_MS)
-                turns.run("leave", "leave")
+                turns.run(join=("join", 1, CROWD, CALLERS_PER_SECOND, CROWD_PAUSE_MS), leave=("leave",))
         typical = turns.values("join", lambda step: median(step.reply["connectSeconds"]) * 1e3)
         slowest = turns.values("join", lambda step: max(step.reply["connectSeconds"]) * 1e3)
         complete = turns.values("join", lambda step: step.seconds)
@@ -268,7 +270,7 @@ class Comparison:
                         raise WorkMissing(f"{name}: {costs}")
                     millis[name] = [cost.loop * 1e3 for cost in costs]
                 what = f"event loop for a call of four: {title}"
-                figures.append(Figure(what, MILLIS, millis, earlier_bars=LOOP_BARS[protocol]))
+                figures.append(Figure(what, MILLIS, millis, earlier_bars=LOOP_BARS[protocol], is_published=False))
         return figures
 
     def floor(self) -> list[Figure]:
@@ -293,7 +295,8 @@ class Comparison:
         with ExitStack() as stack:
             stack.callback(os.sched_setaffinity, 0, os.sched_getaffinity(0))
             os.sched_setaffinity(0, {LOAD_CORE})
-            return [Figure(f"CPU per packet, {calls} audio calls of two", MICROS, uvloop.run(measure()), FLOOR_BARS)]
+            costs = uvloop.run(measure())
+        return [Figure(f"CPU per packet, {calls} audio calls of two", MICROS, costs, FLOOR_BARS, is_published=False)]
 
 
 PARTS: Final[dict[str, Callable[[Comparison], Sequence[Figure]]]] = {
@@ -318,22 +321,20 @@ def main() -> int:
     parser.add_argument("--callers", type=Path, default=CALLERS, help="path of the callers of the part `floor`")
     chosen = parser.parse_args()
     raise_file_limit(10_000)
-    comparison, rows, published, has_failed = Comparison(chosen), [], [], False
+    comparison, has_failed = Comparison(chosen), False
+    figures: list[Figure] = []
     for part in chosen.only or (PARTS if chosen.earlier else PUBLISHED_PARTS):
         began = time.monotonic()
         try:
-            figures = PARTS[part](comparison)
+            figures += PARTS[part](comparison)
+            print_progress(f"{part} took {time.monotonic() - began:.0f} s")
         except OSError as error:
+            has_failed = True
             comparison.notes.append(f"The part `{part}` was not measured: {reason_of(error)}.")
-            figures, has_failed = [], True
-        print_progress(f"{part} {'took' if figures else 'failed after'} {time.monotonic() - began:.0f} s")
-        is_published = part in PUBLISHED_PARTS
-        published += figures if is_published else []
-        rows += [
-            row._replace(is_published=row.is_published and is_published) for figure in figures for row in figure.rows()
-        ]
+            print_progress(comparison.notes[-1])
+    rows = [row for figure in figures for row in figure.rows()]
     origin = " ".join([describe_origin("bench-servers"), *comparison.versions])
-    notes = "\n\n".join(filter(None, [describe_losses(published), *comparison.notes, str(comparison.skipped)]))
+    notes = "\n\n".join(filter(None, [describe_losses(figures), *comparison.notes, str(comparison.skipped)]))
     is_complete = not (chosen.only or chosen.short or has_failed)
     status = report(Section("servers", origin, rows, notes), chosen, is_complete=is_complete)
     return 1 if has_failed else status

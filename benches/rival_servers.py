@@ -167,7 +167,8 @@ def isolated_network() -> Iterator[str]:
 
 
 def node_with_rooms(palaver: Path, clients: Path, stack: ExitStack) -> Side:
-    node = LoadedNode(stack, tls=True, program=palaver)
+    # Without the admin API, as by default: its journal of events is work that Centrifugo does not do.
+    node = LoadedNode(stack, "--set=http.admin_token=", tls=True, program=palaver)
     return Side(stack, node.pid, clients, "palaver", node.url)
 
 

@@ -32,6 +32,7 @@ class Figure(NamedTuple):
     summary: Callable[[Sequence[float]], float] = median
     loads: Mapping[str, tuple[float, float]] | None = None
     """For a rate at saturation, the shares of their cores that each server and its clients used. A greater rate is better."""
+    is_published: bool = True
 
     def text(self, server: str) -> str:
         """Return the figure of a server. A rate that did not saturate the server is marked as a lower bound."""
@@ -59,10 +60,11 @@ class Figure(NamedTuple):
     def rows(self) -> Iterator[Row]:
         """Yield a row for each other server. The manual describes only this release, so it omits the earlier one."""
         others = [server for server in self.values if server != PALAVER]
-        if set(others) <= {EARLIER}:
-            yield Row(self.what, self.text(PALAVER))
+        if not others or (others == [EARLIER] and self.is_published):
+            yield Row(self.what, self.text(PALAVER), is_published=self.is_published)
         for other in others:
-            row = Row(self.what, self.text(PALAVER), f"{other}: {self.text(other)}", is_published=other != EARLIER)
+            is_published = self.is_published and other != EARLIER
+            row = Row(self.what, self.text(PALAVER), f"{other}: {self.text(other)}", is_published=is_published)
             if (ratios := self.ratios(other)) and not any(map(self.is_lower_bound, (PALAVER, other))):
                 ratio, bars = geometric_mean(ratios), self.earlier_bars if other == EARLIER else self.bars
                 spread = quartiles(ratios) if len(ratios) > 1 else None
@@ -80,6 +82,7 @@ class Figure(NamedTuple):
 
 def describe_losses(figures: Sequence[Figure]) -> str:
     """Return a list in Markdown that names for each rival the figures in which it is better than Palaver."""
+    figures = [figure for figure in figures if figure.is_published]
     rivals = dict.fromkeys(name for figure in figures for name in figure.values if name not in (PALAVER, EARLIER))
     lines = []
     for rival in rivals:

@@ -6,6 +6,7 @@ import re
 import shutil
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -100,6 +101,22 @@ def test_server_benchmark_measures_every_part_beside_centrifugo_and_an_earlier_r
     assert ("`livekit-server` is not on the PATH" in output) == (not livekit)
     assert baselines("event loop for a call of four: [^|]+") == ["earlier release"] * 3
     assert baselines("CPU per packet, 2 audio calls of two") == ["earlier release", "kernel floor"]
+
+
+@pytest.mark.release
+@pytest.mark.skipif(GO is None, reason="needs Go")
+def test_server_benchmark_fails_if_a_node_refuses_messages(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.syspath_prepend(PROGRAM.parent)
+    from loaded_node import LoadedNode
+    from rival_servers import Side, WorkMissing, build_clients
+
+    with ExitStack() as stack:
+        limits = ("--set=limits.requests_per_second=5", "--set=limits.request_burst=5")
+        node = LoadedNode(stack, *limits, tls=True, log=tmp_path / "log")
+        side = Side(stack, node.pid, build_clients("rooms"), "palaver", node.url)
+        assert side.run("join", 1, 2).units == 2
+        with pytest.raises(WorkMissing, match="rate_limited"):
+            side.run("send", 10_000, 0)
 
 
 @pytest.mark.release  # test_livekit_agents.py has the same takeovers

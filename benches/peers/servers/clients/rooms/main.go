@@ -29,7 +29,7 @@ import (
 )
 
 const (
-	concurrentJoins  = 32
+	concurrentJoins  = 64
 	messagesInFlight = 512
 	// firstMessageID is above the ids of the requests that a join needs.
 	firstMessageID = 3
