@@ -87,6 +87,14 @@ async def test_waiting_join_is_no_unfinished_handshake_and_ends_with_its_client(
     assert [*node.node.plane.sessions.rooms["r"].peer_of] == ["patient"]
 
 
+async def test_join_without_a_reply_in_time_gets_504(node, monkeypatch):
+    monkeypatch.setattr(join_queue, "HOLD_SECONDS", 3600)
+    monkeypatch.setattr("palaver.doors.client.REPLY_SECONDS", 0.01)
+    async with overloaded(node):
+        reply = await ask(endpoint_url(node, "/whip"), body=OBS, token=node.token("obs", "r"))
+    assert (reply.status, reply.text) == (504, "no reply to join within 0.01 s\n")
+
+
 async def test_livekit_client_resumes_while_joins_wait_and_ahead_of_newcomers(node, monkeypatch):
     async with joined(node, node.token("ann", "r")) as ann:
         sid = (await receive(ann, "join")).join.participant.sid

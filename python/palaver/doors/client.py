@@ -74,6 +74,23 @@ EVENTS: Final = {event.method: event for event in events.Event.__subclasses__()}
 """Event classes by method name. Subclasses of an event share its name and are decoded as the base class."""
 
 
+class _ReplyDeadline:
+    """Entry of the gateway's timer wheel that fails a request without a reply. Cheaper than a timer of the event loop."""
+
+    __slots__ = ("_method", "_reply", "wheel_slot")
+
+    def __init__(self, method: str, reply: asyncio.Future[Raw]) -> None:
+        self._method = method
+        self._reply = reply
+        self.wheel_slot = -1
+
+    def handle_deadline(self, now: float) -> None:
+        if not self._reply.done():
+            self._reply.set_exception(
+                RequestRefused(f"no reply to {self._method} within {REPLY_SECONDS:g} s", "timeout")
+            )
+
+
 class ClientEventListener:
     """Receiver of the events of an InProcessClient. Calls come from the event loop, never from within a call to the client."""
 
@@ -203,15 +220,15 @@ class InProcessClient(Outbox):
     async def _call_once(self, method: str, params: Params, result: type[R]) -> R:
         if not self.is_open:
             raise RequestRefused("the connection is closed", "unavailable")
-        id = self._last_id + 1
-        reply = self._pending[id] = asyncio.get_running_loop().create_future()
+        table, id = self._gateway.table, self._last_id + 1
+        reply = self._pending[id] = table.loop.create_future()
+        deadline = _ReplyDeadline(method, reply)
+        table.wheel.set(deadline, table.clock() + REPLY_SECONDS)
         try:
             self._send(method, params)
-            async with asyncio.timeout(REPLY_SECONDS):
-                return msgspec.msgpack.decode(await reply, type=result)
-        except TimeoutError:
-            raise RequestRefused(f"no reply to {method} within {REPLY_SECONDS:g} s", "timeout") from None
+            return msgspec.msgpack.decode(await reply, type=result)
         finally:
+            table.wheel.discard(deadline)
             del self._pending[id]
 
     async def try_call(self, method: str, params: Params, result: type[R]) -> R | None:
