@@ -7,6 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
+from palaver.rooms.participant import MAX_LAYER
 from palaver.sdp import Description, NegotiatedSections, Offer, SdpError, Section
 from palaver.signaling.ports import BadSdp, Candidate, Direction, TransportState
 
@@ -15,10 +16,13 @@ CONNECT_SECONDS: Final = 30.0
 
 
 class LayerLimits(NamedTuple):
-    """Highest layers that a consumer can use, and its priority. All values are from 0 to 255."""
+    """Highest layers that a consumer can use, and its priority. All values are from 0 to 255.
 
-    spatial: int = 255
-    temporal: int = 255
+    The defaults are those of a new consumer and allow all layers, so an engine need not be told about them.
+    """
+
+    spatial: int = MAX_LAYER
+    temporal: int = MAX_LAYER
     priority: int = 128
 
 
@@ -124,8 +128,8 @@ class MediaConnection(ABC):
         await self._apply_answer(answer)
         self._store_negotiation(NegotiatedSections.from_description(answer), answer)
 
-    @abstractmethod
-    async def trickle(self, candidates: Sequence[Candidate]) -> None: ...
+    async def trickle(self, candidates: Sequence[Candidate]) -> None:  # noqa: B027
+        """Add ICE candidates of the client. Does nothing for an ICE-lite engine."""
 
     @abstractmethod
     def set_layers(self, mid: str, limits: LayerLimits) -> None:

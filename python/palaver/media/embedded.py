@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager, nullcontext
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from itertools import count
 from typing import Any, Final, NamedTuple
 from weakref import WeakValueDictionary
@@ -148,15 +148,17 @@ class EmbeddedMediaNode(ABC):
 
     async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
         transport = self._ensure_transport(handle)
-        async with self._negotiation(transport, is_large=len(sdp) > LARGE_SDP_BYTES):
+        async with transport.lock, self._queue(handle.room, is_large=len(sdp) > LARGE_SDP_BYTES):
+            await self._wait_for_turn(transport)
             transport.check_open()
-            with _convert_sdp_errors():
+            try:
                 offer = Offer.parse(sdp, self.codecs, data=self.data_channels, max_sections=self.max_sections)
-            if offer.is_stopped and transport.was_answered:
-                self._close_connection(transport, "new")
-                return SdpWithConsumerMids(sdp=reject_all(offer), consumers={})
-            with _convert_sdp_errors():
+                if transport.was_answered and offer.is_stopped:
+                    self._close_connection(transport, "new")
+                    return SdpWithConsumerMids(sdp=reject_all(offer), consumers={})
                 offer.require(self.codecs)
+            except SdpError as error:
+                raise _to_bad_sdp(error) from error
             connection = transport.connection
             if connection is None or not connection.can_answer(offer):
                 connection = self._create_connection(transport)
@@ -172,7 +174,8 @@ class EmbeddedMediaNode(ABC):
 
     async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
         transport = self._ensure_transport(handle)
-        async with self._negotiation(transport, is_large=len(transport.consumers) > LARGE_SDP_CONSUMERS):
+        async with transport.lock, self._queue(handle.room, is_large=len(transport.consumers) > LARGE_SDP_CONSUMERS):
+            await self._wait_for_turn(transport)
             transport.check_open()
             connection = transport.connection
             if connection is None or connection.state in ("failed", "closed") or restart == "connection":
@@ -190,9 +193,12 @@ class EmbeddedMediaNode(ABC):
         transport = self._transports.get(handle)
         if transport is None:
             return
-        async with self._negotiation(transport, is_large=len(sdp) > LARGE_SDP_BYTES):
-            with _convert_sdp_errors():
+        async with transport.lock, self._queue(handle.room, is_large=len(sdp) > LARGE_SDP_BYTES):
+            await self._wait_for_turn(transport)
+            try:
                 answer = Description.parse(sdp, max_sections=self.max_sections)
+            except SdpError as error:
+                raise _to_bad_sdp(error) from error
             if transport.connection is None:
                 raise BadSdp("this transport has no offer to answer")
             try:
@@ -201,15 +207,15 @@ class EmbeddedMediaNode(ABC):
                 self._reassign_sections(transport)
             await self._flush_candidates(transport)
 
-    @asynccontextmanager
-    async def _negotiation(self, transport: Transport, *, is_large: bool) -> AsyncIterator[None]:
-        """Wait for the transport's earlier negotiations and for a share of the event loop, and hold the transport's lock."""
-        room = transport.handle.room
-        queue = self._large_negotiations.setdefault(room, asyncio.Semaphore(LARGE_NEGOTIATIONS)) if is_large else None
-        async with transport.lock, nullcontext() if queue is None else queue:
-            # Running calls go first. First offers follow by room, so that a rush completes some calls instead of starting all.
-            await self._turns.wait(0 if transport.was_answered else self._room_numbers.get(room, 0))
-            yield
+    def _queue(self, room: str, *, is_large: bool) -> AbstractAsyncContextManager[None]:
+        """Return the context of a negotiation, in which one with a large SDP waits for the room's other large ones."""
+        if not is_large:
+            return nullcontext()
+        return self._large_negotiations.setdefault(room, asyncio.Semaphore(LARGE_NEGOTIATIONS))
+
+    async def _wait_for_turn(self, transport: Transport) -> None:
+        # Running calls go first. First offers follow by room, so that a rush completes some calls instead of starting all.
+        await self._turns.wait(0 if transport.was_answered else self._room_numbers.get(transport.handle.room, 0))
 
     def add_candidates(self, handle: SfuTransportId, candidates: Sequence[Candidate]) -> None:
         transport = self._transports.get(handle)
@@ -452,29 +458,33 @@ class EmbeddedMediaNode(ABC):
 
     def _reassign_sections(self, transport: Transport) -> None:
         """Match a transport's producers and consumers to its media sections again, and update the affected forwarding."""
-        moved = transport.assign()
+        # Consumers usually begin paused, and are routed when they resume.
+        moved = [consumer for consumer in transport.assign() if consumer.feed is not None or not consumer.paused]
         unpadded = [consumer for consumer in transport.consumers.values() if consumer.padding_codec]
         self._schedule_forwarding(transport.handle.room, transport.producers)
         self._schedule_routing(transport.handle.room, [*moved, *unpadded])
 
     def _schedule_forwarding(self, room: str, producers: Iterable[str]) -> None:
         """Schedule an update of the engine's state of these producers, for the end of this event-loop turn."""
-        if not self._to_forward:
-            asyncio.get_running_loop().call_soon(self._update_forwarding)
-        self._to_forward.update(dict.fromkeys((room, producer.removesuffix(BACKUP_SUFFIX)) for producer in producers))
+        for producer in producers:
+            if not self._to_forward:
+                asyncio.get_running_loop().call_soon(self._update_forwarding)
+            self._to_forward[room, producer.removesuffix(BACKUP_SUFFIX)] = None
 
     def _schedule_routing(self, room: str, consumers: Iterable[Consumer]) -> None:
         """Schedule an update of the media that these consumers get. The other consumers of their producers are not visited."""
-        changed = dict.fromkeys(consumers)
-        self._schedule_forwarding(room, [consumer.producer for consumer in changed])
-        self._to_route.update(changed)
+        for consumer in consumers:
+            self._schedule_forwarding(room, [consumer.producer])
+            self._to_route[consumer] = None
 
     def _update_forwarding(self) -> None:
         """Apply the changes of this turn. They belong to any rooms, so an exception for one change must not drop the others."""
         transports, self._to_reassign = self._to_reassign, {}
         for transport in transports:
-            with _log_errors("cannot assign the media sections of a transport", transport.handle.room):
+            try:
                 self._reassign_sections(transport)
+            except Exception:
+                log.exception("cannot assign the media sections of a transport", extra={"room": transport.handle.room})
         producers, self._to_forward = self._to_forward, {}
         consumers, self._to_route = self._to_route, {}
         for room, name in producers:
@@ -482,11 +492,16 @@ class EmbeddedMediaNode(ABC):
         # All old feeds end first, because a media section may pass from one consumer to another.
         for step in (self._end_old_feed, self._start_feed):
             for consumer in consumers:
-                with _log_errors("cannot update the source of a consumer", consumer.transport.handle.room):
+                try:
                     step(consumer)
+                except Exception:
+                    room = consumer.transport.handle.room
+                    log.exception("cannot update the source of a consumer", extra={"room": room})
         for room, name in producers:
-            with _log_errors("cannot update a producer", room):
+            try:
                 self._update_producer(room, name)
+            except Exception:
+                log.exception("cannot update a producer", extra={"room": room})
 
     def _consumers_to_reroute(self, room: str, name: str) -> Iterable[Consumer]:
         """Return all consumers of a producer if its pause or its sources have changed since the last call, otherwise none."""
@@ -558,19 +573,5 @@ class EmbeddedMediaNode(ABC):
         task.add_done_callback(self._tasks.discard)
 
 
-@contextmanager
-def _log_errors(message: str, room: str) -> Iterator[None]:
-    try:
-        yield
-    except Exception:
-        log.exception(message, extra={"room": room})
-
-
-@contextmanager
-def _convert_sdp_errors() -> Iterator[None]:
-    try:
-        yield
-    except NoUsableMedia as error:
-        raise CodecUnsupported(str(error)) from error
-    except SdpError as error:
-        raise BadSdp(str(error), error.line) from error
+def _to_bad_sdp(error: SdpError) -> BadSdp:
+    return CodecUnsupported(str(error)) if isinstance(error, NoUsableMedia) else BadSdp(str(error), error.line)

@@ -41,7 +41,7 @@ from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayers
 from palaver.media.pipes import Pipes
 from palaver.media.shards import ShardPlacement, ShardSpeakers
 from palaver.media.transport import Producer
-from palaver.rooms.participant import BACKUP_SUFFIX
+from palaver.rooms.participant import BACKUP_SUFFIX, MAX_LAYER
 from palaver.sdp import Codec, Description, NegotiatedSections, Offer, Section, complete_answer
 from palaver.sdp.text import MAX_NATIVE_SECTIONS
 from palaver.signaling.ports import (
@@ -136,6 +136,9 @@ class NativeMediaNode(EmbeddedMediaNode):
 
     def _update_cache(self, producer: Producer, paused: bool) -> None:
         cast("_IncomingSection", producer.source).set_paused(paused)
+
+    def add_candidates(self, handle: SfuTransportId, candidates: Sequence[Candidate]) -> None:
+        """Ignore the client's candidates: the node has a fixed port and only answers connectivity checks (RFC 8445 § 2.5)."""
 
     def send_track(self, room: str, producer: str, pipe: PipeEnd) -> None:
         # A node sends only the tracks of its own publishers, so that no track circles between nodes.
@@ -382,9 +385,8 @@ class AsyncEngineWrapper:
             case LayersChanged(reason=reason):
                 # Clients and nodes of earlier releases know no reason for an overload, and treat "line" in the right way.
                 known_reason = "line" if reason == "overload" else reason
-                connection.on_layers(
-                    connection, event.mid, event.spatial, event.temporal, known_reason, reason == "overload"
-                )
+                temporal = min(event.temporal, MAX_LAYER)  # the engine's own default is 255
+                connection.on_layers(connection, event.mid, event.spatial, temporal, known_reason, reason == "overload")
             case QualityChanged():
                 self._events.connection_quality(handle, event.loss_percent / 100, event.rtt_ms)
             case InvalidInput():
@@ -533,9 +535,6 @@ class NativeConnection(MediaConnection):
         self._negotiated = NegotiatedSections.from_description(description)
         self._has_open_offer = True
         return offer
-
-    async def trickle(self, candidates: Sequence[Candidate]) -> None:
-        """Ignore the client's candidates: the node has a fixed port and only answers connectivity checks (RFC 8445 § 2.5)."""
 
     def set_layers(self, mid: str, limits: LayerLimits) -> None:
         downtrack = self.downtracks[mid]

@@ -80,8 +80,11 @@ class Transport:
         Existing assignments stay. Producers and consumers without a section get a free one of their kind, the oldest first.
         Return the consumers whose section has changed.
         """
+        if self.producers:
+            self._assign_producers(self.connection.sources if self.connection is not None else {})
+        if not self.consumers:
+            return []
         before = [(consumer, consumer.downtrack) for consumer in self.consumers.values()]
-        self._assign_producers(self.connection.sources if self.connection is not None else {})
         self._assign_consumers(self.connection.downtracks if self.connection is not None else {})
         return [consumer for consumer, downtrack in before if consumer.downtrack is not downtrack]
 

@@ -42,12 +42,10 @@ def reject_all(offer: Offer) -> str:
 
 
 def _answer_text(session: Iterable[str], offer: Offer, answered: Mapping[str, ParsedMediaSection]) -> str:
-    first = next(iter(answered.values()), None)
-    transport = [line for line in split_lines(first.body if first else "") if line.startswith(_TRANSPORT_ATTRIBUTES)]
     texts = [
         _accepted_section(section, answered[section.mid])
         if section.mid in answered
-        else join_lines(_rejected_lines(section, transport))
+        else join_lines(_rejected_lines(section, answered.values()))
         for section in offer.sections
     ]
     return sdp_text(session, texts)
@@ -107,7 +105,7 @@ def _codec_name(rtpmap: str) -> str:
     return rtpmap.partition(" ")[2].partition("/")[0].lower()
 
 
-def _rejected_lines(section: OfferedSection, transport: Iterable[str]) -> Iterator[str]:
+def _rejected_lines(section: OfferedSection, answered: Iterable[ParsedMediaSection]) -> Iterator[str]:
     text = section.text
     first = text.formats[0]  # ignored, but at least one format is required (RFC 3264 § 6)
     yield f"m={text.kind} 0 {text.protocol} {first}"
@@ -115,7 +113,8 @@ def _rejected_lines(section: OfferedSection, transport: Iterable[str]) -> Iterat
     if text.mid is not None:
         yield f"a=mid:{section.mid}"
     if text.kind == "application":  # aiortc requires these attributes even in a rejected section
-        yield from transport
+        if (accepted := next(iter(answered), None)) is not None:
+            yield from (line for line in split_lines(accepted.body) if line.startswith(_TRANSPORT_ATTRIBUTES))
         yield from (line for line in text.lines if line.startswith("a=sctp-port:"))
     else:
         yield "a=inactive"

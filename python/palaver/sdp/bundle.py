@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
-from functools import partial
+from collections.abc import Collection, Sequence
 
 from msgspec import Struct
 
@@ -50,23 +49,22 @@ def transport(session: Attributes, members: Sequence[ParsedMediaSection], setup:
     Attributes may be in the first section, the session, or another section. `setup` is the default DTLS role. Without a
     default, the attribute is required.
     """
-    sources: list[Callable[[str], list[str]]] = [
-        members[0].values,
-        partial(values, session),
-        *(member.values for member in members[1:]),
-    ]
-    sources.append(partial(values, {"setup": (setup,)}))
-    found: dict[str, tuple[str, ...]] = {}
+    found: dict[str, list[str]] = {}
     for name in ("ice-ufrag", "ice-pwd", "fingerprint", "setup"):
-        for source in sources:
-            found[name] = tuple(f"a={name}:{value}" for value in source(name))
-            if found[name]:
-                break
-        else:
+        found[name] = members[0].values(name) or values(session, name) or _first_values(members, name)
+        if not found[name] and not (name == "setup" and setup):
             return TransportAttributes(missing_attribute=name)
-    candidates = (member.values("candidate") for member in members)
+    credentials = f"a=ice-ufrag:{found['ice-ufrag'][0]}", f"a=ice-pwd:{found['ice-pwd'][0]}"
     return TransportAttributes(
-        identity=(found["ice-ufrag"][0], found["ice-pwd"][0], *found["fingerprint"]),
-        setup=found["setup"][0],
-        candidates=tuple(f"a=candidate:{c}" for c in next(filter(None, candidates), [])[:MAX_CANDIDATES]),
+        identity=(*credentials, *(f"a=fingerprint:{value}" for value in found["fingerprint"])),
+        setup=f"a=setup:{found['setup'][0] if found['setup'] else setup}",
+        candidates=tuple(f"a=candidate:{value}" for value in _first_values(members, "candidate")[:MAX_CANDIDATES]),
     )
+
+
+def _first_values(sections: Sequence[ParsedMediaSection], name: str) -> list[str]:
+    """Return the values of an attribute in the first section that has any."""
+    for section in sections:
+        if found := section.values(name):
+            return found
+    return []

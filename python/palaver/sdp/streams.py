@@ -8,15 +8,14 @@ sections.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final
 
-from msgspec.structs import replace
-
-from palaver.sdp.text import MAX_NATIVE_SECTIONS, ParsedMediaSection, ParsedSdp
-
 CROWDED_SECTIONS: Final = 48
 """Number of media sections at which a connection gives up lip sync to reuse any free section. Most offers can have at most 64."""
+_MID: Final = re.compile(r"\na=mid:([^\r\n]+)")
+_STREAM: Final = re.compile(r"\na=msid:(\S+)")
 
 
 def find_section(
@@ -66,15 +65,16 @@ def assign_streams(sections: Mapping[str, str], streams: dict[str, str], in_use:
 
 
 def set_stream_ids(sdp: str, streams: Mapping[str, str]) -> str:
-    """Return the SDP with the stream id in each section's a=msid replaced by that in `streams`, which is keyed by mid."""
+    """Return an SDP of the node with the stream id in each section's a=msid replaced by that in `streams`, by mid."""
     if not streams:
         return sdp
-    text = ParsedSdp.parse(sdp, MAX_NATIVE_SECTIONS)
-    return text.with_media(_with_stream(section, streams.get(section.mid or "")) for section in text.media).text
+    session, *sections = sdp.split("\nm=")
+    return "\nm=".join([session, *(_with_stream(section, streams) for section in sections)])
 
 
-def _with_stream(section: ParsedMediaSection, stream: str | None) -> ParsedMediaSection:
-    """Return a section of the node's SDP with another stream id in its a=msid and a=ssrc lines."""
-    if stream is None or not (ids := section.values("msid")):
+def _with_stream(section: str, streams: Mapping[str, str]) -> str:
+    """Return the text of a section with its id from `streams` in the a=msid and a=ssrc lines."""
+    mid = _MID.search(section)
+    if mid is None or mid[1] not in streams or (stream := _STREAM.search(section)) is None:
         return section
-    return replace(section, body=section.body.replace(f"msid:{ids[0].split()[0]}", f"msid:{stream}"))
+    return section.replace(f"msid:{stream[1]}", f"msid:{streams[mid[1]]}")

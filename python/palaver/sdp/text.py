@@ -163,7 +163,7 @@ class ParsedSdp(Struct, frozen=True):
     def parse(sdp: str, max_sections: int = MAX_SECTIONS) -> ParsedSdp:
         """Parse an SDP with at most `max_sections` media sections. Raise SdpError."""
         max_lines = MAX_SECTIONS * LINES_PER_SECTION
-        if (lines := sdp.count("\n")) > max_lines:
+        if len(sdp) > max_lines and (lines := sdp.count("\n")) > max_lines:
             max_lines = max(MAX_SECTIONS, min(sdp.count("\nm="), max_sections)) * LINES_PER_SECTION
             if lines > max_lines:
                 raise SdpError(f"more than {max_lines} lines", max_lines + 1)

@@ -466,6 +466,8 @@ class MediaNegotiator:
             max_bytes *= SHARED_TRANSPORT_FACTOR if transport in SHARED_TRANSPORTS else 1
             if len(sdp) > max_bytes or first_bad_sdp_line(sdp) is not None:
                 sdp = "\n".join(map(str.rstrip, sdp.rstrip().split("\n"))) + "\n"
+            elif sdp.isascii():
+                return
         check_sdp(sdp, max_bytes)
 
     async def ask(self, request: Awaitable[T]) -> T:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from harness.offers import media, offer
 from palaver.sdp.streams import assign_streams, find_section, join_stream, set_stream_ids
-from palaver.sdp.text import ParsedSdp
 
 
 class Receiver:
@@ -90,4 +89,4 @@ def test_setting_stream_ids_rewrites_the_msid_of_only_the_given_sdp_sections() -
         *["old track"] * 2,
         *["third track"] * 2,
     ]
-    assert named.replace("first", "old").replace("third", "old") == ParsedSdp.parse(sdp).text
+    assert named.replace("first", "old").replace("third", "old") == sdp
