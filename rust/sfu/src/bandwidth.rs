@@ -117,6 +117,8 @@ struct Estimate {
     /// Time of the latest successful probe. None once the higher rate has caused congestion or has lasted for `STABLE_PERIOD`.
     raised_at: Option<i64>,
     next_probe: i64,
+    /// Time until which no video gets a higher layer after congestion. A paused video does not wait for it.
+    held_until: i64,
     /// Backoff after the next failed probe, in microseconds.
     backoff: i64,
 }
@@ -178,6 +180,7 @@ impl BandwidthEstimator {
                 min_pace: INITIAL_PACE,
                 raised_at: None,
                 next_probe: FIRST_PROBE,
+                held_until: 0,
                 backoff: INITIAL_BACKOFF,
             },
             last_feedback: -2 * SECOND,
@@ -427,7 +430,7 @@ impl BandwidthEstimator {
             self.estimate.rate * (1.0 - loss / 2.0)
         };
         (self.estimate.rate, self.estimate.min_pace) = (rate.max(MIN_ESTIMATE), MIN_ESTIMATE);
-        self.estimate.next_probe = self.estimate.next_probe.max(now + INITIAL_BACKOFF);
+        self.estimate.held_until = now + INITIAL_BACKOFF;
         self.lowered_at = now;
         self.suspicion = Some(SuspectedCongestion {
             peak: self.delay,
@@ -465,11 +468,13 @@ impl BandwidthEstimator {
     }
 
     fn current_budget(&self, now: Instant) -> BitrateBudget {
-        let Estimate { rate, next_probe, .. } = self.estimate;
+        let Estimate { rate, next_probe, held_until, .. } = self.estimate;
         let is_urgent = self.suspicion.is_some_and(|suspicion| suspicion.is_urgent);
         BitrateBudget {
             rate: if is_urgent { rate } else { rate.max(self.needed) },
-            may_rise: self.suspicion.is_none() && self.probe.is_none() && self.micros(now) >= next_probe,
+            may_rise: self.suspicion.is_none()
+                && self.probe.is_none()
+                && self.micros(now) >= next_probe.max(held_until),
         }
     }
 
@@ -480,9 +485,14 @@ impl BandwidthEstimator {
 
     /// Start a probe for a total bitrate of `wanted`, if one is due. Without packets for padding, the estimate is raised at once.
     /// Return whether a probe has started.
-    pub(crate) fn probe_for(&mut self, wanted: f64, can_pad: bool, now: Instant) -> bool {
+    ///
+    /// If the bitrate `resumes_video`, a probe starts as soon as the queue has drained: a receiver that stalls for a moment, as many do
+    /// while they apply an offer, looks like congestion, too.
+    pub(crate) fn probe_for(&mut self, wanted: f64, resumes_video: bool, can_pad: bool, now: Instant) -> bool {
         let (is_silent, now) = (self.is_silent(now), self.micros(now));
-        if is_silent || self.suspicion.is_some() || self.probe.is_some() || now < self.estimate.next_probe {
+        let Estimate { next_probe, held_until, .. } = self.estimate;
+        let due = if resumes_video && can_pad { next_probe } else { next_probe.max(held_until) };
+        if is_silent || self.suspicion.is_some() || self.probe.is_some() || now < due {
             return false;
         }
         let rate = (PROBE_MARGIN * wanted).max(MIN_ESTIMATE);
@@ -557,6 +567,24 @@ mod tests {
             assert!((0.9e6..1.1e6).contains(&rate), "{rate} bit/s from {clock} on");
             assert!(estimator.arrived.len() < 60, "{} arrivals are kept", estimator.arrived.len());
         }
+    }
+
+    #[test]
+    fn only_a_paused_video_is_probed_for_right_after_a_stall_of_the_receiver() {
+        let start = Instant::now();
+        let at = |micros: i64| start + Duration::from_micros(micros as u64);
+        let mut estimator = BandwidthEstimator::new(start);
+        // The receiver gets a packet every 50 ms, and is up to 300 ms late between 1 s and 1.6 s.
+        for sent in (0..2 * SECOND).step_by(50_000) {
+            let first = estimator.next_seq() as u16;
+            let delay = (300_000 - (sent - 1_300_000).abs()).max(0);
+            estimator.record_sent(600, at(sent));
+            estimator.record_feedback(first, &[Some(sent + delay)], at(sent));
+        }
+        let now = at(2 * SECOND);
+        assert!(estimator.estimate.rate < INITIAL_ESTIMATE && estimator.suspicion.is_none());
+        assert!(!estimator.probe_for(200e3, false, true, now));
+        assert!(estimator.probe_for(200e3, true, true, now));
     }
 
     #[test]

@@ -18,9 +18,24 @@ pub(crate) struct BitrateMeter {
     /// Bitrate of each temporal layer in bits per second, or None until the first window has ended.
     rates: Option<[f64; TEMPORAL_LAYERS]>,
     last_packet: [Option<Instant>; TEMPORAL_LAYERS],
+    /// Time of the first packet, and the bytes from then until the first window has ended.
+    total: Option<(Instant, usize)>,
 }
 
 impl BitrateMeter {
+    /// Count a packet for `average`. This includes the packets that are not given to `add`.
+    pub(crate) fn add_to_average(&mut self, payload: usize, now: Instant) {
+        if self.rates.is_none() {
+            self.total.get_or_insert((now, 0)).1 += payload + PACKET_OVERHEAD;
+        }
+    }
+
+    /// Return the average bitrate since the first packet, in bits per second. Valid only while there is no `rate`.
+    pub(crate) fn average(&self, now: Instant) -> Option<f64> {
+        let (since, bytes) = self.total?;
+        Some(bytes as f64 * 8.0 / now.saturating_duration_since(since).max(WINDOW).as_secs_f64())
+    }
+
     pub(crate) fn add(&mut self, payload: usize, temporal: u8, now: Instant) {
         let since = *self.since.get_or_insert(now);
         let elapsed = now.saturating_duration_since(since);

@@ -304,9 +304,10 @@ impl Egress {
         budget.may_rise &= may_rise;
         let allocation = bitrate_allocator::allocate(budget, demands);
         if let Some(next) = allocation.next.filter(|_| may_rise) {
+            let resumes_video = allocation.counts.contains(&0);
             if !has_feedback {
                 self.loss_control.probe_for(audio + next, now);
-            } else if self.estimator.probe_for(audio + next, self.probe_padding.is_some(), now) {
+            } else if self.estimator.probe_for(audio + next, resumes_video, self.probe_padding.is_some(), now) {
                 self.pacer = Pacer::new(now); // a probe starts without credit or debt
             }
         }

@@ -807,7 +807,7 @@ impl Track {
         let had_gap = packet.seq > layer.newest + 1
             && layer.activity.last_packet.is_some_and(|at| now >= at + MAX_GAP)
             && !packet.starts_keyframe;
-        let mut has_changed = layer.activity.record(frames_before, self.frames, now);
+        let mut has_changed = layer.activity.record(packet, frames_before, self.frames, now);
         layer.needs_keyframe |= had_gap && !self.is_audio;
         if packet.starts_keyframe && !self.is_audio && layer.keyframe != Some(packet.time) {
             (layer.keyframe, layer.keyframe_bytes, layer.is_keyframe_whole) = (Some(packet.time), 0, false);
@@ -856,7 +856,7 @@ impl Track {
         if self.spatial_layers.len() <= index {
             self.spatial_layers.resize_with(index + 1, LayerActivity::default);
         }
-        let has_started = self.spatial_layers[index].record(frames_before, self.frames, now);
+        let has_started = self.spatial_layers[index].record(packet, frames_before, self.frames, now);
         if is_measured {
             let last = if frame.is_discardable { index } else { self.spatial_layers.len() - 1 };
             self.spatial_layers[index..=last].iter_mut().for_each(|layer| layer.count(packet, now));
@@ -931,7 +931,11 @@ impl Track {
                     Some(VideoQualityLevel { layer: index as u8, temporal, rate: meter.rate(temporal)? })
                 }));
             }
-            let assumed = ASSUMED_BITRATE * LAYER_FACTOR.powi(index as i32);
+            let mut assumed = ASSUMED_BITRATE * LAYER_FACTOR.powi(index as i32);
+            if steps.is_empty() && !self.is_audio {
+                // Measuring a video with few frames takes seconds, for which a guess must not pause this video or another one.
+                assumed = meter.average(now).map_or(assumed, |average| average.min(assumed));
+            }
             max_rate = max_rate.max(meter.rate(preference.temporal).unwrap_or(assumed));
             steps.push(VideoQualityLevel { layer: index as u8, temporal: u8::MAX, rate: max_rate });
         }
@@ -941,11 +945,12 @@ impl Track {
 
 impl LayerActivity {
     /// Record the arrival of a packet, given the track's frame count without and with the packet. Return whether the layer was inactive.
-    fn record(&mut self, frames_before: u64, frames: u64, now: Instant) -> bool {
+    fn record(&mut self, packet: &Packet, frames_before: u64, frames: u64, now: Instant) -> bool {
         let was_inactive = !self.is_active(frames_before, now);
         if was_inactive {
             self.meter = BitrateMeter::default();
         }
+        self.meter.add_to_average(packet.payload.len(), now);
         (self.last_packet, self.frames_at_last_packet) = (Some(now), frames);
         was_inactive
     }

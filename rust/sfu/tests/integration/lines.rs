@@ -327,3 +327,20 @@ fn videos_of_key_frames_only_are_allocated_by_their_measured_bitrate() {
         assert_eq!(playing, if fit { 2 } else { 1 }, "with {estimate} bit/s");
     }
 }
+
+#[test]
+fn videos_with_few_frames_are_not_paused_before_their_bitrate_is_measured() {
+    // Two videos of 18 kbit/s, which send a key frame each second, fit into 200 kbit/s.
+    let mut studio = Studio::with_encoder(0, 1, true);
+    (studio.encodings[0].size, studio.encodings[0].is_on) = (360, true);
+    studio.sfu.subscribe(studio.source(), studio.outlet(), studio.now);
+    studio.watch_twice();
+    for second in 0..4 {
+        studio.next_frame = studio.now;
+        let mut seen = studio.go_on(0.01);
+        studio.next_frame += Duration::from_secs(2);
+        studio.estimate(200_000);
+        seen.extend(studio.go_on(0.99));
+        assert_eq!((seen.len(), studio.seen_beside().len()), (1, 1), "in second {second}");
+    }
+}
