@@ -62,7 +62,10 @@ def data_frame(opcode: int, message: bytes) -> bytes:
 
     Joining header and message costs one copy but saves a write: 0.5 µs for 2 KB instead of 1.1 µs.
     """
-    return frame_header(opcode, len(message)) + message
+    size = len(message)
+    if 126 <= size < 65536:  # most events and results, for which this saves a call
+        return _pack_16(_FIN | opcode, 126, size) + message
+    return frame_header(opcode, size) + message
 
 
 def payload_of(frame: bytes) -> bytes:
@@ -202,13 +205,6 @@ class Codec(ABC):
     @abstractmethod
     def request(self, message: bytes) -> Request | None:
         """Decode a single valid request in one pass. Return None for a batch or suspect input; `requests` decodes those."""
-
-    def _request(self, message: bytes, skip_text_check: bool) -> Request | None:
-        try:
-            request = self._decode_request(message)
-        except _DECODE_ERRORS:
-            return None
-        return request if skip_text_check or is_clean(request.params) else None
 
     def requests(self, message: bytes) -> tuple[list[Envelope | UndecodableRequest], bool]:
         """Split a message into requests, and return whether it is a batch (JSON-RPC 2.0 § 6)."""
@@ -393,7 +389,11 @@ class JsonCodec(Codec):
         shape = json_shape(message, MAX_NESTING)
         if shape & _MAYBE_TOO_DEEP or message[:1] != b"{":
             return None
-        return self._request(message, not shape)
+        try:
+            request = self._decode_request(message)
+        except _DECODE_ERRORS:
+            return None
+        return request if not shape or is_clean(request.params) else None
 
     def _is_batch(self, message: bytes) -> bool:
         return message[:1] != b"{" and message[:64].lstrip(b" \t\r\n")[:1] == b"["
@@ -431,7 +431,11 @@ class MsgpackCodec(Codec):
     def request(self, message: bytes) -> Request | None:
         if self._is_batch(message) or self._may_nest_deeper(message, MAX_NESTING):
             return None
-        return self._request(message, skip_text_check=False)
+        try:
+            request = self._decode_request(message)
+        except _DECODE_ERRORS:
+            return None
+        return request if is_clean(request.params) else None
 
     def _is_batch(self, message: bytes) -> bool:
         first = message[0] if message else 0

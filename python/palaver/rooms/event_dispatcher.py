@@ -31,8 +31,8 @@ class ProducerSubscribers:
     def __init__(self) -> None:
         self._by_producer: dict[str, set[str]] = {}
         """Peer ids of the consuming participants, by producer id."""
-        self._closed: dict[str, set[str]] = {}
-        """Peer ids of the former consumers of each closed producer, kept until its `producerClosed` event is sent."""
+        self.closed: dict[str, set[str]] = {}
+        """Peer ids of the former consumers of each closed producer, which the dispatcher clears after `producerClosed`."""
 
     def add(self, participant: Participant, producer: str) -> None:
         if participant.subscribe == "none":
@@ -47,16 +47,12 @@ class ProducerSubscribers:
         if not peers:
             del self._by_producer[producer]
         if is_lost:
-            self._closed.setdefault(producer, set()).add(participant.peer)
-
-    def forget_closed(self) -> None:
-        """Forget closed producers after their events have been sent."""
-        self._closed.clear()
+            self.closed.setdefault(producer, set()).add(participant.peer)
 
     def peers_for(self, event: Event | None) -> set[str]:
         """Return the ids of the peers that publish or consume the producer that an event is about."""
         producer = getattr(event, "id", "")
-        lost = self._closed.get(producer, ()) if type(event) is ProducerClosed else ()
+        lost = self.closed.get(producer, ()) if type(event) is ProducerClosed else ()
         return {getattr(event, "peer", ""), *self._by_producer.get(producer, ()), *lost}
 
 
@@ -255,7 +251,7 @@ class EventDispatcher:
                 self._broadcast(entry, self._recipients(entry))
             if audience is not None and audience.participants:
                 audience.send(self, entry)
-        self.subscribers.forget_closed()
+        self.subscribers.closed.clear()
 
     def discard_pending(self) -> None:
         """Drop the queued events without sending them, because no participant has a connection. The log keeps the events."""
@@ -303,7 +299,7 @@ class EventDispatcher:
             entry.kind.droppable,
             entry.frame_after,
         )
-        entry.drop_frames()
+        entry.shared = None  # a recipient who got the event early may have cached a frame
 
     def _recipients(self, entry: LogEntry) -> list[SignalingSession]:
         """Return the sessions outside the audience that must receive an event. The caller still has to skip `entry.but`."""

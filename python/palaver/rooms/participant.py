@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, TypeVar
 
 import msgspec
 from msgspec import Struct, field
@@ -483,7 +483,7 @@ class ReplyCache:
 
     def replies(self, kind: type[T]) -> dict[str, T]:
         """Return the cached replies of one result type, by the key that identifies their request."""
-        return cast("dict[str, T]", self._kinds.get(kind, {}))
+        return self._kinds.get(kind, {})
 
     def add(self, request: str, reply: Struct) -> None:
         cached = self._kinds.setdefault(type(reply), {})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
@@ -721,15 +721,14 @@ class Room:
 
     def peers_for(self, newcomer: Participant) -> list[PeerInfo]:
         """Return the listed participants except `newcomer`, for a join result. The caller must not change the list."""
-        listed = self.dispatcher.listed.values()
         if newcomer.is_listed:
-            return self._describe([other for other in listed if other is not newcomer])
+            return self._describe_listed(but=newcomer)
         if self._listed_info is None or self._listed_info[0] != self.version:  # such joins keep the version
-            self._listed_info = self.version, self._describe(listed)
+            self._listed_info = self.version, self._describe_listed()
         return self._listed_info[1]
 
-    def _describe(self, participants: Iterable[Participant]) -> list[PeerInfo]:
-        infos = [participant.info for participant in participants]
+    def _describe_listed(self, but: Participant | None = None) -> list[PeerInfo]:
+        infos = [participant.info for participant in self.dispatcher.listed.values() if participant is not but]
         if self.mutes.for_all or self.mutes.single:
             for info in infos:
                 info.muted = self.mutes.muted_sources(info.identity)
@@ -952,8 +951,10 @@ class Room:
             self.media.close_transport(participant, transport)
         if participant.media_at:
             self.media.set_node(participant, "")
-        self.negotiation.connections.close_all_of(participant, self.participants)
-        self.end_leases(participant.peer, "left")
+        if participant.peer_connections:
+            self.negotiation.connections.close_all_of(participant, self.participants)
+        if self.leases.held:
+            self.end_leases(participant.peer, "left")
 
     def expect_data_channel(self, participant: Participant) -> None:
         """Record that a participant's client gets reliable data over a data channel, and has neither sent nor missed any."""
@@ -1001,14 +1002,16 @@ class Room:
         self, participant: Participant, reason: LeaveReason, by: str | None = None, cause: RemovalCause | None = None
     ) -> None:
         """Remove a participant and close their media. `by` is named in the `peerLeft` event, `cause` in the webhook event."""
-        peer, media_loss = participant.peer, participant.media_loss
-        self.recording.on_leave(participant, reason)
+        peer, is_listed = participant.peer, participant.is_listed
+        media_loss = participant.media_loss if participant.transports else None
+        if self.recorders:
+            self.recording.on_leave(participant, reason)
         self._close_all_of(participant, reason)
         if reason not in ("timeout", "replaced") and not (cause is not None and cause.keeps_job):
             self.jobs.pop(participant.identity, None)
         elif (job := self.jobs.get(participant.identity)) is not None:
             keep_messages(self, job, self.log.seq)
-        if participant.is_listed:
+        if is_listed:
             visible_by = by and self.dispatcher.visible_actor(by)
             self.notify(events.PeerLeft(peer, reason, visible_by, participant.identity, media_loss), but=peer)
         if reason != "left":  # a participant who leaves voluntarily gets a reply and needs no events
@@ -1021,6 +1024,7 @@ class Room:
         self.speakers.remove(peer)
         self.trace_subscribers.pop(peer, None)
         self.dispatcher.trim_log()
-        self.bump_version(participant)
+        if is_listed:
+            self.version += 1
         actor, note = (by, "") if cause is None else (cause.by, cause.note)
         self.observe("participant_left", participant, reason=reason, by=actor, note=note, media_loss=media_loss)

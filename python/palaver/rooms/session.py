@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from palaver.native import EventLogTail, RoomEventListener
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.codec import JSON, MSGPACK, Codec, codec_of
+from palaver.protocol.codec import BINARY, JSON, MSGPACK, TEXT, Codec, codec_of, data_frame
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.events import (
     Event,
@@ -69,12 +69,13 @@ class LogEntry(Struct, eq=False, gc=False):
         return frame
 
     def frame_in_sequence(self, binary: bool) -> bytes:
-        """Return the WebSocket frame for a recipient that has received the directly preceding event."""
-        return self.frame(MSGPACK if binary else JSON, self.seq - 1)
+        """Return the WebSocket frame for a recipient that has received the directly preceding event. A broadcast caches it."""
+        codec = MSGPACK if binary else JSON
+        return data_frame(BINARY if binary else TEXT, self.message(codec, self.seq - 1))
 
     def frame_after(self, binary: bool, prev: int) -> bytes:
-        """Return the WebSocket frame for a recipient whose last event had the sequence number `prev`."""
-        return self.frame(MSGPACK if binary else JSON, prev)
+        """Return the WebSocket frame for a recipient whose last event had the sequence number `prev`. A broadcast caches it."""
+        return data_frame(BINARY if binary else TEXT, self.message(MSGPACK if binary else JSON, prev))
 
     def message(self, codec: Codec, prev: int) -> bytes:
         """Return the JSON-RPC notification for a recipient whose last event had the sequence number `prev`."""
@@ -355,8 +356,9 @@ class SignalingSession(RoomEventListener):
             self.unindex()
             self.unindex = None
         if state == "gone":
-            self.cancel_timers()
-            self.set_token_timers([])
+            for timer in (*self.timers, *self.token_timers):
+                timer.cancel()
+            self.timers, self.token_timers = [], []
 
     def confirm_ticket(self) -> None:
         """Invalidate the previous resume ticket. Called for each request, which proves that the client has the current ticket."""

@@ -413,7 +413,7 @@ class SessionManager:
         return room
 
     @overload
-    def create_or_join(self, message: JoinRequest) -> Participant: ...
+    def create_or_join(self, message: JoinRequest, *, is_checked: bool = False) -> Participant: ...
 
     @overload
     def create_or_join(self, message: JoinMessage) -> Any: ...
@@ -422,11 +422,16 @@ class SessionManager:
     def create_or_join(self, *, request: JoinRequest) -> Participant: ...
 
     def create_or_join(
-        self, message: JoinRequest | JoinMessage | None = None, *, request: JoinRequest | None = None
+        self,
+        message: JoinRequest | JoinMessage | None = None,
+        *,
+        request: JoinRequest | None = None,
+        is_checked: bool = False,
     ) -> Any:
         """Add the session to a room, which is created if necessary.
 
         An earlier session of the same identity is replaced. Raises the errors of `check_join`, and then changes nothing.
+        `is_checked` means that the request has just passed `check_join`.
 
         A JoinMessage first passes admission and the checks of its token, and the result is that of
         `SignalingMessageHandler.handle_join`. `request` is the keyword of earlier releases.
@@ -436,7 +441,8 @@ class SessionManager:
         elif request is None:
             assert self.handle_join is not None, "only a message handler makes messages"
             return self.handle_join(message)
-        self.check_join(request)
+        if not is_checked:
+            self.check_join(request)
         session, claims = request.session, request.claims
         config = None if request.room.startswith(REGISTRY) else claims.room_config
         room = self.rooms.get(request.room) or self._open(request.room, request.call, _preset_of(config))
@@ -571,7 +577,8 @@ class SessionManager:
             return
         if room.id in self.index.staffed and participant is not None:
             self.jobs.on_leave(room, participant)
-        self._close_if_empty(room)
+        if not room.participants:
+            self._close_if_empty(room)
 
     def _close_if_empty(self, room: Room, waited: float = 0.0) -> None:
         """Close an empty room, now or after its delay. `waited` is the part of the delay that has passed, in seconds."""
@@ -705,7 +712,6 @@ class SessionManager:
     def _remove_participant(
         self, session: SignalingSession, reason: LeaveReason, by: str | None = None, cause: RemovalCause | None = None
     ) -> None:
-        session.cancel_timers()
         room, participant = session.room, session.participant
         if room is not None and participant is not None:
             room.remove(participant, reason, by, cause)

@@ -113,7 +113,8 @@ class SpeakerTracker(
         was_speaking = peer in self.levels or peer in self.detected
         self.levels.pop(peer, None)
         self.heard_by_node.discard(peer)
-        self.detected = [speaker for speaker in self.detected if speaker != peer]
+        if was_speaking:
+            self.detected = [speaker for speaker in self.detected if speaker != peer]
         return was_speaking
 
     def shift_clock(self, now: float, offset: float) -> SpeakerTracker:

@@ -16,6 +16,9 @@ turns, and must return well within the 1.5 s after which clients and members sus
 BACKGROUND_SECONDS: Final = 0.025
 """Time of each turn for the background work of all rooms together, in seconds. Separate from BUDGET_SECONDS, so that neither
 kind of work can starve the other."""
+CARRY_OVER_SECONDS: Final = 0.001
+"""Time below which the work of a turn also counts for the next turn, in seconds. A lightly loaded node thereby saves the callback
+that resets the budget after most requests."""
 ITEMS_PER_STEP: Final = 50
 """Number of participants that a bulk operation handles in one step. An operation on a smaller room is never interrupted."""
 
@@ -104,7 +107,7 @@ class TurnScheduler:
                 self._background_seconds += seconds
             if spent >= SHARE_SECONDS:
                 self._queue_of(room, is_urgent)
-            if not self._is_scheduled:
+            if not self._is_scheduled and self._urgent_seconds + self._background_seconds >= CARRY_OVER_SECONDS:
                 self._schedule()
 
     def call(self, room: str | None, work: Callable[[], object], *, is_urgent: bool = True) -> None:

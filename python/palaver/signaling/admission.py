@@ -288,7 +288,10 @@ class AdmissionController:
         state = caller.session.state
         if state == "new":
             self._limit_unauthenticated(message)
-        if not self.admits(caller, rule.rate, message.now):
+        limit, own, address = self._rate_limits[rule.rate], caller.meter.times, caller.address.times
+        identity = None if state == "new" else caller.identity or self._identity_meter(caller)
+        meters = (own, address) if identity is None else (own, address, identity.times)
+        if not limit.admit(message.now, 1, rule.rate, *meters):
             self._refuse_request(caller.meters, rule.rate, message.now)
         if state not in rule.states:
             if state == "new":
@@ -353,17 +356,6 @@ class AdmissionController:
         self.refused["told bytes", "identity"] += 1
         raise _rate_limited(wait, "you broadcast more bytes than the rate limit allows")
 
-    def admits(self, caller: ClientConnectionState, rate: int, now: float) -> bool:
-        """Count a request against the rate limits of its connection, IP address and identity. `rate` is the rate-limit class.
-
-        Return False, with nothing counted, if one of the limits is reached.
-        """
-        limit, own, address = self._rate_limits[rate], caller.meter.times, caller.address.times
-        identity = caller.identity or self._identity_meter(caller)
-        if identity is None:
-            return limit.admit(now, 1, rate, own, address)
-        return limit.admit(now, 1, rate, own, address, identity.times)
-
     def _refuse_request(self, meters: Mapping[str, RateLimitState], rate: int, now: float) -> NoReturn:
         """Raise ProtocolError rate_limited for the first exhausted rate limit: of the connection, its address or its identity."""
         tolerances = self._rate_limits[rate].tolerances
@@ -382,9 +374,8 @@ class AdmissionController:
             meter.times[rate] += items // WORK_PER_REQUEST * interval
 
     def _identity_meter(self, caller: ClientConnectionState) -> RateLimitState | None:
-        identity = caller.session.client_id
-        if identity is not None:
-            caller.identity = self._identities.of(identity)
+        if (claims := caller.session.claims) is not None:
+            caller.identity = self._identities.of(claims.identity)
         return caller.identity
 
     def _limit_unauthenticated(self, message: Message) -> None:
@@ -434,7 +425,7 @@ def attributes_size(attributes: Mapping[str, str]) -> int:
 
 def check_attributes(attributes: Mapping[str, str]) -> None:
     """Raise ProtocolError too_large if the attributes exceed MAX_ATTRIBUTES."""
-    if attributes_size(attributes) > MAX_ATTRIBUTES:
+    if attributes and attributes_size(attributes) > MAX_ATTRIBUTES:
         rule = f"attributes may have at most {MAX_ATTRIBUTES} bytes as JSON"
         raise ProtocolError("too_large", rule, path="$.attributes")
 

@@ -496,7 +496,8 @@ class SignalingMessageHandler:
         batch: BatchReplies | None,
     ) -> None:
         now = self.clock()
-        caller.session.confirm_ticket()
+        if caller.session.previous_ticket or caller.session.has_foreign_seq:
+            caller.session.confirm_ticket()
         if isinstance(request, Envelope):
             message = Message(caller, codec, request.method, request.id, now, size, raw=request.params)
         else:
@@ -690,7 +691,7 @@ class SignalingMessageHandler:
         caller = message.caller
         self.seconds[message.method].observe(self.clock() - message.now)
         caller.refusals = 0
-        if self._methods[message.method].copied == "soon":
+        if self.forwarding is not None and self._methods[message.method].copied == "soon":
             caller.session.mark_changed()
         if message.method in FAST_PATH_METHODS and self.tracer is None and not (caller.backlog or message.finish):
             # With a tracer, every request must take the slow path to be traced. A program may read its client's socket itself.
@@ -746,7 +747,9 @@ class SignalingMessageHandler:
 
     def _uncork(self, caller: ClientConnectionState) -> None:
         """Resume event delivery to the session, unless a batch or join is still unanswered."""
-        is_waiting = caller.batches or any(message.reply_precedes_events for message in caller.pending)
+        is_waiting = caller.batches or (
+            caller.pending and any(message.reply_precedes_events for message in caller.pending)
+        )
         if not is_waiting and caller.session.sink is caller.connection:
             caller.session.uncork()
 
@@ -757,7 +760,8 @@ class SignalingMessageHandler:
             self._uncork(message.caller)
         self.sessions.deliver_all()
         if message.close_after_reply is not None:
-            self._answer_pending(message.caller)
+            if message.caller.pending:
+                self._answer_pending(message.caller)
             message.caller.connection.close(*message.close_after_reply)
 
 

@@ -315,8 +315,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
 
     def catch_up(self) -> None:
         """Apply the entries that other worker processes of this node have written to the shared store."""
-        if self._disk is not None:
-            changes = self._disk.read_changes()
+        if self._disk is not None and (changes := self._disk.read_changes()):
             self._apply(entry for entry in changes if self._is_newer(entry) and not self._is_committing(entry))
 
     def apply_replicated(self, entries: Iterable[VersionedEntry]) -> None:

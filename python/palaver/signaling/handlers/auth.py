@@ -124,7 +124,7 @@ class AuthHandler:
         Raise ProtocolError. After three bad tokens on a new session, the connection is closed (protocol § 4). Nothing
         else is changed.
         """
-        session = message.session
+        session = message.caller.session
         if token is None and session.token_claims is not None:
             return session.token_claims
         # The token's key may still have been unknown at the handshake.
@@ -144,9 +144,17 @@ class AuthHandler:
         return claims
 
     def assign_claims(
-        self, caller: ClientConnectionState, claims: Claims, decision: ClaimOverrides | None = None
+        self,
+        caller: ClientConnectionState,
+        claims: Claims,
+        decision: ClaimOverrides | None = None,
+        *,
+        is_joining: bool = False,
     ) -> None:
-        """Assign verified claims to the caller's session. `decision` contains overrides by the application's server."""
+        """Assign verified claims to the caller's session. `decision` contains overrides by the application's server.
+
+        `is_joining` means that the session enters a room next, and is indexed there.
+        """
         session = caller.session
         caller.is_forwarded = False
         is_new = session.state == "new"
@@ -157,11 +165,13 @@ class AuthHandler:
             session.decision = decision
         if decision is not None or session.token_claims != claims or session.blocked_channels is not None:
             self.token_expiry.apply_claims(session, claims)
-        if is_new:
+        if is_new and not is_joining:
             self.sessions.index.add_unjoined(session)
 
     def check_bans(self, claims: Claims, room: str | None) -> None:
         """Raise ProtocolError token_revoked or banned if the token is not valid for a room (default: the token's room)."""
+        if not self.ban_store:
+            return
         where, now = room or claims.grants.room, self.wall()
         self.ban_store.check_token(claims, now, where)
         self.ban_store.check_ban(claims.identity, where, now)

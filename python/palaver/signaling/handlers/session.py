@@ -86,7 +86,12 @@ class JoinAuthenticator(Protocol):
     def claims_of(self, message: Message, token: str | None) -> Claims: ...
 
     def assign_claims(
-        self, caller: ClientConnectionState, claims: Claims, decision: ClaimOverrides | None = None
+        self,
+        caller: ClientConnectionState,
+        claims: Claims,
+        decision: ClaimOverrides | None = None,
+        *,
+        is_joining: bool = False,
     ) -> None: ...
 
     def check_bans(self, claims: Claims, room: str | None) -> None: ...
@@ -135,7 +140,7 @@ class SessionHandler:
         All checks precede the first change, so a rejected join changes nothing, not even the session's token. Raise
         RoomOwnedByOtherNode for a room that another node owns.
         """
-        session = message.session
+        session = message.caller.session
         claims = self.auth.claims_of(message, params.token)
         claims.grants.check_room(params.room)
         if session.state != "joined" and not (self.is_here(params.room) or self._claim_locally(params.room)):
@@ -355,7 +360,8 @@ class SessionHandler:
         still change the grants, so producers are not checked yet.
         """
         self.auth.check_bans(request.claims, request.room)
-        _refuse_ended_recording(self.sessions.rooms.get(request.room), request)
+        if request.claims.grants.recorder:
+            _refuse_ended_recording(self.sessions.rooms.get(request.room), request)
         check_attributes(request.all_attributes)
         if is_final:
             self.publishing.check_all(request, params.producers, params.offer)
@@ -410,14 +416,14 @@ class SessionHandler:
     def _add_participant(
         self, message: Message, request: JoinRequest, params: Join, media: MediaNode | None = None
     ) -> JoinResult:
-        """Add the participant with its producers to the room.
+        """Add the participant with its producers to the room. The request must have passed `_check_place` since the last `await`.
 
         `media` is the media node that answered the join's offer, if any.
         """
         if request.claims.invitation:
             self.auth.invitations.count_guest(request.claims)  # never waits, because `_store_guest` has come first
-        self.auth.assign_claims(message.caller, request.token_claims, request.decision)
-        participant = self.sessions.create_or_join(request)
+        self.auth.assign_claims(message.caller, request.token_claims, request.decision, is_joining=True)
+        participant = self.sessions.create_or_join(request, is_checked=True)
         message.reply_precedes_events = True
         room = participant.session.room
         assert room is not None, "the session has just joined"
@@ -552,7 +558,7 @@ class SessionHandler:
         return missed
 
     def _join_result(self, message: Message) -> JoinResult:
-        session = message.session
+        session = message.caller.session
         room, participant = message.room_and_participant
         message.caller.nodes = NO_NODES  # a join result contains the full list
         limits = self.settings.limits
@@ -565,7 +571,7 @@ class SessionHandler:
                 participant.identity,
                 participant.role,
                 participant.effective_grants,
-                self.publishing.own_producers(participant),
+                self.publishing.own_producers(participant) if participant.producers else [],
                 participant.name,
                 participant.attributes,
                 participant.is_unlisted and not participant.hidden,
@@ -602,7 +608,7 @@ class SessionHandler:
     # --- leave and heartbeat ---
 
     def leave(self, message: Message, params: Leave) -> Empty:
-        self.sessions.end(message.session, "left")
+        self.sessions.end(message.caller.session, "left")
         message.close_after_reply = (CloseCode.NORMAL, "left")
         return EMPTY
 
