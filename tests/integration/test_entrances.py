@@ -268,6 +268,13 @@ async def test_refused_livekit_websocket_gets_the_same_response_as_its_validatio
 # --- sizes, rates and times ---
 
 
+async def test_url_of_a_livekit_websocket_can_have_at_most_100_parameters() -> None:
+    async with node_with() as node:
+        assert await is_admitted(node.url, LIVEKIT, LIVEKIT.token(), query="?x=1" + "&x=1" * 99)
+        response = await exchange(node.url, LIVEKIT.request(LIVEKIT.token(), query="?x=1" + "&x=1" * 100))
+        assert (response.status, response.body) == (400, b"the URL can have at most 100 parameters\n")
+
+
 @every_body
 async def test_http_request_with_a_bad_token_or_excessive_length_is_refused_before_its_body_is_read(
     client: Client,

@@ -6,6 +6,7 @@ import asyncio
 import re
 from collections.abc import Callable, Sequence
 from functools import partial
+from http import HTTPStatus
 from typing import Final
 from urllib.parse import parse_qsl
 
@@ -21,6 +22,8 @@ from palaver.gateway.refusal import HttpRefusal
 
 MAX_BODY_BYTES: Final = 1 << 20
 """Maximum size of a request to a server API, in bytes."""
+MAX_QUERY_PARAMETERS: Final = 100
+"""Maximum number of parameters in the URL of a WebSocket, which is parsed before the token is checked."""
 CLOSE_SECONDS: Final = 1.0
 """Time that pending requests may take when the node closes, in seconds."""
 
@@ -76,6 +79,8 @@ class AdapterHttpServer:
         if isinstance(request, HttpRefusal):
             return request
         path, _, query = request.target.partition("?")
+        if query.count("&") >= MAX_QUERY_PARAMETERS:
+            return HttpRefusal(HTTPStatus.BAD_REQUEST, f"the URL can have at most {MAX_QUERY_PARAMETERS} parameters")
         parameters = dict(reversed(parse_qsl(query, keep_blank_values=True)))
         pending = PendingSocket(guard.sockets, transport, rest, release)
         guard.serve_socket(entrance, RequestHead("GET", path, parameters, request, {}, peer), pending)
