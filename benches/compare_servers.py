@@ -284,8 +284,8 @@ class Comparison:
                 for node in nodes.values():
                     await node.add_calls(calls, 2, "audio")
                 costs: dict[str, list[float]] = {name: [] for name in (*nodes, FLOOR)}
-                for _ in range(self._effort.call_rounds):
-                    for name, node in nodes.items():
+                for turn in range(self._effort.call_rounds):
+                    for name, node in [*nodes.items()][:: -1 if turn % 2 else 1]:
                         node.callers.ask("send", VIDEO_BITRATE)
                         costs[name].append((await node.sample(seconds)).packet_micros)
                         node.callers.ask("send", 0)

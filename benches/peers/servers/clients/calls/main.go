@@ -2,7 +2,7 @@
 //
 //	join CALLS SIZE RATE PAUSE   lets RATE people a second join and publish, and waits until everybody receives all tracks;
 //	                             until `play`, a track sends a frame only every PAUSE milliseconds
-//	play MILLISECONDS            sends all frames for a time, and counts the packets that arrive
+//	play MILLISECONDS            sends all frames for a time and then none, and counts the packets that arrive
 //	leave                        ends all calls
 package main
 
@@ -144,14 +144,12 @@ func play(arguments []int) commands.Reply {
 	receivedPackets.Store(0)
 	isPlaying.Store(true)
 	time.Sleep(time.Duration(arguments[0]) * time.Millisecond)
+	stopSending() // later frames would make up for lost ones
 	isPlaying.Store(false)
-	expected := sentPackets.Load() * int64(callSize-1)
 	time.Sleep(100 * time.Millisecond) // for the packets that are under way
-	received := receivedPackets.Load()
-	if 100*received < minArrivedPercent*expected {
-		commands.Fail("only %d of %d packets arrived", received, expected)
-	}
-	return commands.Reply{"count": received}
+	expected := int(sentPackets.Load()) * (callSize - 1)
+	commands.Await("required packets", expected*minArrivedPercent/100, receivedPackets.Load)
+	return commands.Reply{"count": receivedPackets.Load()}
 }
 
 func leave([]int) commands.Reply {
