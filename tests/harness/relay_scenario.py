@@ -10,6 +10,7 @@ import msgspec
 from harness.plane import SDP, Client, Stage
 from harness.settings import node_settings
 from palaver.protocol.codec import JSON, MSGPACK
+from palaver.protocol.events import Message
 from palaver.rooms.room import Room
 from palaver.rooms.session import LogEntry, RoomLog
 
@@ -151,3 +152,9 @@ def without_nulls(message: Any) -> Any:
 def count_framed_events(log: RoomLog) -> int:
     """Return how many events the log stores as encoded frames."""
     return sum(isinstance(kept, tuple) for kept in log.newest(len(log)))
+
+
+def count_native_messages(log: RoomLog) -> int:
+    """Return how many chat messages in the log come from the fast path, which decodes no event."""
+    entries = log.newest(len(log))
+    return sum(isinstance(entry, LogEntry) and entry.kind is Message and entry.event is None for entry in entries)

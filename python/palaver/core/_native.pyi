@@ -1551,10 +1551,27 @@ class FastPathContext:
         Python still handles a heartbeat if ``has_news(connection)`` says that the client needs a new list of nodes, or if the
         heartbeat acknowledges events beyond ``seq_seen`` and ``seq_done`` of the client's session.
         """
+    def send_messages(
+        self,
+        *,
+        rate: tuple[RateLimit, int],
+        byte_rate: tuple[float, float, int],
+        seconds: Histogram,
+        accept: Callable[[Any, str, str | None], tuple[str, str, str, int, Sequence[RoomEventListener]] | None],
+        turns: object,
+    ) -> None:
+        """Handle ``sendMessage`` natively, for reliable messages to everybody that are not retained.
+
+        ``byte_rate`` limits the bytes of a sender's identity: seconds per byte, seconds of burst, and the index in the last list
+        of bucket states. Within the rate limits, ``accept(sender, topic, id)`` returns the sender's peer id and identity, the id
+        and time of the message, and the room's sessions; or None to leave the request to Python. The event goes to the log's
+        ``append_message(peer, body)``. The time is measured with ``turns.clock()`` and reported to ``turns.charge(room, began)``
+        whenever it adds up to a millisecond, except that of ``FastPath.pass_on``, whose caller measures it.
+        """
 
 @final
 class FastPath:
-    """Fast path for one client, which relays SDP and candidates and answers heartbeats without running Python code.
+    """Fast path for one client, which relays SDP and candidates, answers heartbeats, and sends messages to the room.
 
     The requests sdpOffer, sdpAnswer and iceCandidate are relayed to the peer in their field ``to`` (protocol § 5).
 
@@ -1586,7 +1603,7 @@ class FastPath:
     def take(self, buffer: bytearray | memoryview, size: int, max_payload: int, /) -> tuple[int, int, int]:
         """Handle natively the messages at the start of the first ``size`` bytes read from a client's WebSocket.
 
-        Only messages that ``take_messages`` would return are considered. For the handled messages, return the length of their
+        Only complete messages in a single frame are considered. For the handled messages, return the length of their
         frames in bytes, their number, and the length of their payloads in bytes.
         """
 

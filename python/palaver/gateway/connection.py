@@ -40,7 +40,7 @@ from palaver.signaling.ports import FastPathHandler
 class FrameReader(SocketReader, asyncio.BufferedProtocol):
     """asyncio protocol of an upgraded WebSocket. Parses frames and passes whole messages to the message handler.
 
-    The base class receives the data, and lets the native core handle SDP, candidates and heartbeats without Python.
+    The base class receives the data, and lets the native core handle SDP, candidates, heartbeats and chat messages.
 
     All sockets share one read buffer. A connection allocates memory only while it has an incomplete frame or message.
     """

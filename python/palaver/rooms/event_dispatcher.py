@@ -253,6 +253,18 @@ class EventDispatcher:
                 audience.send(self, entry)
         self.subscribers.closed.clear()
 
+    def begin_native_broadcast(self) -> list[SignalingSession] | None:
+        """Return the sessions to which the fast path sends a chat message, or None if the room needs `notify` and `deliver`.
+
+        These serve an audience and the clients of data channels, and charge the sender for the writes to a large room.
+        """
+        sessions = self._sessions
+        if self.data_clients or len(self.participants) > len(sessions) or len(sessions) >= EVENTS_PER_REQUEST:
+            return None
+        if len(sessions) >= MIN_BROADCAST_RECIPIENTS:
+            self._context.has_broadcast = True
+        return [*sessions.values()]
+
     def discard_pending(self) -> None:
         """Drop the queued events without sending them, because no participant has a connection. The log keeps the events."""
         self._pending.clear()
@@ -361,7 +373,8 @@ class EventDispatcher:
 Recipients = frozenset[str] | str | None
 """Peer ids of a message's recipients, or a single one. None: everybody except the sender."""
 MessageListener = Callable[["Room", Message, Recipients], None]
-"""Callback for each chat message in a room, by which protocol adapters (LiveKit) forward messages to their clients."""
+"""Callback by which protocol adapters (LiveKit) forward chat messages to their clients. The fast path skips the callback, so it
+takes no messages in rooms with `data_clients`."""
 
 
 class RoomChat:

@@ -15,6 +15,7 @@ from palaver.protocol.codec import BINARY, JSON, MSGPACK, TEXT, Codec, codec_of,
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.events import (
     Event,
+    Message,
     TransportAnswer,
     TransportIce,
     TransportOffer,
@@ -44,7 +45,8 @@ class LogEntry(Struct, eq=False, gc=False):
     seq: int
     kind: type[Event]
     event: Event | None
-    """Decoded event. None for an event with a single recipient, so that a large SDP is not stored both decoded and encoded."""
+    """Decoded event. None for a message of the fast path, and for an event with a single recipient, so that a large SDP is not
+    stored both decoded and encoded."""
     to: frozenset[str] | str | None
     but: str | None
     codec: Codec
@@ -82,7 +84,7 @@ class LogEntry(Struct, eq=False, gc=False):
         body = self.body
         if codec is not self.codec:
             if self.other_body is None:
-                event = self.event  # None: the single recipient has reconnected with another encoding
+                event = self.event
                 self.other_body = codec.translate(self.codec, body) if event is None else codec.body(event)
             body = self.other_body
         return codec.event(self.kind.method, self.epoch, self.seq, prev, body)
@@ -114,6 +116,10 @@ class RoomLog(EventLogTail):
         entry = LogEntry(self.epoch, self.seq + 1, type(event), shared_event, to, but, codec, body)
         self.keep(entry, len(body))
         return entry
+
+    def append_message(self, sender: str, body: bytes) -> None:
+        """Append a chat message for all peers except `sender`. Called by the fast path, which has encoded the event as JSON."""
+        self.keep(LogEntry(self.epoch, self.seq + 1, Message, None, None, sender, JSON, body), len(body))
 
     def after(self, seq: int) -> list[LogEntry] | None:
         """Return the entries after `seq`, oldest first, or None if some were dropped or `seq` was never reached."""

@@ -335,7 +335,7 @@ class SessionManager:
         self.handle_join: Callable[[Any], Any] | None = None
         """Function that checks a JoinMessage and then calls `create_or_join` with a JoinRequest. Set by the message handler."""
         self.message_listeners: list[MessageListener] = []
-        """Functions that are called for each message in a room of this node."""
+        """Functions that are called for the messages in the rooms of this node."""
         self.join_listeners: list[Callable[[Room, Participant], None]] = []
         """Functions that are called for each new participant in a room of this node."""
         self.leave_listeners: list[Callable[[Room, Participant, LeaveReason], None]] = []

@@ -143,6 +143,7 @@ RELAYED: Final = frozenset({"sdpOffer", "sdpAnswer", "iceCandidate"})
 """Methods that relay SDP and ICE candidates between peers. Their only precondition must be that the caller is in a room, because
 the native fast path that relays them checks nothing else."""
 assert all(_RULES[name] == _AdmissionRule(_RULES[name].rate, _IN_ROOM, None, 0, False) for name in RELAYED)
+assert _RULES["sendMessage"] == _AdmissionRule(_REQUESTS, _IN_ROOM, None, 0, True), "the fast path applies this rule"
 
 
 def _rate_limit(limits: LimitSettings, rate: float, burst: float) -> RateLimit:
@@ -325,6 +326,11 @@ class AdmissionController:
     def rate_of_bytes(self) -> tuple[RateLimit, int]:
         """Byte rate limit for messages above LARGE_BYTES, and its index in the RateLimitState of an identity."""
         return self._received, _RECEIVED_BYTES
+
+    @property
+    def rate_of_broadcasts(self) -> tuple[float, float, int]:
+        """Byte rate limit for BROADCAST_METHODS: seconds per byte, seconds of burst, and its index in an identity's state."""
+        return self._byte_seconds, self._burst_seconds, _BROADCAST_BYTES
 
     def meters_of(self, caller: ClientConnectionState) -> list[RateLimitState]:
         """Return the rate-limit states that a caller is charged to: connection, address and, once authenticated, identity."""

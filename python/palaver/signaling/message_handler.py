@@ -60,7 +60,7 @@ from palaver.signaling.router import FastPathFactory, Outcome, SignalingRouter, 
 log = logging.getLogger(__name__)
 
 FAST_PATH_METHODS: Final = RELAYED | {"heartbeat"}
-"""Methods that the native fast path can handle. A connection gets the fast path once one of these has succeeded in Python."""
+"""Methods whose success in Python gives a connection the native fast path. A `sendMessage` does so before it is handled."""
 NEWCOMERS: Final = "\0newcomers"
 """Name of the queue of the joins that arrive when the budget of a turn is spent. No room has such a name."""
 WAITING_JOINS: Final = "\0joins"
@@ -460,6 +460,8 @@ class SignalingMessageHandler:
             return  # the session has ended or moved while the message was waiting
         if faults.active and faults.is_partitioned(caller.session):
             return
+        if connection.fast_path is None and b"sendMessage" in message:
+            self._enable_fast_path_early(caller)
         fast = connection.fast_path
         if fast is not None and fast.pass_on(message):
             return
@@ -475,6 +477,11 @@ class SignalingMessageHandler:
             caller.wanted_room = request.params.room
         self._handle_request(caller, codec, request, len(message), None)
 
+    def _enable_fast_path_early(self, caller: ClientConnectionState) -> None:
+        """Give a connection the fast path for its first chat message, unless Python has yet to see a request succeed."""
+        if self.tracer is None and not (caller.backlog or caller.refusals or caller.session.previous_ticket):
+            self.fast_paths.enable(caller)
+
     def _handle_envelopes(self, caller: ClientConnectionState, codec: Codec, message: bytes) -> None:
         """Handle a batch, or a request that could not be decoded in one pass."""
         requests, is_batch = codec.requests(message)
@@ -485,7 +492,8 @@ class SignalingMessageHandler:
                 reply = None if entry.id is UNSET else codec.failure(entry.id, entry.error)
                 self._respond(caller, reply, None, batch)
             else:
-                self._handle_request(caller, codec, entry, len(memoryview(entry.params)), batch)
+                size = len(memoryview(entry.params)) if is_batch else len(message)
+                self._handle_request(caller, codec, entry, size, batch)
 
     def _handle_request(
         self,

@@ -216,6 +216,7 @@ class SignalingPlane:
             check_bans=auth.check_bans,
             check_entry=joins.check_entry,
         )
+        conversation = ConversationHandler(self.sessions, self.administration, wall, live)
         handlers = (
             auth,
             joins,
@@ -223,7 +224,7 @@ class SignalingPlane:
             ConsumerHandler(self.sessions, self.streams, publishing, live),
             TransportHandler(self.streams, publishing, negotiation, live),
             MediaControlHandler(self.sessions, self.streams, live),
-            ConversationHandler(self.sessions, self.administration, wall, live),
+            conversation,
             LeaseHandler(self.sessions, lambda: forwarding is not None and forwarding.is_minority),
             AgentHandler(self.sessions),
             RoomAdminHandler(self.administration),
@@ -255,6 +256,7 @@ class SignalingPlane:
             directory=directory,
             refused_joins=self.refused_joins,
         )
+        self.messages.fast_paths.send_messages(conversation.accept_ordinary)
         self.media_reports = MediaEventHandler(self.sessions, self.streams, self.messages.received_lossy)
         auth.token_expiry.set_media_blocked = self.media_reports.set_blocked
 

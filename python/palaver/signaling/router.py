@@ -18,6 +18,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.table import METHODS, Method
 from palaver.protocol.types import Params, Role
 from palaver.rooms.rights import Claims
+from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, WORK_PER_REQUEST, AdmissionController
@@ -35,6 +36,9 @@ from palaver.signaling.ports import (
 Outcome = Struct | Coroutine[Any, Any, Struct]
 """Result of a handler, or a coroutine that returns one after waiting for a media node."""
 HandlerMethod = Callable[[Message, Any], Outcome]
+AcceptedMessage = tuple[str, str, str, int, list[SignalingSession]]
+"""Chat message that the fast path may send: the sender's peer id and identity, the message's id and time, and the recipients."""
+MessageAcceptor = Callable[[SignalingSession, str, str | None], AcceptedMessage | None]
 
 
 class Handler(Protocol):
@@ -118,7 +122,7 @@ class SignalingRouter:
 
 
 class FastPathFactory:
-    """Factory of the native fast path of each connection, which handles SDP, ICE candidates and heartbeats without Python.
+    """Factory of the native fast path of each connection, which handles SDP, ICE candidates, heartbeats and chat messages.
 
     `calls` and `seconds` are the request counters and histograms of the slow path, by method. A heartbeat takes the slow path if
     `has_outdated_nodes` returns True, because its reply must then list other nodes.
@@ -138,7 +142,9 @@ class FastPathFactory:
     ) -> None:
         self._admission = admission
         self._settings = settings
-        self._heartbeats = seconds["heartbeat"]
+        self._seconds = seconds
+        self._turns = sessions.turns
+        self._accept_message: MessageAcceptor | None = None
         self._shared = FastPathContext(clock, calls, seconds, unless=[sessions.faults.active, sessions.undelivered])
         self._wall = wall
         self._has_outdated_nodes = has_outdated_nodes
@@ -156,15 +162,31 @@ class FastPathFactory:
             large=self._admission.rate_of_bytes,
         )
         self._shared.answer_heartbeats(
-            rate=rate_of("heartbeat"), wall=self._wall, seconds=self._heartbeats, has_news=self._has_outdated_nodes
+            rate=rate_of("heartbeat"),
+            wall=self._wall,
+            seconds=self._seconds["heartbeat"],
+            has_news=self._has_outdated_nodes,
         )
+        if self._accept_message is not None:
+            self._shared.send_messages(
+                rate=rate_of("sendMessage"),
+                byte_rate=self._admission.rate_of_broadcasts,
+                seconds=self._seconds["sendMessage"],
+                accept=self._accept_message,
+                turns=self._turns,
+            )
+
+    def send_messages(self, accept: MessageAcceptor) -> None:
+        """Let the fast paths send the chat messages for which `accept(session, topic, id)` does not return None."""
+        self._accept_message = accept
+        self.configure()
 
     def set_behind(self, is_behind: bool) -> None:
         """Set whether heartbeats stay on the fast path. Their acknowledgments and lists of nodes then wait for a later one."""
         self._shared.set_behind(is_behind)
 
     def enable(self, caller: ClientConnectionState) -> None:
-        """Let native code handle a connection's SDP, ICE candidates and heartbeats, if it is open and its client is in a room."""
+        """Give a connection its fast path, if the connection is open and its client is in a room."""
         connection, session = caller.connection, caller.session
         room, participant = session.room, session.participant
         if connection.fast_path is not None or not connection.is_open:

@@ -1,5 +1,4 @@
-//! Decisions of the fast path for client messages: heartbeats, and offers, answers and candidates for another peer. All other messages are
-//! left unchanged for the slow path.
+//! Decisions of the fast path for client messages: heartbeats, and offers, answers and candidates for another peer.
 //!
 //! `rust/bindings/src/signaling/fast_path.rs` applies these decisions to the objects of the room.
 

@@ -1,6 +1,9 @@
-//! Common interface of the fast-path parsers for JSON and MessagePack, which accept only printable ASCII strings and integers.
+//! Common interface of the fast-path parsers for JSON and MessagePack. Outside of SDP and the data of messages, they
+//! accept only printable ASCII strings and integers.
 
 use std::ops::Range;
+
+use crate::value::Value;
 
 /// Encoding of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +39,9 @@ pub(crate) trait FastPathParser<'a>: Sized {
 
     /// Parse null, or a value with `read`.
     fn null_or(&mut self, read: impl FnOnce(&mut Self) -> Option<()>) -> Option<()>;
+
+    /// Parse any value that is nested at most `depth` levels deep.
+    fn value(&mut self, depth: u8) -> Option<Value<'a>>;
 
     /// Skip a null, Boolean, integer or printable ASCII string.
     fn scalar(&mut self) -> Option<()> {

@@ -1,6 +1,7 @@
 //! Encoder for the replies and events of the fast path, as JSON or MessagePack in WebSocket frames.
 
 use crate::fast_path_parser::Encoding;
+use crate::relay_frames::EventPosition;
 use crate::request::RequestId;
 
 const FINAL_TEXT: u8 = 0x81;
@@ -39,12 +40,11 @@ pub(crate) fn reply(
     result(&mut body);
     body.close();
     body.close();
-    let (header, size) = header(encoding, u16::try_from(body.bytes.len()).ok()?);
-    Some([&header[..size], &body.bytes].concat())
+    body.into_frame()
 }
 
 pub(crate) struct MessageEncoder {
-    encoding: Encoding,
+    pub(crate) encoding: Encoding,
     pub(crate) bytes: Vec<u8>,
 }
 
@@ -59,6 +59,32 @@ impl MessageEncoder {
             Encoding::Json => b'{',
             Encoding::MessagePack => 0x80 | fields,
         });
+    }
+
+    /// Start a notification, and write its params up to the event's position. The event has `fields` further fields.
+    pub(crate) fn open_event(&mut self, method: &[u8], fields: u8, at: EventPosition) {
+        self.open(3);
+        self.key("jsonrpc");
+        self.text(b"2.0");
+        self.key("method");
+        self.text(method);
+        self.key("params");
+        self.open(3 + fields);
+        for (key, number) in [("epoch", at.epoch), ("seq", at.seq), ("prev", at.prev)] {
+            self.key(key);
+            self.number(number);
+        }
+    }
+
+    /// Return the written message as a WebSocket frame, or None above 64 KiB.
+    pub(crate) fn into_frame(self) -> Option<Vec<u8>> {
+        let (header, size) = header(self.encoding, u16::try_from(self.bytes.len()).ok()?);
+        Some([&header[..size], &self.bytes].concat())
+    }
+
+    /// Write bytes that are encoded already.
+    pub(crate) fn raw(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
     }
 
     pub(crate) fn close(&mut self) {
@@ -91,6 +117,34 @@ impl MessageEncoder {
             (Encoding::MessagePack, _) => self.bytes.extend_from_slice(&[0xd9, size]),
         }
         self.bytes.extend_from_slice(text);
+    }
+
+    /// Write a text of any length and content. JSON gets only the escapes that RFC 8259 § 7 requires.
+    pub(crate) fn any_text(&mut self, text: &str) {
+        let mut rest = text.as_bytes();
+        if self.encoding == Encoding::MessagePack {
+            if rest.len() < 32 {
+                return self.text(rest);
+            }
+            self.sized_number(0xd9, rest.len() as u64);
+            return self.raw(rest);
+        }
+        self.bytes.push(b'"');
+        while let Some(at) = rest.iter().position(|byte| matches!(byte, 0..b' ' | b'"' | b'\\')) {
+            self.raw(&rest[..at]);
+            match rest[at] {
+                byte @ (b'"' | b'\\') => self.raw(&[b'\\', byte]),
+                0x08 => self.raw(br"\b"),
+                0x0c => self.raw(br"\f"),
+                b'\n' => self.raw(br"\n"),
+                b'\r' => self.raw(br"\r"),
+                b'\t' => self.raw(br"\t"),
+                byte => self.raw(format!(r"\u{byte:04x}").as_bytes()),
+            }
+            rest = &rest[at + 1..];
+        }
+        self.raw(rest);
+        self.bytes.push(b'"');
     }
 
     pub(crate) fn write_true(&mut self) {

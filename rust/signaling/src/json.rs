@@ -1,12 +1,17 @@
-//! Fast-path parser for a subset of JSON (RFC 8259): printable ASCII strings without escapes, and integers. All methods return None for
-//! everything else, which needs the slow path.
+//! Fast-path parser for a subset of JSON (RFC 8259): printable ASCII strings without escapes, integers, and the usual values in
+//! the data of a message. All methods return None for everything else, which needs the slow path.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use memchr::memchr2;
 
 use crate::fast_path_parser::{Encoding, FastPathParser, is_printable};
 use crate::sdp::valid_json_prefix;
+use crate::value::{Fields, Value};
+
+/// Maximum length of a number in the data of a message, in characters. The shortest form of any float without an exponent fits.
+const MAX_NUMBER: usize = 32;
 
 /// Read position in a JSON message. All reading methods skip white space first.
 pub(crate) struct JsonCursor<'a> {
@@ -47,6 +52,67 @@ impl<'a> JsonCursor<'a> {
                 return self.eat(end);
             }
         }
+    }
+
+    /// Parse a string with any characters and escapes (§ 7). Return None for a lone surrogate.
+    fn any_text(&mut self) -> Option<Cow<'a, str>> {
+        self.eat(b'"')?;
+        let mut text = Cow::Borrowed("");
+        loop {
+            let rest = self.rest();
+            let length = memchr2(b'"', b'\\', rest)?;
+            // Without an early exit, the loop is vectorized.
+            if rest[..length].iter().fold(false, |found, byte| found | (*byte < b' ')) {
+                return None;
+            }
+            text += str::from_utf8(&rest[..length]).ok()?;
+            self.at += length + 1;
+            if rest[length] == b'"' {
+                return Some(text);
+            }
+            text.to_mut().push(self.escaped()?);
+        }
+    }
+
+    /// Parse the part of an escape that follows its backslash.
+    fn escaped(&mut self) -> Option<char> {
+        let letter = *self.rest().first()?;
+        self.at += 1;
+        match letter {
+            b'"' | b'\\' | b'/' => Some(letter.into()),
+            b'b' => Some('\x08'),
+            b'f' => Some('\x0c'),
+            b'n' => Some('\n'),
+            b'r' => Some('\r'),
+            b't' => Some('\t'),
+            b'u' => {
+                let first = self.code_unit()?;
+                char::from_u32(first.into()).or_else(|| {
+                    self.rest().starts_with(b"\\u").then(|| self.at += 2)?;
+                    char::decode_utf16([first, self.code_unit()?]).next()?.ok()
+                })
+            }
+            _ => None,
+        }
+    }
+
+    fn code_unit(&mut self) -> Option<u16> {
+        let digits = self.rest().get(..4).filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))?;
+        self.at += 4;
+        u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
+    }
+
+    /// Parse an integer or a decimal fraction (§ 6). An exponent stays unread, so that the enclosing value fails.
+    fn any_number(&mut self) -> Option<Value<'a>> {
+        let rest = self.rest();
+        let length = rest.iter().take_while(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'.')).count();
+        let text = str::from_utf8(&rest[..length]).ok().filter(|_| length <= MAX_NUMBER)?;
+        self.at += length;
+        let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
+        if matches!(digits, [b'0', b'0'..=b'9', ..] | [b'.', ..] | [.., b'.']) {
+            return None;
+        }
+        if digits.contains(&b'.') { Value::float(text.parse().ok()?) } else { text.parse().ok().map(Value::Integer) }
     }
 }
 
@@ -120,6 +186,30 @@ impl<'a> FastPathParser<'a> for JsonCursor<'a> {
             return Some(());
         }
         read(self)
+    }
+
+    fn value(&mut self, depth: u8) -> Option<Value<'a>> {
+        match self.peek()? {
+            b'"' => self.any_text().map(Value::Text),
+            b'n' => self.null_or(|_| None).map(|()| Value::Null),
+            b't' | b'f' => self.boolean().map(Value::Boolean),
+            b'[' => {
+                let (depth, mut items) = (depth.checked_sub(1)?, Vec::new());
+                self.array(|cursor| cursor.value(depth).map(|item| items.push(item)))?;
+                Some(Value::Array(items))
+            }
+            b'{' => {
+                let (depth, mut fields) = (depth.checked_sub(1)?, Fields::default());
+                self.at += 1;
+                self.list(b'}', |cursor| {
+                    let key = cursor.any_text()?;
+                    cursor.eat(b':')?;
+                    fields.push(key, cursor.value(depth)?)
+                })?;
+                Some(Value::Object(fields))
+            }
+            _ => self.any_number(),
+        }
     }
 
     fn finish(mut self) -> Option<()> {

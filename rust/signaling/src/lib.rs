@@ -3,8 +3,8 @@
 //! | modules | content |
 //! |---|---|
 //! | `upgrade`, `frame_parser`, `client_frames`, `frame_queue` | a client's WebSocket: handshake, incoming frames, outgoing queue |
-//! | `fast_path_parser`, `json`, `msgpack`, `shape`, `lone_surrogates`, `request` | parsing of messages in both encodings |
-//! | `fast_path`, `heartbeat`, `relay`, `relay_frames`, `frame_writer` | messages that are answered or relayed on the fast path |
+//! | `fast_path_parser`, `json`, `msgpack`, `shape`, `lone_surrogates`, `request`, `value` | parsing of messages in both encodings |
+//! | `fast_path`, `heartbeat`, `relay`, `relay_frames`, `room_message`, `frame_writer` | messages that are answered or relayed on the fast path |
 //! | `sdp`, `sdp_media`, `sdp_sections`, `offer_answer` | session descriptions, and the negotiation of two peers |
 //! | `jws`, `rate_limit`, `histogram` | tokens, rate limits, and request durations |
 //! | `log_tail` | the log of a room |
@@ -36,11 +36,13 @@ mod relay;
 mod relay_frames;
 mod relay_replication;
 mod request;
+mod room_message;
 mod sdp;
 mod sdp_media;
 mod sdp_sections;
 mod shape;
 mod upgrade;
+mod value;
 
 pub use client_frames::{ClientFrame, ProcessedFrameTotals, is_plain, process_frames};
 pub use fast_path::{AcknowledgedPosition, FastPathOutcome, PeerNegotiationState, negotiation_key};
@@ -62,6 +64,7 @@ pub use relay::{RelayContent, RelayMethod, RelayRequest, read_relay};
 pub use relay_frames::{EventPosition, RelayEventFrame};
 pub use relay_replication::{RelayBatcher, ReplicatedRelayMessage};
 pub use request::RequestId;
+pub use room_message::{MessageBody, MessageStamp, RoomMessage};
 pub use sdp::first_bad_line;
 pub use sdp_media::{AUDIO, DATA, MediaKind, MediaKindsByDirection, VIDEO, media_of, narrow};
 pub use sdp_sections::{SdpSection, split_sections};

@@ -1,9 +1,11 @@
 //! Fast-path parser for client requests in MessagePack. Accepts the same subset of values as the JSON parser in `json.rs`.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use crate::fast_path_parser::{Encoding, FastPathParser, is_printable};
 use crate::sdp::first_bad_line;
+use crate::value::{Fields, Value};
 
 const NIL: u8 = 0xc0;
 const FALSE: u8 = 0xc2;
@@ -47,6 +49,25 @@ impl<'a> MsgpackCursor<'a> {
     pub(crate) fn text(&mut self) -> Option<&'a [u8]> {
         let size = self.size(0xa0, 0x1f, [0xd9, 0xda, 0xdb])?;
         self.take(size)
+    }
+
+    fn any_text(&mut self) -> Option<Cow<'a, str>> {
+        str::from_utf8(self.text()?).ok().map(Cow::Borrowed)
+    }
+
+    /// Parse a float, or an integer in one of the signed formats.
+    fn signed_number(&mut self) -> Option<Value<'a>> {
+        match self.take(1)?[0] {
+            0xca => Value::float(f32::from_be_bytes(*self.take(4)?.first_chunk()?).into()),
+            0xcb => Value::float(f64::from_bits(self.big_endian(8)?)),
+            wide @ 0xd0..=0xd3 => {
+                let bytes = 1 << (wide - 0xd0);
+                let unused_bits = 64 - 8 * bytes;
+                Some(Value::Integer((self.big_endian(bytes)? << unused_bits) as i64 >> unused_bits))
+            }
+            short @ 0xe0.. => Some(Value::Integer(i8::from_be_bytes([short]).into())),
+            _ => None,
+        }
     }
 
     pub(crate) fn binary(&mut self) -> Option<&'a [u8]> {
@@ -117,6 +138,28 @@ impl<'a> FastPathParser<'a> for MsgpackCursor<'a> {
             return Some(());
         }
         read(self)
+    }
+
+    fn value(&mut self, depth: u8) -> Option<Value<'a>> {
+        match self.peek()? {
+            0xa0..0xc0 | 0xd9..=0xdb => self.any_text().map(Value::Text),
+            NIL => self.take(1).map(|_| Value::Null),
+            FALSE | TRUE => self.boolean().map(Value::Boolean),
+            0..0x80 | 0xcc..=0xcf => self.number()?.try_into().ok().map(Value::Integer),
+            0x90..0xa0 | 0xdc | 0xdd => {
+                let (depth, mut items) = (depth.checked_sub(1)?, Vec::new());
+                self.array(|cursor| cursor.value(depth).map(|item| items.push(item)))?;
+                Some(Value::Array(items))
+            }
+            0x80..0x90 | 0xde | 0xdf => {
+                let (depth, mut fields) = (depth.checked_sub(1)?, Fields::default());
+                for _ in 0..self.size(0x80, 0x0f, [NIL, 0xde, 0xdf])? {
+                    fields.push(self.any_text()?, self.value(depth)?)?;
+                }
+                Some(Value::Object(fields))
+            }
+            _ => self.signed_number(),
+        }
     }
 
     fn finish(self) -> Option<()> {

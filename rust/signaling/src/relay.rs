@@ -9,9 +9,8 @@ use std::ops::Range;
 use crate::fast_path_parser::{Encoding, FastPathParser};
 use crate::json::JsonCursor;
 use crate::msgpack::MsgpackCursor;
-use crate::request::{JsonRpcEnvelopeFields, RequestId, number_up_to, set_once};
+use crate::request::{JsonRpcEnvelopeFields, RequestId, name, number_up_to, set_once};
 
-const MAX_NAME: usize = 128;
 const MAX_GENERATION: u64 = i32::MAX as u64;
 const MAX_CANDIDATES: usize = 32;
 const MAX_CANDIDATE: usize = 1024;
@@ -145,10 +144,6 @@ impl<'a> RelayRequestFields<'a> {
             content: RelayContent { encoding, method, transport, generation, end, payload },
         })
     }
-}
-
-fn name<'a>(cursor: &mut impl FastPathParser<'a>) -> Option<(&'a [u8], Range<usize>)> {
-    cursor.string().filter(|(name, _)| (1..=MAX_NAME).contains(&name.len()))
 }
 
 /// Validate a candidate: a text, or an RTCIceCandidateInit (webrtc-pc § 4.8.1.1). `protocol/methods/transport.py` handles the other forms

@@ -55,17 +55,7 @@ impl RelayContent {
             RelayMethod::Candidates => b"transportIce",
         };
         let mut head = MessageEncoder::new(self.encoding, 224 + from.len() + transport.len());
-        head.open(3);
-        head.key("jsonrpc");
-        head.text(b"2.0");
-        head.key("method");
-        head.text(event);
-        head.key("params");
-        head.open(7 + u8::from(self.end));
-        for (key, number) in [("epoch", at.epoch), ("seq", at.seq), ("prev", at.prev)] {
-            head.key(key);
-            head.number(number);
-        }
+        head.open_event(event, 4 + u8::from(self.end), at);
         head.key("from");
         head.text(from.as_bytes());
         head.key("transport");

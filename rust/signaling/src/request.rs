@@ -1,9 +1,12 @@
 //! Fast path for the common fields of all client requests (JSON-RPC 2.0 § 4).
 
+use std::ops::Range;
+
 use crate::fast_path_parser::FastPathParser;
 
 const MAX_ID_NUMBER: u64 = i64::MAX as u64;
 const MAX_ID_CHARACTERS: usize = 64;
+const MAX_NAME: usize = 128;
 
 /// Id of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +52,11 @@ fn request_id<'a>(cursor: &mut impl FastPathParser<'a>) -> Option<RequestId<'a>>
         return (text.len() <= MAX_ID_CHARACTERS).then_some(RequestId::Text(str::from_utf8(text).ok()?));
     }
     Some(RequestId::Number(number_up_to(cursor, MAX_ID_NUMBER)?))
+}
+
+/// Parse a name or id of printable ASCII. Return it with its range in the message.
+pub(crate) fn name<'a>(cursor: &mut impl FastPathParser<'a>) -> Option<(&'a [u8], Range<usize>)> {
+    cursor.string().filter(|(name, _)| (1..=MAX_NAME).contains(&name.len()))
 }
 
 pub(crate) fn number_up_to<'a>(cursor: &mut impl FastPathParser<'a>, limit: u64) -> Option<u64> {

@@ -8,6 +8,7 @@ import pytest
 
 from harness.nodes import ClusterClient, DelayedCluster, MediaCluster
 from harness.plane import SDP, Refusal
+from harness.relay_scenario import count_native_messages
 from harness.takeover import FAULTS, KNOWN, Takeover, drain
 from palaver.protocol.methods.media_control import MuteTarget
 from palaver.rooms.room import RoomLock
@@ -79,6 +80,27 @@ def test_retained_messages_survive_a_takeover(takeover: Takeover) -> None:
     alice.call("sendMessage", topic="chat", data=101, keep=True, id="101")  # whose reply was lost, say
     reply = takeover.cluster.connect_at(alice.node.name).join(token=takeover.cluster.token("carol"))
     assert [each["data"] for each in reply["messages"]] == [*range(2, 102)]
+
+
+@pytest.mark.parametrize("binary", [False, True], ids=["json", "msgpack"])
+@pytest.mark.parametrize("fault", KNOWN)
+def test_messages_of_the_fast_path_and_their_replies_survive_a_takeover(fault: str, binary: bool) -> None:
+    takeover = Takeover(fault, binary=binary)
+    sender, receiver, absent = takeover.away
+    absent.lose()
+    senders = [sender, sender, takeover.at_owner]
+    replies = [
+        client.call("sendMessage", topic="t", data=["ü", id], id=id) for client, id in zip(senders, "abc", strict=True)
+    ]
+    assert count_native_messages(takeover.room.log) == 3
+    sender, receiver, absent, at_owner = takeover.fail_and_resume()
+    assert [
+        sender.call("sendMessage", topic="t", data=0, id="b"),
+        at_owner.call("sendMessage", topic="t", data=0, id="c"),
+    ] == replies[1:]
+    sender.call("sendMessage", topic="t", data=["ü", "d"], id="d")
+    for client in (receiver, absent):
+        assert [event["data"] for event in client.take("message")] == [["ü", id] for id in "abcd"]
 
 
 def test_p2p_negotiation_generations_continue_after_a_takeover(takeover: Takeover) -> None:

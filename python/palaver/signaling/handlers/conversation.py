@@ -25,6 +25,7 @@ from palaver.protocol.webhooks import WebhookMessage
 from palaver.rooms.chat_rules import MESSAGES_PER_SECOND
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
+from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.administration import ModerationService, caller_as_moderator, participant_as_principal
@@ -36,7 +37,7 @@ from palaver.signaling.admission import (
     require_publishing,
 )
 from palaver.signaling.message import Message, apply_idempotently
-from palaver.signaling.router import HandlerMethod
+from palaver.signaling.router import AcceptedMessage, HandlerMethod
 
 
 @dataclass(eq=False, repr=False)
@@ -87,6 +88,32 @@ class ConversationHandler:
         if not params.lossy:
             self._observe(room, sender, event, size, to)
         return result
+
+    def accept_ordinary(self, session: SignalingSession, topic: str, id: str | None) -> AcceptedMessage | None:
+        """Accept a reliable message to everybody for the fast path, which has checked its data and the rate limits.
+
+        Return None, with nothing changed, if `send` or the path to it would do more than reply, log the event and deliver it.
+        """
+        room, sender = session.room, session.participant
+        if room is None or sender is None or self.sessions.turns.must_wait(room.id):
+            return None
+        grants, reported_topics = sender.grants, self.settings.events.messages
+        if sender.role == "observer" or sender.is_listed_for_chat or grants.hidden or not grants.can_publish_data:
+            return None
+        if room.chat_rules.mode == "moderators" or topic in reported_topics or "*" in reported_topics:
+            return None
+        if session.previous_ticket or session.has_foreign_seq:  # `confirm_ticket` is due
+            return None
+        if id is not None and id in sender.reply_cache.replies(SendMessageResult):
+            return None
+        if (recipients := room.dispatcher.begin_native_broadcast()) is None:
+            return None
+        at = int(self.wall() * 1000)
+        if id is None:
+            id = self.sessions.new_id("m")
+        else:
+            room.cache_reply(sender, SendMessageResult(id, at))
+        return sender.peer, sender.identity, id, at, recipients
 
     def delete(self, message: Message, params: DeleteMessages) -> Empty:
         room, actor = caller_as_moderator(message)

@@ -10,7 +10,7 @@ use pyo3::types::{PyBytes, PyDict};
 
 use crate::gossip::link_pipe::EncryptedLinkPipe;
 use crate::signaling::client_frames::{join, process_messages};
-use crate::signaling::fast_path::FastPath;
+use crate::signaling::fast_path::{Entry, FastPath};
 use crate::signaling::heartbeat_cache::HeartbeatReplyCache;
 use crate::signaling::outbox::{FrameSink, Outbox};
 use crate::signaling::relay_replication::apply_relays;
@@ -95,7 +95,7 @@ impl ClientTrafficLink {
         let Ok(path) = remote.getattr(intern!(py, "fast_path"))?.cast_into::<FastPath>() else {
             return Ok(false);
         };
-        let result = path.borrow_mut().process(py, message);
+        let result = path.borrow_mut().process(py, message, Entry::Direct);
         match result {
             Ok(result) => Ok(result != FastPathOutcome::SlowPath),
             Err(error) => remote.call_method1(intern!(py, "fail"), (error,)).map(|_| true),

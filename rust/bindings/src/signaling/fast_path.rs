@@ -1,10 +1,11 @@
-//! Fast path of a client at the room's owner: relay of SDP and ICE candidates, and answers to heartbeats.
+//! Fast path of a client at the room's owner: relay of SDP and ICE candidates, messages to the room, and answers to heartbeats.
 
 use std::cell::Cell;
+use std::sync::atomic::AtomicU64;
 
 use palaver_signaling::{
-    AcknowledgedPosition, BINARY, Encoding, EventPosition, FastPathOutcome, GlareRole, Heartbeat, PeerNegotiationState,
-    RelayMethod, RelayRequest, TEXT, is_plain, negotiation_key, process_frames, read_relay,
+    AcknowledgedPosition, BINARY, BucketStates, Encoding, EventPosition, FastPathOutcome, GlareRole, Heartbeat,
+    PeerNegotiationState, RelayMethod, RelayRequest, RoomMessage, TEXT, negotiation_key, process_frames, read_relay,
 };
 use pyo3::buffer::PyBuffer;
 use pyo3::gc::PyVisit;
@@ -19,9 +20,10 @@ use crate::signaling::offer_answer::OfferAnswer;
 use crate::signaling::outbox::FrameSink;
 use crate::signaling::rate_limit::{RateLimit, charge};
 use crate::signaling::room_event_listener::RoomEventListener;
+use crate::signaling::room_messages::{AcceptedMessage, ByteLimit, RoomMessageContext};
 
 /// Rate limit, and the index of its leaky-bucket state in the Python list of floats that each client, address and identity has.
-type IndexedLimit = (Py<RateLimit>, usize);
+pub(crate) type IndexedLimit = (Py<RateLimit>, usize);
 
 const SLOW_PATH: PyResult<FastPathOutcome> = Ok(FastPathOutcome::SlowPath);
 
@@ -41,6 +43,7 @@ pub(crate) struct FastPathContext {
     unless: Vec<Py<PyList>>,
     limits: Option<RelayLimits>,
     heartbeats: Option<HeartbeatContext>,
+    messages: Option<RoomMessageContext>,
     /// Whether heartbeats are answered even if they acknowledge events, or if the client's list of nodes is outdated.
     is_behind: bool,
 }
@@ -69,7 +72,7 @@ impl FastPathContext {
             Ok(seconds.get_item(name_of(seconds.py(), method))?.cast_into()?.unbind())
         };
         let seconds = [of(RelayMethod::Offer)?, of(RelayMethod::Answer)?, of(RelayMethod::Candidates)?];
-        Ok(Self { clock, calls, seconds, unless, limits: None, heartbeats: None, is_behind: false })
+        Ok(Self { clock, calls, seconds, unless, limits: None, heartbeats: None, messages: None, is_behind: false })
     }
 
     const fn set_behind(&mut self, is_behind: bool) {
@@ -95,6 +98,19 @@ impl FastPathContext {
         self.heartbeats = Some(HeartbeatContext { rate, wall, seconds, has_news });
     }
 
+    #[pyo3(signature = (*, rate, byte_rate, seconds, accept, turns))]
+    fn send_messages(
+        &mut self,
+        rate: IndexedLimit,
+        byte_rate: ByteLimit,
+        seconds: Py<Histogram>,
+        accept: Py<PyAny>,
+        turns: Py<PyAny>,
+    ) {
+        let uncharged = AtomicU64::new(0);
+        self.messages = Some(RoomMessageContext { rate, bytes: byte_rate, seconds, accept, turns, uncharged });
+    }
+
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.clock)?;
         visit.call(&self.calls)?;
@@ -103,6 +119,7 @@ impl FastPathContext {
             visit.call(seconds)?;
             visit.call(has_news)?;
         }
+        self.messages.iter().try_for_each(|messages| messages.traverse(&visit))?;
         self.seconds.iter().try_for_each(|histogram| visit.call(histogram))?;
         self.unless.iter().try_for_each(|list| visit.call(list))
     }
@@ -175,7 +192,23 @@ impl PeerRoutes {
     }
 }
 
-/// Fast path for one client, which relays SDP and candidates and answers heartbeats without running Python code.
+/// Way by which a client's message has reached the fast path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Entry {
+    /// From a socket or a link.
+    Direct,
+    /// From the message handler in Python, which charges the time to the turn budget itself.
+    Python,
+}
+
+/// Client request that has passed the check of its size.
+struct Admitted<'a> {
+    bytes: &'a [u8],
+    /// Bucket state for the size of a large request, which must be stored if the fast path handles the request.
+    size_due: Option<(BucketStates, usize)>,
+}
+
+/// Fast path for one client, which relays SDP and candidates, sends messages to the room, and answers heartbeats.
 #[pyclass(module = "palaver.core")]
 pub(crate) struct FastPath {
     shared: Py<FastPathContext>,
@@ -209,7 +242,7 @@ impl FastPath {
 
     #[pyo3(signature = (message, /))]
     fn pass_on(&mut self, message: &Bound<'_, PyBytes>) -> PyResult<bool> {
-        Ok(self.process(message.py(), message.as_bytes())? != FastPathOutcome::SlowPath)
+        Ok(self.process(message.py(), message.as_bytes(), Entry::Python)? != FastPathOutcome::SlowPath)
     }
 
     #[pyo3(signature = (buffer, size, max_payload, /))]
@@ -230,7 +263,8 @@ impl FastPath {
             unmasked.resize(unmasked.len().max(frame.size()), 0);
             let message = &mut unmasked[..frame.size()];
             frame.unmask(message);
-            if is_plain(opcode, message) { self.dispatch(py, &shared, message, &mut now) } else { SLOW_PATH }
+            let is_valid = opcode == BINARY || str::from_utf8(message).is_ok();
+            if is_valid { self.dispatch(py, &shared, message, Entry::Direct, &mut now) } else { SLOW_PATH }
         })?;
         UNMASKED.set(unmasked);
         Ok((processed.bytes, processed.messages, processed.payload))
@@ -255,11 +289,11 @@ impl FastPath {
 }
 
 impl FastPath {
-    pub(crate) fn process(&mut self, py: Python<'_>, message: &[u8]) -> PyResult<FastPathOutcome> {
+    pub(crate) fn process(&mut self, py: Python<'_>, message: &[u8], entry: Entry) -> PyResult<FastPathOutcome> {
         let shared = self.shared.clone_ref(py);
         let shared = shared.borrow(py);
         let mut now = shared.now(py)?;
-        self.dispatch(py, &shared, message, &mut now)
+        self.dispatch(py, &shared, message, entry, &mut now)
     }
 
     fn dispatch(
@@ -267,6 +301,7 @@ impl FastPath {
         py: Python<'_>,
         shared: &FastPathContext,
         message: &[u8],
+        entry: Entry,
         now: &mut f64,
     ) -> PyResult<FastPathOutcome> {
         let is_connected = self.sender.borrow(py).sink.as_ref().is_some_and(|sink| sink.is(&self.sink));
@@ -278,7 +313,59 @@ impl FastPath {
         {
             return self.answer_heartbeat(py, shared, heartbeats, &heartbeat, now);
         }
-        self.relay(py, shared, message, now)
+        let Some(limits) = &shared.limits else { return SLOW_PATH };
+        let Some(request) = self.admit_size(py, limits, message, *now)? else { return SLOW_PATH };
+        if let Some(relay) = read_relay(message, self.encoding, limits.sdp_bytes) {
+            return self.relay(py, shared, &limits.rates[relay.content.method as usize], &request, &relay, now);
+        }
+        let Some(context) = &shared.messages else { return SLOW_PATH };
+        let began = if entry == Entry::Direct { Some(context.work_clock(py)?) } else { None };
+        let outcome = self.send_message(py, shared, context, &request, now)?;
+        if let Some(began) = began.filter(|_| outcome != FastPathOutcome::SlowPath) {
+            context.charge_turn(self.sender.bind(py), began)?;
+        }
+        Ok(outcome)
+    }
+
+    /// Check the rate limit for the bytes of large requests, without charging it. The cost of such a request is its parsing.
+    fn admit_size<'a>(
+        &self,
+        py: Python<'_>,
+        limits: &RelayLimits,
+        bytes: &'a [u8],
+        now: f64,
+    ) -> PyResult<Option<Admitted<'a>>> {
+        if bytes.len() <= limits.large_bytes {
+            return Ok(Some(Admitted { bytes, size_due: None }));
+        }
+        let ((limit, index), size) = (&limits.large, u32::try_from(bytes.len()).unwrap_or(u32::MAX));
+        let due = limit.get().check(py, now, size, *index, &self.meters[self.meters.len() - 1..])?;
+        Ok(due.map(|due| Admitted { bytes, size_due: Some((due, *index)) }))
+    }
+
+    /// Send a message to all other participants, if the rate limits and `ConversationHandler.accept_ordinary` allow it.
+    fn send_message(
+        &self,
+        py: Python<'_>,
+        shared: &FastPathContext,
+        context: &RoomMessageContext,
+        request: &Admitted<'_>,
+        now: &mut f64,
+    ) -> PyResult<FastPathOutcome> {
+        let Some(message) = RoomMessage::read(request.bytes, self.encoding) else { return SLOW_PATH };
+        let ((limit, index), identity) = (&context.rate, self.meters[self.meters.len() - 1].bind(py));
+        let Some(due) = limit.get().check(py, *now, 1, *index, &self.meters)? else { return SLOW_PATH };
+        let Some(bytes_due) = context.bytes.check(identity, request.bytes.len(), *now)? else { return SLOW_PATH };
+        let accepted = context.accept.bind(py).call1((&self.sender, message.topic, message.id))?;
+        let Some(accepted) = accepted.extract::<Option<AcceptedMessage<'_>>>()? else { return SLOW_PATH };
+        request.charge(py, &due, *index, &self.meters)?;
+        context.bytes.charge(identity, bytes_due)?;
+
+        shared.count(py, intern!(py, "sendMessage"), &context.seconds, now)?;
+        let outcome = send_reply(self.sink.bind(py), message.reply(&accepted.stamp()?))?;
+        accepted.publish(&message, self.log.bind(py), self.sender.bind(py))?;
+        *now = shared.now(py)?;
+        Ok(outcome)
     }
 
     /// Answer a heartbeat, unless it acknowledges new events or otherwise needs the slow path. The checks run in the slow path's order.
@@ -323,23 +410,12 @@ impl FastPath {
         &mut self,
         py: Python<'_>,
         shared: &FastPathContext,
-        message: &[u8],
+        (limit, index): &IndexedLimit,
+        request: &Admitted<'_>,
+        relay: &RelayRequest<'_>,
         now: &mut f64,
     ) -> PyResult<FastPathOutcome> {
-        let Some(limits) = &shared.limits else { return SLOW_PATH };
-        // The cost of a large message is its parsing, so its size is charged first.
-        let (identity, (large, size_index)) = (&self.meters[self.meters.len() - 1..], &limits.large);
-        let size_due = if message.len() > limits.large_bytes {
-            let size = u32::try_from(message.len()).unwrap_or(u32::MAX);
-            let Some(due) = large.get().check(py, *now, size, *size_index, identity)? else {
-                return SLOW_PATH;
-            };
-            Some(due)
-        } else {
-            None
-        };
-        let Some(relay) = read_relay(message, self.encoding, limits.sdp_bytes) else { return SLOW_PATH };
-        let RelayRequest { to, content, .. } = &relay;
+        let (message, RelayRequest { to, content, .. }) = (request.bytes, relay);
         let Ok(transport) = str::from_utf8(&message[content.transport.clone()]) else { return SLOW_PATH };
         let Some(route) = self.routes.get(py, &self.peer, transport, to)? else { return SLOW_PATH };
 
@@ -352,12 +428,8 @@ impl FastPath {
         let OfferAnswer { exchange: before, has_early, is_guarded, .. } = *route.negotiation.borrow(py);
         let state = PeerNegotiationState { progress: before, has_early, is_guarded };
         let Some(exchange) = state.after(content.method, route.by, content.generation) else { return SLOW_PATH };
-        let (limit, index) = &limits.rates[content.method as usize];
         let Some(due) = limit.get().check(py, *now, 1, *index, &self.meters)? else { return SLOW_PATH };
-        charge(py, &due, *index, &self.meters)?;
-        if let Some(due) = size_due {
-            charge(py, &due, *size_index, identity)?;
-        }
+        request.charge(py, &due, *index, &self.meters)?;
         route.negotiation.borrow_mut(py).exchange = exchange;
         let changed = (before != exchange).then(|| (route.key.as_str(), exchange.to_bytes()));
 
@@ -380,6 +452,14 @@ impl FastPath {
 
         shared.count(py, name_of(py, content.method), &shared.seconds[content.method as usize], now)?;
         Ok(outcome)
+    }
+}
+
+impl Admitted<'_> {
+    /// Store the bucket states `due` of the request's rate limit at `index` of `meters`, and charge the size of a large request.
+    fn charge(&self, py: Python<'_>, due: &BucketStates, index: usize, meters: &[Py<PyList>]) -> PyResult<()> {
+        charge(py, due, index, meters)?;
+        self.size_due.map_or(Ok(()), |(due, index)| charge(py, &due, index, &meters[meters.len() - 1..]))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Python classes of the fast path, which handles frequent client messages (offers, answers, candidates, heartbeats) without Python code.
+//! Python classes of the fast path, which handles frequent client messages (offers, answers, candidates, heartbeats, room messages).
 //!
 //! Relaying a message takes 3 µs in total, so this code accesses connections, room logs and rate limiters directly: Python calls would cost
 //! more than the relay. The parsers and rules are in the crate `palaver-signaling`.
@@ -17,5 +17,6 @@ pub(crate) mod rate_limit;
 pub(crate) mod relay_replication;
 pub(crate) mod request_tracker;
 pub(crate) mod room_event_listener;
+pub(crate) mod room_messages;
 pub(crate) mod socket_reader;
 pub(crate) mod stall_detector;

@@ -50,7 +50,6 @@ impl RoomEventListener {
 #[pyfunction]
 #[pyo3(signature = (listeners, but, seq, frame, droppable, frame_after=None, /))]
 pub(crate) fn broadcast_event<'py>(
-    py: Python<'py>,
     listeners: Vec<Bound<'py, RoomEventListener>>,
     but: Option<&Bound<'py, RoomEventListener>>,
     seq: u64,
@@ -58,25 +57,40 @@ pub(crate) fn broadcast_event<'py>(
     droppable: bool,
     frame_after: Option<&Bound<'py, PyAny>>,
 ) -> PyResult<Vec<Bound<'py, RoomEventListener>>> {
+    broadcast(&listeners, but, seq, droppable, frame_after.is_some(), |binary, last| {
+        let frame = match frame_after {
+            Some(make) if last + 1 != seq => make.call1((binary, last)),
+            _ => frame.call1((binary,)),
+        };
+        Ok(frame?.cast_into()?)
+    })
+}
+
+/// Do what [`broadcast_event`] does, with the frames from `make_frame(binary, last event)`. A listener whose last event is not the
+/// preceding one gets a frame only if `may_skip` is set.
+pub(crate) fn broadcast<'py>(
+    listeners: &[Bound<'py, RoomEventListener>],
+    but: Option<&Bound<'py, RoomEventListener>>,
+    seq: u64,
+    droppable: bool,
+    may_skip: bool,
+    mut make_frame: impl FnMut(bool, u64) -> PyResult<Bound<'py, PyBytes>>,
+) -> PyResult<Vec<Bound<'py, RoomEventListener>>> {
     let (mut frames, mut slow_path) = (BroadcastFrameCache::default(), Vec::new());
     for listener in listeners {
-        if but.is_some_and(|but| but.is(&listener)) {
+        if but.is_some_and(|but| but.is(listener)) {
             continue;
         }
         let state = listener.borrow();
-        let (last, sink) = (state.last_seq, state.open_sink(py));
+        let (last, sink) = (state.last_seq, state.open_sink(listener.py()));
         drop(state);
-        let is_next = last + 1 == seq;
-        let Some(sink) = sink.filter(|_| is_next || (last < seq && frame_after.is_some())) else {
-            slow_path.push(listener);
+        let Some(sink) = sink.filter(|_| last + 1 == seq || (last < seq && may_skip)) else {
+            slow_path.push(listener.clone());
             continue;
         };
         let sink = FrameSink::of(&sink);
         let binary = sink.binary()?;
-        let frame = frames.get_or_create((binary, last), || match frame_after {
-            Some(make) if !is_next => make.call1((binary, last)),
-            _ => frame.call1((binary,)),
-        })?;
+        let frame = frames.get_or_create((binary, last), || make_frame(binary, last))?;
         if sink.send_frame(frame, droppable)? || !droppable {
             listener.borrow_mut().last_seq = seq; // a dropped event leaves no gap, because the next one refers to the event before it
         }
@@ -100,12 +114,12 @@ impl<'py> BroadcastFrameCache<'py> {
     fn get_or_create(
         &mut self,
         key: FrameKey,
-        make: impl FnOnce() -> PyResult<Bound<'py, PyAny>>,
+        make: impl FnOnce() -> PyResult<Bound<'py, PyBytes>>,
     ) -> PyResult<&Bound<'py, PyBytes>> {
         if self.newest.as_ref().is_none_or(|(known, _)| *known != key) {
             let frame = match self.all.entry(key) {
                 Entry::Occupied(entry) => entry.get().clone(),
-                Entry::Vacant(entry) => entry.insert(make()?.cast_into::<PyBytes>()?).clone(),
+                Entry::Vacant(entry) => entry.insert(make()?).clone(),
             };
             self.newest = Some((key, frame));
         }
