@@ -15,6 +15,7 @@ from harness.node import RunningNode, running_node
 from harness.waiting import wait_until
 from palaver.doors import websocket
 from palaver.doors.client import InProcessClient
+from palaver.doors.livekit.publications import TRANSPORT
 from palaver.rtc.patterns import TestPicture, TestTone
 
 pytestmark = [needs_go, pytest.mark.timeout(900)]  # the first run downloads and compiles the SDK
@@ -56,11 +57,37 @@ async def test_livekit_go_sdk_receives_audio_published_after_it_joins(node: Runn
         await gus.receives("nora", "video", "audio")
 
 
+async def test_livekit_go_sdk_receives_another_codec_in_a_section_that_was_unused_for_two_offers(
+    node: RunningNode, program: list[Path]
+) -> None:
+    async with (
+        ours(node, "otto") as otto,
+        python_client() as lena,
+        process_client(program, has_two_connections=True) as gus,
+    ):
+        await otto.publish(TestPicture(160, 90, fps=5), source="camera")
+        await join(gus, node, "gus")
+        await gus.receives("otto", "video")  # in the only section that lists all codecs
+        await join(lena, node, "lena")
+        for codec in ("VP8", "H264"):
+            await lena.run("publish", codec)
+            subscribed = f"subscribed lena video video/{codec}"
+            await gus.until(lambda state, subscribed=subscribed: subscribed in state["log"], subscribed)
+            await gus.receives("lena", "video", "audio")
+            for source, kind in ("camera", "video"), ("microphone", "audio"):
+                await lena.run("unpublish", source)
+                await gus.until(lambda state, kind=kind: f"ended lena {kind}" in state["log"], f"has lost the {kind}")
+
+
 async def test_livekit_go_sdk_keeps_receiving_a_track_after_a_resume(node: RunningNode, gus: LiveKitClient) -> None:
     async with ours(node, "otto") as otto:
         await otto.publish(TestTone(), source="microphone")
         await join(gus, node, "gus")
         await gus.receives("otto", "audio")
+        # The SDK cannot resume while its first offer has no answer.
+        participants = node.node.plane.sessions.rooms[ROOM].participants.values()
+        own = next(participant for participant in participants if participant.identity == "gus")
+        await wait_until(lambda: TRANSPORT in own.transports and own.transports[TRANSPORT].state == "connected")
         await gus.run("resume")
         await gus.until(lambda state: "reconnected" in state["log"], "resumed")
         await gus.receives("otto", "audio")

@@ -9,12 +9,15 @@ from pathlib import Path
 
 import pytest
 
+from harness.livekit.raw_client import joined, receive
 from harness.node import running_node
 from harness.scripted_calls import LiveKitCaller, ScriptedCall, scripted_call
 from harness.silent_publishers import silent_publishers
 from harness.spanning_rooms import ROOM, room_in_regions
 from harness.suites import for_release
 from harness.waiting import wait_until
+from palaver.doors.livekit.media_sections import parse_sdp
+from palaver.sdp.codecs import codec_names
 
 NODE = {"doors": {"livekit": True}, "media": {"engine": "native"}}
 both_modes = pytest.mark.parametrize("has_subscriber", [False, True], ids=["one connection", "two connections"])
@@ -139,3 +142,16 @@ async def test_tracks_that_arrive_together_share_one_negotiation(
             for caller, other in call.callers, reversed(call.callers):
                 await caller.wait_for_tracks(all_sids(1) | other.published)
             assert call.offers == before + 2
+
+
+async def test_offer_for_the_go_sdk_lists_all_codecs_once_and_one_update_has_microphone_and_camera() -> None:
+    async with running_node(**NODE) as node, scripted_call(node.url, ROOM) as call:
+        await call.fill(LiveKitCaller, 2)
+        async with joined(node, node.token("gus", room=ROOM), "/rtc?sdk=go") as gus:
+            offer = parse_sdp((await receive(gus, "offer")).offer.sdp)
+            first, second = ({*codec_names(s.capabilities).values()} for s in offer.media if s.kind == "video")
+            assert first > {"VP8", "H264", "AV1"} and second == {"VP8", "rtx"}
+
+            await call.add(LiveKitCaller)
+            update = await receive(gus, "update", lambda message: bool(message.update.participants[0].tracks))
+            assert len(update.update.participants[0].tracks) == 2

@@ -101,7 +101,7 @@ def test_sdp_answer_for_livekit_has_track_ids_in_msid_and_deactivates_unused_med
 def test_sdp_for_livekit_clients_has_the_msid_line_before_the_ssrc_lines() -> None:
     ssrcs = ("a=ssrc-group:FID 1 2", "a=ssrc:1 cname:c", "a=ssrc:2 cname:c")
     named = name_tracks(sdp(section("video", "0", "sendonly", *ssrcs)), {"0": SubscribedTrack("p1", "cam", "camera")})
-    assert named.media[0].lines == ("a=mid:0", "a=sendonly", "a=msid:PA_p1|camera TR_cam", *ssrcs)
+    assert named.media[0].lines == ("a=mid:0", "a=msid:PA_p1|camera TR_cam", *ssrcs, "a=sendonly")
 
 
 def test_sendrecv_media_section_of_a_livekit_offer_counts_as_receiving() -> None:
@@ -161,7 +161,7 @@ def test_each_room_event_becomes_a_livekit_participant_update_with_a_higher_vers
         (events.ProducerClosed("mic", "p1"), {"TR_cam": False}),
         (events.PeerLeft("p1", "replaced", identity="otto", media_loss="node"), {}),
     ):
-        participant = updated([*view.apply(event)])
+        participant = updated([*view.apply(event)] or [view.announce_new_tracks()])
         assert {track.sid: track.muted for track in participant.tracks} == tracks
         versions.append(participant.version)
     assert participant.state == ParticipantInfo.DISCONNECTED
@@ -182,7 +182,8 @@ def test_livekit_track_info_has_the_size_and_simulcast_layers_of_a_video(
     view: RoomView, heights: tuple[int, ...], layers: dict[str, int]
 ) -> None:
     sizes = [Resolution(2 * height, height) for height in heights]
-    track = updated([*view.apply(events.ProducerAdded("cam", "p1", "video", "camera", False, sizes=sizes))]).tracks[1]
+    assert not [*view.apply(events.ProducerAdded("cam", "p1", "video", "camera", False, sizes=sizes))]
+    track = updated([view.announce_new_tracks()]).tracks[1]
     assert {VideoQuality.Name(layer.quality): layer.height for layer in track.layers} == layers
     assert (track.height, track.simulcast) == (max(heights, default=0), len(heights) > 1)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final, NamedTuple
@@ -12,12 +13,21 @@ from palaver.doors.livekit.ids import participant_sid, producer_of, track_sid
 from palaver.doors.livekit.track import CODECS, RIDS
 from palaver.sdp.codecs import add_parameter, codec_names, prefer_codec, without_codecs
 from palaver.sdp.simulcast import SENT_RIDS
-from palaver.sdp.text import MAX_NATIVE_SECTIONS, ParsedMediaSection, ParsedSdp, SdpError, split_lines
+from palaver.sdp.text import (
+    MAX_NATIVE_SECTIONS,
+    Capabilities,
+    ParsedMediaSection,
+    ParsedSdp,
+    SdpError,
+    cached_by_capabilities,
+    split_lines,
+)
 
 _SENDING: Final = ("sendonly", "sendrecv")
 _RECEIVING: Final = ("recvonly", "sendrecv")
 _LAYERS: Final = {prefix + rid: index for index, rid in enumerate(RIDS) for prefix in ("", "~")}
 """Position by size of each of LiveKit's rids, also if the layer is paused."""
+_MSID_LINES: Final = re.compile(r"\r\na=(?:ssrc:\d+ )?msid:[^\r]*")
 
 
 class PublishedTrack(NamedTuple):
@@ -46,6 +56,8 @@ class SubscribedTrack(NamedTuple):
     sync_group: str = ""
     """Name shared by the tracks of a participant that browsers must play in sync, or an empty string."""
     is_stereo: bool = False
+    codecs: tuple[str, ...] = ()
+    """Codec and backup codec that the publisher has declared."""
 
     @property
     def sid(self) -> str:
@@ -127,14 +139,16 @@ def sent_tracks(offer: ParsedSdp) -> dict[str, PublishedTrack]:
     }
 
 
-def common_codecs(offer: ParsedSdp, answer: ParsedSdp) -> dict[str, list[str]]:
-    """Return the names of the codecs that each sending section of an offer has in common with the answer, by mid.
+def common_codecs(offer: ParsedSdp, answer: ParsedSdp, mids: Collection[str]) -> dict[str, list[str]]:
+    """Return the names of the codecs that the sending sections `mids` of an offer have in common with the answer, by mid.
 
     The names are in the order of the offer, in which SDKs put the codec that the application has chosen first.
     """
+    if not mids:
+        return {}
     answered, common = dict(_track_sections(answer)), {}
     for mid, section in _track_sections(offer, _SENDING):
-        if mid in answered:
+        if mid in mids and mid in answered:
             names = codec_names(answered[mid].capabilities)
             common[mid] = [*dict.fromkeys(names[type] for type in codec_names(section.capabilities) if type in names)]
     return common
@@ -145,13 +159,16 @@ def request_formats(answer: ParsedSdp, formats: Mapping[str, SendingFormat]) -> 
     changed = {}
     for mid, section in _track_sections(answer):
         if format := formats.get(mid):
-            capabilities = prefer_codec(section.capabilities, format.codec)
-            if format.is_redundant:
-                capabilities = prefer_codec(capabilities, "red")
-            if format.is_stereo:
-                capabilities = add_parameter(capabilities, "opus", "stereo=1")
-            changed[mid] = replace(section, capabilities=capabilities)
+            changed[mid] = replace(section, capabilities=_with_format(section.capabilities, format))
     return _with_sections(answer, changed)
+
+
+@cached_by_capabilities
+def _with_format(capabilities: Capabilities, format: SendingFormat) -> Capabilities:
+    capabilities = prefer_codec(capabilities, format.codec)
+    if format.is_redundant:
+        capabilities = prefer_codec(capabilities, "red")
+    return add_parameter(capabilities, "opus", "stereo=1") if format.is_stereo else capabilities
 
 
 def remove_codecs(answer: ParsedSdp, mids: Collection[str], codecs: Collection[str]) -> ParsedSdp:
@@ -197,21 +214,63 @@ def name_tracks(sdp: ParsedSdp, tracks: Mapping[str, SubscribedTrack]) -> Parsed
 
 
 def _name_track(section: ParsedMediaSection, track: SubscribedTrack | None) -> ParsedMediaSection:
-    lines, sources = [], []
-    for line in split_lines(section.body):
-        if not line.startswith("a=ssrc"):
-            if not line.startswith("a=msid:"):
-                lines.append(line)
-        elif " msid:" not in line:
-            sources.append(line)
+    body = _MSID_LINES.sub("", section.body)
     if track is None:
         direction = "inactive" if section.stated_direction == "sendonly" else "recvonly"
-        return section.with_body([*lines, *sources]).with_direction(direction)
+        body = body.replace(f"\na={section.stated_direction}", f"\na={direction}")
+        return replace(section, body=body, stated_direction=direction)
     # Pion reads attributes in order, and gives each SSRC the ids of the preceding `a=msid` line.
-    section = section.with_body([*lines, f"a=msid:{track.stream} {track.sid}", *sources])
+    before, source, after = body.partition("\r\na=ssrc")
+    section = replace(section, body=f"{before}\r\na=msid:{track.stream} {track.sid}{source}{after}")
     if track.is_stereo:
         return replace(section, capabilities=add_parameter(section.capabilities, "opus", "sprop-stereo=1"))
     return section
+
+
+def narrow_codecs(offer: ParsedSdp, tracks: Mapping[str, SubscribedTrack]) -> ParsedSdp:
+    """Return the node's offer in which only the first section of each kind lists all codecs. Pass its answer to `widen_codecs`.
+
+    Each other section keeps the default codec and the codecs of its track.
+    """
+    kinds: set[str] = set()
+    changed = {}
+    for mid, section in _track_sections(offer):
+        if section.kind in kinds:
+            codecs = tracks[mid].codecs if mid in tracks else ()
+            changed[mid] = replace(section, capabilities=_only_codecs(section.capabilities, codecs))
+        kinds.add(section.kind)
+    return _with_sections(offer, changed)
+
+
+@cached_by_capabilities
+def _only_codecs(capabilities: Capabilities, codecs: tuple[str, ...]) -> Capabilities:
+    default = CODECS["video" if capabilities.kind == "video" else "audio"][0]
+    others = {*codec_names(capabilities).values()} - {default, *codecs, "rtx"}
+    narrowed = without_codecs(capabilities, others)
+    return narrowed if narrowed.format_list else capabilities
+
+
+def widen_codecs(answer: ParsedSdp) -> ParsedSdp:
+    """Return the answer to an offer of `narrow_codecs`, with the codecs of the first section of each kind in all of that kind.
+
+    The media node can then use any section for any track. Unusually long lists are not repeated, which bounds the result.
+    """
+    first: dict[str, Capabilities] = {}
+    changed = {}
+    for mid, section in _track_sections(answer):
+        if (capabilities := first.setdefault(section.kind, section.capabilities)).is_cached:
+            changed[mid] = replace(section, capabilities=capabilities)
+    return _with_sections(answer, changed)
+
+
+def park_sections(offer: ParsedSdp, count: int) -> ParsedSdp:
+    """Return the node's offer in which the inactive sections among the first `count` are `recvonly`.
+
+    Pion ends a track for either direction, and answers both with `inactive`. But a section that is inactive in two offers in a
+    row never receives again. A new section must stay inactive, because Pion would prepare it for sending.
+    """
+    inactive = _track_sections(offer.with_media(offer.media[:count]), ("inactive",))
+    return _with_sections(offer, {mid: section.with_direction("recvonly") for mid, section in inactive})
 
 
 def reactivate_sections(answer: ParsedSdp) -> ParsedSdp:

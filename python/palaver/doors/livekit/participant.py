@@ -163,6 +163,8 @@ class LiveKitParticipant(ClientEventListener):
         """Resume state last sent to the client inside a refreshed token, so that a new token is only sent after a change."""
         self._generation = 0
         """Counter of the client's SDP offers, sent as `generation` in `sdpOffer` so that the node can reject outdated offers."""
+        self._is_active = False
+        """Whether the client has been told that it is active, which follows the connection of its first transport."""
         self._has_moved = False
         """Whether the client has been sent to another room."""
         self._known_tracks: set[str] | None = None
@@ -229,6 +231,8 @@ class LiveKitParticipant(ClientEventListener):
         self._auto_subscribe_data = request.connection_settings.auto_subscribe_data_track
         self._syncs_tracks = request.client_info.browser.lower() != "firefox"
         self._client_info = request.client_info
+        if self._subscriber is not None:
+            self._subscriber.is_pion = request.client_info.sdk == ClientInfo.GO
         self._is_adaptive = request.connection_settings.adaptive_stream
         has_settings = request.HasField("connection_settings")
         self._auto_subscribe = request.connection_settings.auto_subscribe or not has_settings
@@ -447,6 +451,10 @@ class LiveKitParticipant(ClientEventListener):
             return
         if isinstance(event, events.PeerUpdated) and event.peer == self._view.own_peer:
             self._update_profile(event.name, event.attributes, is_own_change=event.by == event.peer)
+        if not isinstance(event, events.ProducerAdded):
+            self._send_new_tracks()
+        elif not self._view.has_new_tracks:
+            asyncio.get_running_loop().call_soon(self._send_new_tracks)  # before the task that subscribes to them
         for message in self._view.apply(event):
             self._socket.send(message, droppable=isinstance(event, DROPPABLE))
         self.publications.on_event(event)
@@ -476,11 +484,16 @@ class LiveKitParticipant(ClientEventListener):
             case events.YouToken(token=str() as token):
                 self._token, self._sent_resume_state = token, None
                 self.refresh_token()
-            case events.TransportState(state="connected"):
+            case events.TransportState(state="connected") if not self._is_active:
+                self._is_active = True
                 self._socket.send(self._view.own_update())
             case events.TransportState() if _is_failure(event):
                 # A leaving client closes its peer connections before it sends `leave`, and must not be asked to rejoin.
                 self._socket.call_later(LEAVE_SECONDS, self._request_rejoin)
+
+    def _send_new_tracks(self) -> None:
+        if self.view.has_new_tracks:
+            self._socket.send(self.view.announce_new_tracks())
 
     def _send_counts(self) -> None:
         self._recount = None
@@ -592,7 +605,7 @@ class LiveKitParticipant(ClientEventListener):
         if self._subscriber is None:
             await self.subscriptions.wait()
         self._generation += 1
-        self._count_sdp(offer.sdp)
+        self._count_sdp(offer.sdp, offer.sdp)
         request = SdpOffer(TRANSPORT, "send", offer.sdp if in_order is offered else in_order.text, self._generation)
         answer = await self.client.call("sdpOffer", request, SdpOfferResult)
         sdp = await self.publications.publish(offered, parse_sdp(answer.sdp))
@@ -609,10 +622,10 @@ class LiveKitParticipant(ClientEventListener):
             self.refresh_token()
         self._continue_negotiation()
 
-    def _count_sdp(self, sdp: str) -> None:
+    def _count_sdp(self, received: str, forwarded: str) -> None:
         """Account for an SDP that is about to go to the room's owner, which charges its bytes to the rate limit again."""
-        self._refund_bytes(len(sdp))
-        self._pacer.record(len(sdp), asyncio.get_running_loop().time())
+        self._refund_bytes(len(received))
+        self._pacer.record(len(forwarded), asyncio.get_running_loop().time())
 
     # --- receiving ---
 
@@ -627,7 +640,9 @@ class LiveKitParticipant(ClientEventListener):
             if track := self.view.tracks.get(id):
                 is_first = self._first_producers.setdefault(mid, id) == id
                 sync_group = track.sync_group if is_first and self._syncs_tracks else ""
-                tracks[mid] = SubscribedTrack(track.peer, id, sync_group, track.is_stereo)
+                tracks[mid] = SubscribedTrack(
+                    track.peer, id, sync_group, track.is_stereo, (track.codec, track.backup_codec)
+                )
         return tracks
 
     async def _accept_answer(self, answer: rtc.SessionDescription) -> None:

@@ -118,7 +118,7 @@ class Publications:
         self._sent: Mapping[str, PublishedTrack] = {}
         """Tracks in the client's last SDP offer on this connection, by mid. Used to detect reused sections."""
         self._codecs: Mapping[str, list[str]] = {}
-        """Negotiated codecs of each section in `_sent`, in the client's order of preference."""
+        """Negotiated codecs of each section in `_sent` that is new or unannounced, in the client's order of preference."""
         self._unannounced: set[str] = set()
         """Mids of the sections in `_sent` whose `add_track` has not arrived. Swift and Android send both concurrently."""
         self._permission: rtc.SubscriptionPermission | None = None
@@ -278,8 +278,9 @@ class Publications:
             mid for mid in sent.keys() - in_use if mid in self._unannounced or previous.get(mid) != sent[mid]
         }
         answer = remove_codecs(answer, sent.keys(), self.broken_encoders)
-        self._sent, self._codecs = sent, common_codecs(offer, answer)
+        self._sent = sent
         announced = self._pop_announcements()
+        self._codecs = common_codecs(offer, answer, self._unannounced | announced.keys())
         self._unannounced -= announced.keys()
         kept = {None, *continued - announced.keys()}
         for track in own:

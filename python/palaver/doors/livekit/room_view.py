@@ -102,6 +102,8 @@ class RoomView:
         self.recount()
         self.last_version = first_version - 1
         self._speakers: list[str] = []
+        self._new_publishers: tuple[str, ...] = ()
+        """Peers with audio or video tracks that the client has not been told of."""
 
     def tracks_of(self, peer: str) -> list[Track]:
         return [track for track in self.tracks.values() if track.peer == peer]
@@ -171,6 +173,15 @@ class RoomView:
         """Return a LiveKit participant update with the current state of the participants `peers`, except those who have left."""
         return _update(self._describe_all(peers))
 
+    @property
+    def has_new_tracks(self) -> bool:
+        return bool(self._new_publishers)
+
+    def announce_new_tracks(self) -> SignalResponse:
+        """Return one update for all audio and video that was added since the last call, such as a microphone and a camera."""
+        peers, self._new_publishers = self._new_publishers, ()
+        return self.update(peers)
+
     def own_update(self) -> SignalResponse:
         return self.update([self.own_peer])
 
@@ -217,7 +228,7 @@ class RoomView:
             yield self._update_speakers(speakers)
 
     def apply(self, event: events.Event) -> Iterator[SignalResponse]:
-        """Apply an event, and yield the messages for the client."""
+        """Apply an event, and yield the messages for the client. New audio and video wait for `announce_new_tracks`."""
         match event:
             case events.PeerJoined():
                 self.participants[event.peer] = PeerInfo(
@@ -246,7 +257,7 @@ class RoomView:
                 yield self.remove_participant(event)
             case events.ProducerAdded() if event.kind != "data":
                 self.tracks[event.id] = Track.of(event)
-                yield self.update([event.peer])
+                self._new_publishers += (event.peer,)
             case events.ProducerAdded() if (info := describe_data_track(event)) is not None:
                 self.data_tracks.setdefault(event.peer, {})[event.id] = info
                 yield self.update([event.peer])

@@ -12,7 +12,15 @@ from typing import Final
 from livekit.protocol.rtc import SessionDescription, SignalResponse
 
 from palaver.doors.client import InProcessClient, RequestRefused
-from palaver.doors.livekit.media_sections import SubscribedTrack, name_tracks, parse_sdp, reactivate_sections
+from palaver.doors.livekit.media_sections import (
+    SubscribedTrack,
+    name_tracks,
+    narrow_codecs,
+    park_sections,
+    parse_sdp,
+    reactivate_sections,
+    widen_codecs,
+)
 from palaver.doors.livekit.section_map import SectionCapacity, SubscriberSectionMap
 from palaver.protocol.methods.session import Empty
 from palaver.protocol.methods.transport import RequestOffer, RequestOfferResult, SdpAnswer
@@ -40,12 +48,17 @@ class SubscriberConnection:
     tracks_of: Callable[[Mapping[str, str]], dict[str, SubscribedTrack]]
     """Function that maps producers by mid to tracks by mid, and skips closed producers."""
     send: Callable[[SignalResponse], None]
-    on_answer: Callable[[str], None]
-    """Function that is called with the SDP of each answer that goes to the media node."""
+    on_answer: Callable[[str, str], None]
+    """Function that is called with the SDP of each answer, as the client has sent it and as it goes to the media node."""
 
     def __post_init__(self) -> None:
         self.restart: Restart | None = None
         """Kind of restart that the next offer performs, such as "ice", or None for no restart."""
+        self.is_pion = False
+        """Whether the client is built on Pion, like the Go SDK. Pion accepts a codec of any section in all sections, and its time
+        for an offer grows with the square of the formats in each section, so offers do not repeat the list."""
+        self._known_sections = 0
+        """Number of media sections in the last offer."""
         self._negotiation: asyncio.Task[None] | None = None
         self._pending_generation: int | None = None
         """Serial number (`generation`) of the node's unanswered SDP offer, or None. Not all clients repeat it in their answer."""
@@ -75,8 +88,9 @@ class SubscriberConnection:
         if self._pending_generation is None:
             return
         generation, self._pending_generation = self._pending_generation, None
-        sdp = reactivate_sections(parse_sdp(answer.sdp)).text
-        self.on_answer(sdp)
+        active = reactivate_sections(parse_sdp(answer.sdp))
+        sdp = (widen_codecs(active) if self.is_pion else active).text
+        self.on_answer(answer.sdp, sdp)
         await self.client.call("sdpAnswer", SdpAnswer(SUBSCRIBER, sdp, generation), Empty)
 
     def close(self) -> None:
@@ -93,9 +107,14 @@ class SubscriberConnection:
         sdp = parse_sdp(offer.sdp)
         self.capacity.measure(sdp, Counter(section.kind for section in sdp.media), offer.max_sections)
         tracks = self.tracks_of(self.sections.negotiate(offer.consumers))
+        sdp = name_tracks(sdp, tracks)
+        if self.is_pion:
+            # A resumed client knows the sections of its earlier signaling connection.
+            sdp = park_sections(narrow_codecs(sdp, tracks), len(sdp.media) if restart else self._known_sections)
+        self._known_sections = len(sdp.media)
         description = SessionDescription(
             type="offer",
-            sdp=name_tracks(sdp, tracks).text,
+            sdp=sdp.text,
             id=offer.generation,
             mid_to_track_id={mid: track.sid for mid, track in tracks.items()},
         )

@@ -101,7 +101,8 @@ class Subscriptions:
 
     async def wait(self) -> None:
         """Wait until the client's consumers are reconciled with its subscriptions. Start an `update` if none has run yet."""
-        await asyncio.wait([self._task or self.update()])
+        if not (task := self._task or self.update()).done():
+            await asyncio.wait([task])
 
     def close(self) -> None:
         if self._task is not None:
