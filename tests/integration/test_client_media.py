@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from aioice import ice
 from aiortc.mediastreams import MediaStreamError
 from av import VideoFrame
 
@@ -13,6 +15,7 @@ from harness.media import LOOPBACK, Sink
 from harness.media_room import room_with_clients, subscribe_and_wait, wait_for_producer
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Event, MediaEnded, RequestRefused, RequestTimeout, connect
+from palaver.rtc import workarounds
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
 
 
@@ -38,6 +41,17 @@ async def test_python_clients_send_video_and_audio_through_the_media_node() -> N
         assert voice.frames >= sound.frames
         assert read_number(picture.last) <= camera.frames
         assert [bob.room.producers[p.id].source for p in (camera, voice)] == ["camera", "microphone"]
+
+
+async def test_python_clients_start_dtls_without_waiting_for_the_pacing_of_ice_checks(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    frozen = SimpleNamespace(**vars(asyncio) | {"sleep": lambda seconds: asyncio.Event().wait()})
+    monkeypatch.setattr(ice, "asyncio", frozen)
+    monkeypatch.setattr(workarounds, "CHECK_INTERVAL_SECONDS", 3600)
+    monkeypatch.setattr(workarounds, "CANDIDATE_POLL_SECONDS", 3600)
+    async with room_with_clients("alice", "bob") as (_, (alice, bob)):
+        await subscribe_and_wait(bob, await alice.publish(TestTone()))
 
 
 async def test_two_clients_receive_each_others_video() -> None:

@@ -6,6 +6,7 @@ import raises StartError if aiortc lacks one of the names, which are not part of
 
 from __future__ import annotations
 
+import asyncio
 import math
 import re
 from collections.abc import Container
@@ -16,6 +17,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import aiortc
+from aioice.ice import CandidatePair, Connection
 from aiortc import RTCRtpCodecParameters, rtcdtlstransport, rtcicetransport, rtcpeerconnection, rtcrtpreceiver, rtp
 from aiortc.codecs import CODECS, HEADER_EXTENSIONS, get_decoder
 from aiortc.codecs.base import Decoder
@@ -41,6 +43,29 @@ MAX_KNOWN_SOURCES = 1024
 
 CACHED_LEVELS = 256
 """Size of the cache of audio levels (RFC 6464), in frames. Enough for the encoder queues of about twenty speakers."""
+
+CHECK_INTERVAL_SECONDS = 0.005
+"""Time between the connectivity checks of two candidate pairs, in seconds. The shortest that RFC 8445 § 14.2 allows."""
+CANDIDATE_POLL_SECONDS = 0.02
+"""Interval at which ICE looks for new candidate pairs after it has checked all known ones, in seconds."""
+
+
+class _PromptIceConnection(Connection):
+    """ICE agent whose `connect` returns as soon as a candidate pair is nominated, so that DTLS starts at once.
+
+    aioice sleeps for 20 ms after it starts a check, and notices a success only then. Each unreachable pair of higher priority
+    adds as much, and a host with bridges or a VPN has many. Here, a timer paces the checks while `connect` awaits their result.
+    """
+
+    def _check_periodic(self) -> bool:
+        is_running = super()._check_periodic()
+        if not (is_running and self._check_list):
+            return is_running  # `connect` would take an empty check list for a failure
+        unchecked = CandidatePair.State.WAITING, CandidatePair.State.FROZEN
+        has_unchecked = any(pair.state in unchecked for pair in self._check_list)
+        seconds = CHECK_INTERVAL_SECONDS if has_unchecked else CANDIDATE_POLL_SECONDS
+        asyncio.get_running_loop().call_later(seconds, self._check_periodic)
+        return False
 
 
 class _MidRtpRouter(RtpRouter):
@@ -150,7 +175,9 @@ require_release(aiortc.__version__)
 _require_name(ESTIMATOR_ATTRIBUTE, rtcrtpreceiver.RTCRtpReceiver.__init__.__code__.co_names)
 for _method in ("register_receiver", "route_rtp", "route_rtcp"):
     _require_name(_method, dir(RtpRouter))
+_require_name("_check_periodic", dir(Connection))
 _replace(rtcdtlstransport, "RtpRouter", _MidRtpRouter)
+_replace(rtcicetransport, "Connection", _PromptIceConnection)
 _replace(rtcicetransport, "parse_stun_turn_uri", _parse_ice_url)
 _replace(rtcrtpreceiver, "get_decoder", _create_decoder)
 _replace(rtcrtpreceiver, "depayload", depayload)
