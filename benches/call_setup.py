@@ -85,7 +85,8 @@ class MeasuredNode(NamedTuple):
     def caller(self, protocol: str) -> CallerFactory:
         """Return the scripted client of a protocol. Palaver's client behaves like that of the node's release."""
         if protocol == "palaver":
-            return partial(PalaverCaller, gathers=self.version != "0.3.0")
+            is_frugal = self.version not in ("0.3.0", "0.4.0")
+            return partial(PalaverCaller, gathers=self.version != "0.3.0", is_frugal=is_frugal)
         return partial(LiveKitCaller, has_subscriber=protocol == "livekit-two")
 
 

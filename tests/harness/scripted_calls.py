@@ -11,6 +11,7 @@ import gzip
 import ssl
 import time
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass, field
@@ -24,6 +25,7 @@ from livekit.protocol import models, rtc
 from harness.scripted_connection import ScriptedConnection
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS
+from palaver.client.placement import Limits, spare_sections
 from palaver.signaling.tokens import mint
 
 SOURCES: Final = {"audio": "microphone", "video": "camera"}
@@ -168,11 +170,16 @@ class PalaverCaller(Caller):
     """Participant that follows `MediaNodeCall` of the browser client: one connection sends, and others receive.
 
     Without `gathers`, it behaves like release 0.3.0, which announces its tracks one after the other and subscribes at once.
+    Without `is_frugal`, it behaves like releases up to 0.4.0, which offer all codecs and no spare sections, send their
+    candidates to every node, and resume every consumer.
     """
 
-    def __init__(self, call: ScriptedCall, *, gathers: bool = True) -> None:
+    def __init__(self, call: ScriptedCall, *, gathers: bool = True, is_frugal: bool = True) -> None:
         super().__init__(call)
         self._gathers = gathers
+        self._is_frugal = is_frugal
+        self._carried: dict[str, list[dict[str, Any]]] = {}
+        """Producers that each receiving connection carries, by its name."""
         self._ids = count(1)
         self._replies: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self._transports: dict[str, ScriptedConnection] = {}
@@ -237,7 +244,7 @@ class PalaverCaller(Caller):
         answer = await self.request("sdpOffer", **address, direction=direction, sdp=offer)
         connection.accept_answer(answer["sdp"])
         self.call.count_negotiation(offer, answer["sdp"])
-        if generation == 1:
+        if generation == 1 and not (self._is_frugal and "a=ice-lite" in answer["sdp"]):
             candidate = {"candidate": connection.candidate, "sdpMid": "0", "sdpMLineIndex": 0}
             await self.request("iceCandidate", **address, candidates=[candidate], end=True)
         mids: dict[str, str] = answer.get("consumers", {})
@@ -268,16 +275,27 @@ class PalaverCaller(Caller):
                 await asyncio.sleep(GATHER_SECONDS)
 
     async def _subscribe(self, name: str, producers: list[dict[str, Any]]) -> None:
-        connection = self._transport(name)
-        for producer in producers:
-            connection.add_receiver(producer["kind"])
+        connection, carried = self._transport(name), self._carried.setdefault(name, [])
+        carried += producers
+        missing = Counter(producer["kind"] for producer in carried) - connection.sections
+        peers, sections = len({producer["peer"] for producer in carried}), (connection.sections + missing).total()
+        spare = spare_sections(peers, sections, missing, Limits()) if self._is_frugal else []
+        for kind in (*missing.elements(), *spare):
+            connection.add_receiver(kind, has_all_codecs=not self._is_frugal)
+        paused = name in self._generations or not self._is_frugal
         tracks = {f"{self.identity}-{producer['id']}": producer["id"] for producer in producers}
-        items = [{"id": id, "producer": producer, "transport": name} for id, producer in tracks.items()]
-        created, mids = await asyncio.gather(self.request("createConsumer", items=items), self._negotiate(name, "recv"))
+        items = [
+            {"id": id, "producer": producer, "transport": name, "paused": paused} for id, producer in tracks.items()
+        ]
+        creation = self.request("createConsumer", items=items)
+        created, mids = (
+            await asyncio.gather(creation, self._negotiate(name, "recv")) if missing else (await creation, {})
+        )
         for item in created["items"]:
             if "error" in item or mids.get(item["id"], item.get("mid")) not in connection.receiving:
                 raise CallFailed(f"{self.identity} has no section for the consumer {item}")
-        await self.request("resumeConsumer", ids=[*tracks])
+        if paused:
+            await self.request("resumeConsumer", ids=[*tracks])
         self.received.update(tracks.values())
         self._progress.set()
 

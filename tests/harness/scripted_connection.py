@@ -10,6 +10,7 @@ import re
 import secrets
 import socket
 import uuid
+from collections import Counter
 from contextlib import closing, suppress
 from datetime import UTC, datetime, timedelta
 from functools import cache
@@ -40,6 +41,16 @@ def _attribute(sdp: str, name: str) -> str:
 
 def _with_attributes(text: str, values: dict[str, str]) -> str:
     return re.sub(rf"(?m)^a=({'|'.join(values)}):[^\r\n]*", lambda line: f"a={line[1]}:{values[line[1]]}", text)
+
+
+@cache
+def _short_video_section() -> str:
+    section = _CAPTURED[3]
+    unused = re.findall(r"(?m)^a=\w+:(\d+) (?:red/|\w+fec|.*packetization-mode=0|.*profile(?:-id)?=[1-9])", section)
+    unused += re.findall(rf"(?m)^a=fmtp:(\d+) apt=(?:{'|'.join(unused)})$", section)
+    media_line, _, rest = section.partition("\n")
+    rest = re.sub(rf"(?m)^a=(?:rtpmap|fmtp|rtcp-fb):(?:{'|'.join(unused)}) .*\n", "", rest)
+    return " ".join(word for word in media_line.split() if word not in unused) + f"\n{rest}"
 
 
 @cache
@@ -94,14 +105,20 @@ class ScriptedConnection:
         self._has_remote = asyncio.Event()
         self._is_checked = False
 
+    @property
+    def sections(self) -> Counter[str]:
+        """Number of the added audio and video sections, by kind."""
+        return Counter(section.kind for section in self._sections if section.kind != "application")
+
     def add_track(self, kind: str) -> tuple[str, str]:
         """Add a section that sends a microphone ("audio") or a camera ("video"). Return its mid and the id of its track."""
         track, ssrc = str(uuid.uuid4()), secrets.randbelow(2**32 - 1) + 1
         text = re.sub(r"(?<=msid:- )\S+", track, _CAPTURED[kind == "video"])
         return self._add(kind, re.sub(r"(?<=a=ssrc:)\d+", str(ssrc), text)), track
 
-    def add_receiver(self, kind: str) -> None:
-        self._add(kind, _CAPTURED[2 + (kind == "video")])
+    def add_receiver(self, kind: str, *, has_all_codecs: bool = True) -> None:
+        """Add a receiving section. Without `has_all_codecs`, it lacks the video formats that the browser client leaves out."""
+        self._add(kind, _CAPTURED[2] if kind == "audio" else _CAPTURED[3] if has_all_codecs else _short_video_section())
 
     def add_data_channel(self) -> None:
         self._add("application", _CAPTURED[4])

@@ -54,6 +54,16 @@ async def test_python_clients_start_dtls_without_waiting_for_the_pacing_of_ice_c
         await subscribe_and_wait(bob, await alice.publish(TestTone()))
 
 
+async def test_python_client_hears_a_fourth_participant_without_an_offer() -> None:
+    async with room_with_clients("alice", "bob", "carol", "dave") as (_, (alice, *others)):
+        offers_and_sections = []
+        for other in others:
+            await subscribe_and_wait(alice, await other.publish(TestTone()))
+            (transport,) = alice.media._recv
+            offers_and_sections.append((transport.generation, transport.sections.total()))
+        assert offers_and_sections == [(1, 1), (2, 3), (2, 3)]
+
+
 async def test_two_clients_receive_each_others_video() -> None:
     async with room_with_clients("alice", "bob") as (_, clients):
         publications = await asyncio.gather(*(client.publish(TestPicture()) for client in clients))

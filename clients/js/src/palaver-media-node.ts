@@ -7,7 +7,7 @@ import {
 import { PalaverError, RequestRefused, type WireError } from "./palaver-errors.js";
 import type { Producer } from "./palaver-room.js";
 import { setEncodings, encodingsOf, sendUpTo, SimulcastState, canReuse } from "./palaver-simulcast.js";
-import { DEFAULT_LIMITS, fitsInOffer, MAX_PER_KIND, nextStep, SubscriptionSelector } from "./palaver-subscriptions.js";
+import { DEFAULT_LIMITS, fitsInOffer, MAX_PER_KIND, nextStep, spareSections, SubscriptionSelector } from "./palaver-subscriptions.js";
 import type { Capacity, ConnectionLoad, Limits, MissingReason, Step, VideoDemand } from "./palaver-subscriptions.js";
 import { unwatchSize, watchSize, type DisplaySize } from "./palaver-viewer.js";
 import type { Palaver } from "./palaver.js";
@@ -73,6 +73,9 @@ function* sectionsFor(pc: RTCPeerConnection, locals: Local[]): Generator<{ local
   }
 }
 
+/** Video formats that no media node accepts, by MIME type and parameters. They would be almost half of each receiving section. */
+const UNUSED_FORMATS = /\/red|fec|packetization-mode=0|(VP9|AV1).*profile(-id)?=[1-9]/;
+
 /** Methods of a transceiver that only some browsers have (WebRTC Extensions, "RTP header extension control"). */
 interface HeaderExtensionControl {
   getHeaderExtensionsToNegotiate(): { uri: string }[];
@@ -84,6 +87,8 @@ function addReceiver(pc: RTCPeerConnection, kind: string): void {
   const transceiver = pc.addTransceiver(kind, { direction: "recvonly" }) as RTCRtpTransceiver & HeaderExtensionControl;
   transceiver.setHeaderExtensionsToNegotiate?.(transceiver.getHeaderExtensionsToNegotiate().map(
     (extension) => extension.uri.includes("dependency-descriptor") ? { ...extension, direction: "sendrecv" } : extension));
+  if (kind === "video") transceiver.setCodecPreferences?.(
+    RTCRtpReceiver.getCapabilities(kind)?.codecs.filter(({ mimeType, sdpFmtpLine }) => !UNUSED_FORMATS.test(mimeType + sdpFmtpLine)) ?? []);
 }
 
 /** A call through the media node (SFU). Uploads each local track once, and subscribes to the tracks of the other participants. */
@@ -508,7 +513,8 @@ export class MediaNodeCall extends Call {
 
   /**
    * Subscribe to producers that fit on a connection. The offer with the new transceivers is sent together with `createConsumer`, which
-   * saves a round trip. If the node needs more transceivers than expected, a second offer adds them.
+   * saves a round trip. If the node needs more transceivers than expected, a second offer adds them. Consumers begin paused, so that no
+   * frame precedes its track, except on a new connection, which carries nothing before the answer.
    */
   async #subscribe(producers: Producer[], recv: Transport, epoch: number): Promise<void> {
     const [load, wasAnswered, capacity] = [this.#loadOf(recv), recv.isAnswered, this.#capacity];
@@ -521,9 +527,11 @@ export class MediaNodeCall extends Call {
     const items = producers.map((producer) => {
       const consumer: Consumer = { id: newId(), producer, recv, isEmitted: false };
       this.#consumers.set(producer.id, consumer);
-      return { id: consumer.id, producer: producer.id, transport: recv.name, ...(!claimSection(producer) && { sync: false }) };
+      const item = { id: consumer.id, producer: producer.id, transport: recv.name, paused: wasAnswered };
+      return { ...item, ...(!claimSection(producer) && { sync: false }) };
     });
-    for (const kind of missing) addReceiver(recv.pc, kind);
+    const spare = spareSections({ ...this.#loadOf(recv), sections }, missing, capacity);
+    for (const kind of [...missing, ...spare]) addReceiver(recv.pc, kind);
     const [reply, offered] = await Promise.all([
       this.client.call("createConsumer", { items }), missing.length > 0 ? this.#offerToReceive(recv, epoch) : {},
     ]);
@@ -563,7 +571,7 @@ export class MediaNodeCall extends Call {
       consumer.video = { requester, track };
       watchSize(track, (size) => requester.setSize(size));
     }
-    if (ids.length > 0) await this.client.call("resumeConsumer", { ids });
+    if (wasAnswered && ids.length > 0) await this.client.call("resumeConsumer", { ids });
   }
 
   /** Send an offer for a receiving connection and apply the answer. Return the section id (`mid`) of each consumer. */

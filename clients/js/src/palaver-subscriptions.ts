@@ -29,6 +29,8 @@ const DEFAULT_CAPACITY: Capacity = { ...DEFAULT_LIMITS, connections: DEFAULT_LIM
 const MAX_TRACKS = 32;
 /** Number of media sections, used or not, at which a connection stops growing. From this number on, the node reuses any free section. */
 const MAX_SECTIONS = 48;
+/** Number of participants for whom a receiving connection gets media sections at once. */
+const PEERS_PER_OFFER = 3;
 /** Space to plan in an offer for each audio and video section, and for everything else, in bytes. Chromium's offers are the largest. */
 const OFFER_BYTES = { audio: 1500, video: 5500, rest: 3000 };
 /** Maximum number of received audio tracks, and of received videos, unless the policy is `all`. */
@@ -162,6 +164,17 @@ const audioFirst = (producers: Producer[]): Producer[] => [...ofKind(producers, 
 /** Return whether one connection can have a media section for each of `items`. */
 export const fitsInOffer = (items: { kind: string }[], { sdpBytes }: Capacity): boolean => items.length <= MAX_SECTIONS
   && items.reduce((bytes, { kind }) => bytes + OFFER_BYTES[kind === "audio" ? "audio" : "video"], OFFER_BYTES.rest) <= sdpBytes;
+
+/**
+ * Return the kinds of the spare media sections for an offer that adds sections of the kinds `added` to a connection, so that the next
+ * participants need no offer. `load` includes the additions. A call of two has no spare sections, and neither has a node with small offers.
+ */
+export function spareSections({ producers, sections }: ConnectionLoad, added: string[], { sdpBytes }: Capacity): string[] {
+  const peers = new Set(producers.map(({ peer }) => peer)).size;
+  const kinds = [...new Set(added)];
+  const spare: string[] = Array(PEERS_PER_OFFER - 1 - ((peers - 1) % PEERS_PER_OFFER)).fill(kinds).flat();
+  return peers > 1 && sections.length + spare.length <= MAX_TRACKS && sdpBytes >= DEFAULT_LIMITS.sdpBytes ? spare : [];
+}
 
 /** Return whether a connection can carry one more producer, in a free media section or in a new one. */
 function hasRoom({ producers, sections }: ConnectionLoad, added: Producer, capacity: Capacity): boolean {

@@ -22,7 +22,7 @@ from palaver.client.events import Event
 from palaver.client.media_context import LocalTracks, SignalingClient
 from palaver.client.peer_calls import PeerCalls
 from palaver.client.placement import MAX_TRACKS_PER_CONNECTION as MAX_TRACKS_PER_CONNECTION
-from palaver.client.placement import Limits, MissingReason, Track, limit_in_refusal, place
+from palaver.client.placement import Limits, MissingReason, Track, limit_in_refusal, place, spare_sections
 from palaver.client.publication import Publication
 from palaver.client.subscription import Subscription
 from palaver.client.transport import NodeTransport
@@ -269,9 +269,7 @@ class MediaController:
             await asyncio.wait([self._gathering])
         if is_obsolete() or transport.has_ended:
             return
-        needed = Counter(other.producer.kind for other in self.subscriptions.values() if other.transport is transport)
-        for kind in (needed - transport.sections).elements():
-            transport.pc.addTransceiver(kind, "recvonly")
+        self._add_sections(transport)
         if not await self._negotiate(transport, subscription.id) or is_obsolete():
             return
         if (mid := transport.mids_by_consumer.get(subscription.id)) is None:
@@ -281,6 +279,16 @@ class MediaController:
             await subscription.prefer(*subscription.size)
         if not subscription.paused:
             await self.client.call("resumeConsumer", id=subscription.id)
+
+    def _add_sections(self, transport: NodeTransport) -> None:
+        """Add the media sections that the subscriptions of a receiving connection lack, and spare ones."""
+        producers = [other.producer for other in self.subscriptions.values() if other.transport is transport]
+        sections = transport.sections
+        if missing := Counter(producer.kind for producer in producers) - sections:
+            peers = len({producer.peer for producer in producers})
+            spare = spare_sections(peers, (sections + missing).total(), missing, self._limits)
+            for kind in (*missing.elements(), *spare):
+                transport.pc.addTransceiver(kind, "recvonly")
 
     def _place_soon(self) -> None:
         """Place the subscriptions in the next turn of the event loop."""

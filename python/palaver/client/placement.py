@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final, Literal
 
 from msgspec import Struct
@@ -13,6 +13,8 @@ MAX_TRACKS_PER_CONNECTION: Final = 32
 """Maximum number of tracks received over one peer connection. Each change repeats the whole offer, so small ones are cheaper."""
 MAX_SECTIONS: Final = 63
 """Maximum number of audio and video sections of a connection, used or not. All nodes accept these and one for data."""
+PEERS_PER_OFFER: Final = 3
+"""Number of participants for whom a receiving connection gets media sections at once."""
 SECTION_BYTES: Final = {"audio": 1600, "video": 2300}
 """Space to plan in an offer for one media section of aiortc with a few ICE candidates, in bytes, by kind."""
 OTHER_BYTES: Final = 1500
@@ -44,6 +46,17 @@ def limit_in_refusal(message: str, assumed: Limits) -> dict[str, int]:
     if match[2] == "consumers":
         return {"consumers": value} if value < assumed.consumers else {}
     return {"mediaTransports": value} if value < assumed.media_transports else {}
+
+
+def spare_sections(peers: int, sections: int, added: Collection[str], limits: Limits) -> list[str]:
+    """Return the kinds of the spare media sections for an offer, so that the next participants need no offer.
+
+    The offer adds sections of the kinds in `added`. The connection then has `sections` of them for the tracks of `peers`
+    participants. A call of two has no spare sections, and neither has a node with a low limit for offers.
+    """
+    spare = [*added] * (-peers % PEERS_PER_OFFER)
+    has_room = sections + len(spare) <= MAX_TRACKS_PER_CONNECTION and limits.sdp_bytes >= Limits().sdp_bytes
+    return spare if peers > 1 and has_room else []
 
 
 class Track(Struct, frozen=True):

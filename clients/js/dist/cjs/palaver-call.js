@@ -88,9 +88,13 @@ class Transport {
         await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
         const generation = ++this.generation;
         const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp: this.sdp, generation });
-        this.release();
+        if (this.address.to)
+            this.release();
         try {
-            return (await reply);
+            const result = (await reply);
+            if (!this.address.to && !result.sdp.includes("a=ice-lite"))
+                this.release();
+            return result;
         }
         catch (error) {
             this.hold();

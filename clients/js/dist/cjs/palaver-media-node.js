@@ -41,9 +41,12 @@ function* sectionsFor(pc, locals) {
         yield { local, transceiver: transceiver ?? pc.addTransceiver(local.track, { direction: "sendonly", sendEncodings }) };
     }
 }
+const UNUSED_FORMATS = /\/red|fec|packetization-mode=0|(VP9|AV1).*profile(-id)?=[1-9]/;
 function addReceiver(pc, kind) {
     const transceiver = pc.addTransceiver(kind, { direction: "recvonly" });
     transceiver.setHeaderExtensionsToNegotiate?.(transceiver.getHeaderExtensionsToNegotiate().map((extension) => extension.uri.includes("dependency-descriptor") ? { ...extension, direction: "sendrecv" } : extension));
+    if (kind === "video")
+        transceiver.setCodecPreferences?.(RTCRtpReceiver.getCapabilities(kind)?.codecs.filter(({ mimeType, sdpFmtpLine }) => !UNUSED_FORMATS.test(mimeType + sdpFmtpLine)) ?? []);
 }
 class MediaNodeCall extends palaver_call_js_1.Call {
     #nameSuffix = "";
@@ -448,9 +451,11 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         const items = producers.map((producer) => {
             const consumer = { id: (0, palaver_call_js_1.newId)(), producer, recv, isEmitted: false };
             this.#consumers.set(producer.id, consumer);
-            return { id: consumer.id, producer: producer.id, transport: recv.name, ...(!claimSection(producer) && { sync: false }) };
+            const item = { id: consumer.id, producer: producer.id, transport: recv.name, paused: wasAnswered };
+            return { ...item, ...(!claimSection(producer) && { sync: false }) };
         });
-        for (const kind of missing)
+        const spare = (0, palaver_subscriptions_js_1.spareSections)({ ...this.#loadOf(recv), sections }, missing, capacity);
+        for (const kind of [...missing, ...spare])
             addReceiver(recv.pc, kind);
         const [reply, offered] = await Promise.all([
             this.client.call("createConsumer", { items }), missing.length > 0 ? this.#offerToReceive(recv, epoch) : {},
@@ -497,7 +502,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             consumer.video = { requester, track };
             (0, palaver_viewer_js_1.watchSize)(track, (size) => requester.setSize(size));
         }
-        if (ids.length > 0)
+        if (wasAnswered && ids.length > 0)
             await this.client.call("resumeConsumer", { ids });
     }
     async #offerToReceive(recv, epoch) {

@@ -64,6 +64,11 @@ export declare const fitsInOffer: (items: {
     kind: string;
 }[], { sdpBytes }: Capacity) => boolean;
 /**
+ * Return the kinds of the spare media sections for an offer that adds sections of the kinds `added` to a connection, so that the next
+ * participants need no offer. `load` includes the additions. A call of two has no spare sections, and neither has a node with small offers.
+ */
+export declare function spareSections({ producers, sections }: ConnectionLoad, added: string[], { sdpBytes }: Capacity): string[];
+/**
  * Distribute `wanted` over the connections, audio first. Return the index of the connection for the first of `wanted` that fits, the
  * producers that belong on that connection, the producers that fit nowhere, and the loads afterwards. An index after the last of `loads`
  * stands for a new connection. `available` has all producers that the call could receive.

@@ -1,12 +1,14 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.fitsInOffer = exports.SubscriptionSelector = exports.VideoDemand = exports.MAX_PER_KIND = exports.DEFAULT_LIMITS = void 0;
+exports.spareSections = spareSections;
 exports.nextBatch = nextBatch;
 exports.nextStep = nextStep;
 exports.DEFAULT_LIMITS = { consumers: 1000, mediaTransports: 8, sdpBytes: 200 * 1024 };
 const DEFAULT_CAPACITY = { ...exports.DEFAULT_LIMITS, connections: exports.DEFAULT_LIMITS.mediaTransports - 1 };
 const MAX_TRACKS = 32;
 const MAX_SECTIONS = 48;
+const PEERS_PER_OFFER = 3;
 const OFFER_BYTES = { audio: 1500, video: 5500, rest: 3000 };
 exports.MAX_PER_KIND = (DEFAULT_CAPACITY.connections * MAX_TRACKS) / 2;
 const FEW_VIDEOS = 9;
@@ -112,6 +114,12 @@ const audioFirst = (producers) => [...ofKind(producers, "audio"), ...ofKind(prod
 const fitsInOffer = (items, { sdpBytes }) => items.length <= MAX_SECTIONS
     && items.reduce((bytes, { kind }) => bytes + OFFER_BYTES[kind === "audio" ? "audio" : "video"], OFFER_BYTES.rest) <= sdpBytes;
 exports.fitsInOffer = fitsInOffer;
+function spareSections({ producers, sections }, added, { sdpBytes }) {
+    const peers = new Set(producers.map(({ peer }) => peer)).size;
+    const kinds = [...new Set(added)];
+    const spare = Array(PEERS_PER_OFFER - 1 - ((peers - 1) % PEERS_PER_OFFER)).fill(kinds).flat();
+    return peers > 1 && sections.length + spare.length <= MAX_TRACKS && sdpBytes >= exports.DEFAULT_LIMITS.sdpBytes ? spare : [];
+}
 function hasRoom({ producers, sections }, added, capacity) {
     const isFree = ofKind(producers, added.kind).length < ofKind(sections, added.kind).length;
     return producers.length < MAX_TRACKS && (isFree || (0, exports.fitsInOffer)([...sections, added], capacity));

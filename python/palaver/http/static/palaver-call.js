@@ -111,9 +111,14 @@ export class Transport {
         await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
         const generation = ++this.generation;
         const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp: this.sdp, generation });
-        this.release();
+        if (this.address.to)
+            this.release();
         try {
-            return (await reply); // a peer-to-peer offer has no SdpOfferResult, and its caller ignores the value
+            const result = (await reply); // a peer-to-peer offer has no SdpOfferResult, and its caller ignores the value
+            // An ICE-lite media node only answers connectivity checks, so it needs no candidates (RFC 8445 § 2.5).
+            if (!this.address.to && !result.sdp.includes("a=ice-lite"))
+                this.release();
+            return result;
         }
         catch (error) {
             this.hold();

@@ -3,7 +3,7 @@ import { withStereo } from "./palaver-audio.js";
 import { Call, assignTrack, newId, P2P, retryMs, assignedTrack, Transport, } from "./palaver-call.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { setEncodings, encodingsOf, sendUpTo, SimulcastState, canReuse } from "./palaver-simulcast.js";
-import { DEFAULT_LIMITS, fitsInOffer, MAX_PER_KIND, nextStep, SubscriptionSelector } from "./palaver-subscriptions.js";
+import { DEFAULT_LIMITS, fitsInOffer, MAX_PER_KIND, nextStep, spareSections, SubscriptionSelector } from "./palaver-subscriptions.js";
 import { unwatchSize, watchSize } from "./palaver-viewer.js";
 /** Number of calls that each client has created. The count makes transport names unique, since the node identifies transports by name. */
 const callCounts = new WeakMap();
@@ -49,10 +49,14 @@ function* sectionsFor(pc, locals) {
         yield { local, transceiver: transceiver ?? pc.addTransceiver(local.track, { direction: "sendonly", sendEncodings }) };
     }
 }
+/** Video formats that no media node accepts, by MIME type and parameters. They would be almost half of each receiving section. */
+const UNUSED_FORMATS = /\/red|fec|packetization-mode=0|(VP9|AV1).*profile(-id)?=[1-9]/;
 /** Add a receiving section. Offer the dependency descriptor, without which the node sends only the lowest spatial layer of AV1. */
 function addReceiver(pc, kind) {
     const transceiver = pc.addTransceiver(kind, { direction: "recvonly" });
     transceiver.setHeaderExtensionsToNegotiate?.(transceiver.getHeaderExtensionsToNegotiate().map((extension) => extension.uri.includes("dependency-descriptor") ? { ...extension, direction: "sendrecv" } : extension));
+    if (kind === "video")
+        transceiver.setCodecPreferences?.(RTCRtpReceiver.getCapabilities(kind)?.codecs.filter(({ mimeType, sdpFmtpLine }) => !UNUSED_FORMATS.test(mimeType + sdpFmtpLine)) ?? []);
 }
 /** A call through the media node (SFU). Uploads each local track once, and subscribes to the tracks of the other participants. */
 export class MediaNodeCall extends Call {
@@ -492,7 +496,8 @@ export class MediaNodeCall extends Call {
     }
     /**
      * Subscribe to producers that fit on a connection. The offer with the new transceivers is sent together with `createConsumer`, which
-     * saves a round trip. If the node needs more transceivers than expected, a second offer adds them.
+     * saves a round trip. If the node needs more transceivers than expected, a second offer adds them. Consumers begin paused, so that no
+     * frame precedes its track, except on a new connection, which carries nothing before the answer.
      */
     async #subscribe(producers, recv, epoch) {
         const [load, wasAnswered, capacity] = [this.#loadOf(recv), recv.isAnswered, this.#capacity];
@@ -505,9 +510,11 @@ export class MediaNodeCall extends Call {
         const items = producers.map((producer) => {
             const consumer = { id: newId(), producer, recv, isEmitted: false };
             this.#consumers.set(producer.id, consumer);
-            return { id: consumer.id, producer: producer.id, transport: recv.name, ...(!claimSection(producer) && { sync: false }) };
+            const item = { id: consumer.id, producer: producer.id, transport: recv.name, paused: wasAnswered };
+            return { ...item, ...(!claimSection(producer) && { sync: false }) };
         });
-        for (const kind of missing)
+        const spare = spareSections({ ...this.#loadOf(recv), sections }, missing, capacity);
+        for (const kind of [...missing, ...spare])
             addReceiver(recv.pc, kind);
         const [reply, offered] = await Promise.all([
             this.client.call("createConsumer", { items }), missing.length > 0 ? this.#offerToReceive(recv, epoch) : {},
@@ -556,7 +563,7 @@ export class MediaNodeCall extends Call {
             consumer.video = { requester, track };
             watchSize(track, (size) => requester.setSize(size));
         }
-        if (ids.length > 0)
+        if (wasAnswered && ids.length > 0)
             await this.client.call("resumeConsumer", { ids });
     }
     /** Send an offer for a receiving connection and apply the answer. Return the section id (`mid`) of each consumer. */
