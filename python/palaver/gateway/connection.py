@@ -36,6 +36,9 @@ from palaver.protocol.request import Envelope
 from palaver.signaling.message import RateLimiter
 from palaver.signaling.ports import FastPathHandler
 
+MAX_CLOSE_FRAME_BYTES: Final = 127
+"""Size of the longest CLOSE frame of a server, in bytes (RFC 6455 § 5.5)."""
+
 
 class FrameReader(SocketReader, asyncio.BufferedProtocol):
     """asyncio protocol of an upgraded WebSocket. Parses frames and passes whole messages to the message handler.
@@ -484,6 +487,11 @@ class WebSocketConnection(Outbox):
 
     def flush(self) -> None:
         if self.tls is not None:
+            is_last_write = self._state is ConnectionState.FLUSHING and self.waiting_bytes <= MAX_CLOSE_FRAME_BYTES
+            if is_last_write and not self._is_transport_blocked:
+                self._transition(ConnectionEvent.ALL_SENT)
+                self._close_our_half(self.take_frames())
+                return
             self.tls.send_pending()
         while self.waiting_bytes and not self._is_transport_blocked:
             self.write(self.take_frames())
@@ -647,20 +655,23 @@ class WebSocketConnection(Outbox):
         self.push_frame(close_frame(code, reason))
         table.wheel.set(self, table.clock() + table.close_seconds)
 
-    def _close_our_half(self) -> None:
-        """Close the sending direction after everything was sent.
+    def _close_our_half(self, last_frames: bytes = b"") -> None:
+        """Close the sending direction after everything was sent. With TLS, `last_frames` share one write with close_notify.
 
         If the peer still sends data, closing the socket makes the kernel send a reset, which can overtake our CLOSE frame.
         Therefore close only our half, and discard incoming data for `linger_seconds`.
         """
-        self._table.wheel.set(self, self._table.clock() + self._table.linger_seconds)
-        if not self._transport.can_write_eof():
-            self._transport.close()
-            return
         try:
-            self._transport.write_eof()
+            if self.tls is not None:
+                self.tls.write_eof(last_frames)
+            elif self._transport.can_write_eof():
+                self._transport.write_eof()
+            else:
+                self._transport.close()
         except OSError:  # asyncio's own event loop raises this if the peer has already disconnected
             self.abort()
+        if not (last_frames and self._is_transport_blocked):  # unsent frames keep the deadline of the closing handshake
+            self._table.wheel.set(self, self._table.clock() + self._table.linger_seconds)
 
     def _report_end_soon(self) -> None:
         """Call the handler's `disconnected` in the next turn of the event loop, because the caller may be the handler itself."""

@@ -209,9 +209,9 @@ class TlsTransport(TlsStream, asyncio.BufferedProtocol):
     def can_write_eof(self) -> bool:
         return True
 
-    def write_eof(self) -> None:
-        """Send close_notify, and close the sending direction of the socket. Incoming data still reach the protocol."""
-        if self._send_close_notify():
+    def write_eof(self, data: bytes = b"") -> None:
+        """Send `data` and close_notify, and close the sending direction of the socket. Incoming data still reach the protocol."""
+        if self._send_close_notify(data):
             self._plain.write_eof()
 
     def is_closing(self) -> bool:
@@ -250,14 +250,14 @@ class TlsTransport(TlsStream, asyncio.BufferedProtocol):
             self._plain.resume_reading()
 
     def _may_write(self) -> bool:
-        return not (self._has_sent_eof or self.is_closing())
+        return not (self._has_sent_eof or self._is_closing or self._plain.is_closing())
 
-    def _send_close_notify(self) -> bool:
-        """End the encrypted stream. Return False if the stream has ended already."""
+    def _send_close_notify(self, data: bytes = b"") -> bool:
+        """End the encrypted stream after `data`. Return False if the stream has ended already."""
         if not self._may_write():
             return False
         self._has_sent_eof, self._direct_descriptor = True, -1
-        self._plain.write(self._close_notify())
+        self._plain.write(self._encrypt(data) + self._close_notify())
         return True
 
     def _shut_down(self) -> None:
