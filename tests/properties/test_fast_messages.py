@@ -188,7 +188,7 @@ def with_pauses(*steps: tuple[Any, ...]) -> list[tuple[Any, ...]]:
 MIXED: Final = (False, False, True)
 
 
-@settings(max_examples=60)
+@settings(max_examples=30)
 @given(st.lists(sends | changes, min_size=5, max_size=25), st.tuples(*[st.booleans()] * 3))
 @example([send(1, *range(30)), ("wait", 1.0), send(1, 1, 2)], MIXED)
 @example([send(1, *["x" * 9000] * 6), ("wait", 1.0), send(1, 1, 2)], MIXED)

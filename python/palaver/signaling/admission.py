@@ -334,8 +334,8 @@ class AdmissionController:
 
     def meters_of(self, caller: ClientConnectionState) -> list[RateLimitState]:
         """Return the rate-limit states that a caller is charged to: connection, address and, once authenticated, identity."""
-        self._identity_meter(caller)
-        return list(caller.meters.values())
+        identity = self._identity_meter(caller)
+        return [caller.meter, caller.address] if identity is None else [caller.meter, caller.address, identity]
 
     def charge_join(self, identity: str, size: int, now: float) -> None:
         """Charge the bytes that a join broadcasts to the room to the identity's rate limit. Raise ProtocolError rate_limited."""
