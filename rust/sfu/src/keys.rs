@@ -94,6 +94,8 @@ struct KeyExportingProvider;
 struct KeyExportingDtls {
     dtls: Dtls,
     keys: KeySlot,
+    /// Whether `keys` has the SRTP keys. str0m polls DTLS for each RTP packet, and reading `keys` would cost a cache miss.
+    has_keys: bool,
     /// Arguments for creating the client, which must not hash its transcript the way the server does. None once the role is set.
     client: Option<(Arc<Config>, DtlsCertificate, Instant)>,
 }
@@ -119,7 +121,7 @@ impl DtlsProvider for KeyExportingProvider {
         let client = Some((configs.client, certificate, now));
         let keys = KeySlot::default();
         NEWEST.set(keys.clone());
-        Ok(Box::new(KeyExportingDtls { dtls, keys, client }))
+        Ok(Box::new(KeyExportingDtls { dtls, keys, has_keys: false, client }))
     }
 }
 
@@ -147,11 +149,12 @@ impl KeyExportingDtls {
 impl DtlsInstance for KeyExportingDtls {
     fn poll_output<'a>(&mut self, buffer: &'a mut [u8]) -> DtlsOutput<'a> {
         let is_client = self.dtls.is_active();
-        let is_past_request = is_client || self.keys.srtp.get().is_some();
+        let is_past_request = is_client || self.has_keys;
         let output = if is_past_request { self.dtls.poll_output(buffer) } else { self.poll_handshake(buffer) };
         if let DtlsOutput::KeyingMaterial(material, profile) = &output {
             let keys = SrtpKeyMaterial { profile: *profile, material: material.to_vec(), is_client };
             let _ = self.keys.srtp.set(keys); // DTLS exports them only once
+            self.has_keys = true;
         } else if let DtlsOutput::PeerCert(certificate) = &output {
             let _ = self.keys.certificate.set(certificate.to_vec()); // dimpl reports only the first one of a chain
         }

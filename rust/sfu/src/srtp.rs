@@ -1,9 +1,8 @@
 //! SRTP and SRTCP (RFC 3711, RFC 7714): encryption of packets towards one peer, and decryption of its reports.
 
+use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use str0m::crypto::dtls::SrtpProfile;
-use str0m::crypto::{
-    AeadAes128Gcm, AeadAes128GcmCipher, AeadAes256GcmCipher, Aes128CmSha1_80, Aes128CmSha1_80Cipher, CryptoProvider,
-};
+use str0m::crypto::{AeadAes128Gcm, Aes128CmSha1_80, Aes128CmSha1_80Cipher, CryptoProvider};
 
 use crate::keys::{CRYPTO, SrtpKeyMaterial, hmac};
 
@@ -44,10 +43,8 @@ enum Cipher {
     Counter { cipher: Box<dyn Aes128CmSha1_80Cipher>, salt: [u8; 14], auth_key: [u8; 20] },
 }
 
-enum Aead {
-    Aes128(Box<dyn AeadAes128GcmCipher>),
-    Aes256(Box<dyn AeadAes256GcmCipher>),
-}
+/// AES-GCM with a key of 128 or 256 bits. The ciphers of str0m would put one more pointer, and so a cache miss, before the key.
+struct Aead(LessSafeKey);
 
 /// Return the ciphers of both directions of a connection, or None for an unsupported SRTP profile.
 pub(crate) fn ciphers(keys: &SrtpKeyMaterial) -> Option<(SrtpEncryptor, SrtcpDecryptor)> {
@@ -67,9 +64,8 @@ impl SrtpEncryptor {
         let body = out.len();
         match &mut self.rtp {
             Cipher::Aead { cipher, salt } => {
-                out.resize(body + payload.len() + AeadAes128Gcm::TAG_LEN, 0);
                 let nonce = AeadAes128Gcm::rtp_iv(*salt, ssrc, (number >> 16) as u32, number as u16);
-                cipher.encrypt(&nonce, header, payload, &mut out[body..]);
+                cipher.encrypt(nonce, header, payload, out);
             }
             Cipher::Counter { cipher, salt, auth_key } => {
                 let end = body + payload.len();
@@ -92,9 +88,8 @@ impl SrtpEncryptor {
         let body = out.len();
         match &mut self.rtcp {
             Cipher::Aead { cipher, salt } => {
-                out.resize(body + rest.len() + AeadAes128Gcm::TAG_LEN, 0);
                 let nonce = AeadAes128Gcm::rtcp_iv(*salt, ssrc, self.index);
-                cipher.encrypt(&nonce, &[head, &index].concat(), rest, &mut out[body..]);
+                cipher.encrypt(nonce, &[head, &index].concat(), rest, out);
                 out.extend_from_slice(&index);
             }
             Cipher::Counter { cipher, salt, auth_key } => {
@@ -124,7 +119,7 @@ impl SrtcpDecryptor {
                 let length = body.len().checked_sub(AeadAes128Gcm::TAG_LEN)?;
                 report.resize(RTCP_HEAD + length, 0);
                 let nonce = AeadAes128Gcm::rtcp_iv(*salt, ssrc, u32::from_be_bytes(*index) & !ENCRYPTED);
-                cipher.decrypt(&nonce, &[head, index].concat(), body, &mut report[RTCP_HEAD..])?;
+                cipher.decrypt(nonce, &[head, index].concat(), body, &mut report[RTCP_HEAD..])?;
             }
             Cipher::Counter { cipher, salt, auth_key } => {
                 let end = encrypted.len().checked_sub(Aes128CmSha1_80::HMAC_TAG_LEN)?;
@@ -144,20 +139,19 @@ impl SrtcpDecryptor {
 }
 
 impl Aead {
-    fn encrypt(&mut self, nonce: &[u8; 12], aad: &[u8], input: &[u8], output: &mut [u8]) {
-        match self {
-            Self::Aes128(cipher) => cipher.encrypt(nonce, aad, input, output),
-            Self::Aes256(cipher) => cipher.encrypt(nonce, aad, input, output),
-        }
-        .expect("the buffer is large enough");
+    /// Append the encrypted `input` and its authentication tag to `out`.
+    fn encrypt(&self, nonce: [u8; 12], aad: &[u8], input: &[u8], out: &mut Vec<u8>) {
+        let start = out.len();
+        out.extend_from_slice(input);
+        let tag =
+            self.0.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut out[start..]);
+        out.extend_from_slice(tag.expect("a packet is within the size limit of AES-GCM").as_ref());
     }
 
-    fn decrypt(&mut self, nonce: &[u8; 12], aad: &[u8], input: &[u8], output: &mut [u8]) -> Option<usize> {
-        match self {
-            Self::Aes128(cipher) => cipher.decrypt(nonce, &[aad], input, output),
-            Self::Aes256(cipher) => cipher.decrypt(nonce, &[aad], input, output),
-        }
-        .ok()
+    /// Decrypt `input`, which is longer than `output` by its authentication tag. Return None if authentication fails.
+    fn decrypt(&self, nonce: [u8; 12], aad: &[u8], input: &[u8], output: &mut [u8]) -> Option<()> {
+        let (encrypted, tag) = input.split_at(output.len());
+        self.0.open_separate_gather(Nonce::assume_unique_for_key(nonce), Aad::from(aad), encrypted, tag, output).ok()
     }
 }
 
@@ -204,13 +198,10 @@ impl Cipher {
         let CryptoProvider { srtp_provider, .. } = **CRYPTO;
         let SessionKeys { key: session, auth_key, salt } = keys;
         Some(match profile {
-            SrtpProfile::AEAD_AES_128_GCM => {
-                let cipher = srtp_provider.aead_aes_128_gcm().create_cipher(session.try_into().ok()?, encrypts);
-                Self::Aead { cipher: Aead::Aes128(cipher), salt: salt.try_into().ok()? }
-            }
-            SrtpProfile::AEAD_AES_256_GCM => {
-                let cipher = srtp_provider.aead_aes_256_gcm().create_cipher(session.try_into().ok()?, encrypts);
-                Self::Aead { cipher: Aead::Aes256(cipher), salt: salt.try_into().ok()? }
+            SrtpProfile::AEAD_AES_128_GCM | SrtpProfile::AEAD_AES_256_GCM => {
+                let algorithm = if profile == SrtpProfile::AEAD_AES_128_GCM { &AES_128_GCM } else { &AES_256_GCM };
+                let key = LessSafeKey::new(UnboundKey::new(algorithm, &session).ok()?);
+                Self::Aead { cipher: Aead(key), salt: salt.try_into().ok()? }
             }
             _ => Self::Counter {
                 cipher: srtp_provider.aes_128_cm_sha1_80().create_cipher(session.try_into().ok()?, encrypts),
