@@ -1,9 +1,9 @@
 //! The outgoing media of one peer: audio is sent at once, video at the pace that the peer's bandwidth allows, and outdated video is
 //! dropped.
 //!
-//! The egress bypasses the WebRTC library str0m, because only one component may number and encrypt the packets of a stream. A packet is
-//! queued until its batch of incoming datagrams is processed; video then waits for the pacer. Sequence numbers are assigned on sending, so
-//! dropping queued packets leaves no gap. Sent packets are kept for a while for retransmission.
+//! The egress bypasses the WebRTC library str0m, because only one component may number and encrypt the packets of a stream. Except in
+//! small audio calls, a packet is queued until its batch of incoming datagrams is processed; video then waits for the pacer. Sequence
+//! numbers are assigned on sending, so dropping queued packets leaves no gap. Sent packets are kept for a while for retransmission.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ use crate::quality::QualityMeter;
 use crate::rtcp::{self, RtcpFeedbackItem};
 use crate::srtp::{SrtcpDecryptor, SrtpEncryptor, ciphers};
 use crate::stream::{OutgoingRtpStream, SentPacketRecord};
+use crate::working_set::WorkingSet;
 
 /// Maximum number of pending retransmissions. A receiver that has lost more is better off with a key frame.
 const MAX_RETRANSMISSIONS: usize = 256;
@@ -42,14 +43,15 @@ const KEYFRAME_TRANSIT: Duration = Duration::from_millis(300);
 pub(crate) struct Egress {
     /// Route to the peer, or None until ICE has found one.
     pub(crate) route: Option<TransportTuple>,
-    pub(crate) streams: HashMap<Mid, OutgoingRtpStream>,
+    /// Outgoing streams by section. Boxed because they are large, and the table has free slots.
+    pub(crate) streams: HashMap<Mid, Box<OutgoingRtpStream>>,
     pub(crate) quality: QualityMeter,
     keys: KeySlot,
     ciphers: Option<(SrtpEncryptor, SrtcpDecryptor)>,
     audio_queue: VecDeque<QueuedPacket>,
     video_queue: VideoQueue,
     /// Whether the peer has ever been subscribed to a video that was being sent.
-    has_video: bool,
+    pub(crate) has_video: bool,
     retransmissions: VecDeque<(Mid, u64)>,
     estimator: BandwidthEstimator,
     pacer: Pacer,
@@ -139,6 +141,15 @@ impl Egress {
 
     // --- sending ---
 
+    /// Add the state that an audio packet for a section touches to a working set.
+    pub(crate) fn add_to_working_set(&self, mid: Mid, working_set: &mut WorkingSet) {
+        working_set.add(self);
+        self.audio_queue.back().into_iter().for_each(|queued| working_set.add(queued));
+        if let Some(stream) = working_set.add_entry(&self.streams, &mid) {
+            stream.add_to_working_set(working_set);
+        }
+    }
+
     pub(crate) fn push(&mut self, mid: Mid, packet: Arc<Packet>, mut forwarding: Forwarding) {
         if packet.is_audio() {
             self.audio_queue.push_back(QueuedPacket { mid, packet, forwarding });
@@ -151,7 +162,7 @@ impl Egress {
             // The rest of the previous layer is useless now, and so are its retransmissions.
             self.video_queue.clear(mid);
             self.retransmissions.retain(|&(other, _)| other != mid);
-            self.streams.get_mut(&mid).into_iter().for_each(OutgoingRtpStream::clear_history);
+            self.streams.get_mut(&mid).into_iter().for_each(|stream| stream.clear_history());
         }
         self.video_queue.push(QueuedPacket { mid, packet, forwarding });
     }
@@ -187,6 +198,7 @@ impl Egress {
         while let Some(queued) = self.audio_queue.pop_front() {
             self.send(queued, route, now, outbox);
         }
+        self.audio_queue.clear(); // rewinds the ring buffer, so that each packet uses the slot that is in the working set
         while self.pacer.allows_packet(now) {
             if let Some((mid, number)) = self.retransmissions.pop_front() {
                 self.resend(mid, number, route, now, outbox);
@@ -293,7 +305,7 @@ impl Egress {
         now: Instant,
     ) -> Vec<usize> {
         self.has_video |= !demands.is_empty();
-        let has_feedback = self.streams.values().any(OutgoingRtpStream::has_transport_feedback);
+        let has_feedback = self.streams.values().any(|stream| stream.has_transport_feedback());
         let mut budget = if has_feedback {
             self.estimator.budget(audio + needed, now)
         } else {
@@ -456,6 +468,6 @@ impl SectionPacketQueue {
     }
 }
 
-fn by_ssrc(streams: &mut HashMap<Mid, OutgoingRtpStream>, ssrc: u32) -> Option<(Mid, &mut OutgoingRtpStream)> {
-    streams.iter_mut().find(|(_, stream)| stream.ssrcs.ssrc == ssrc).map(|(mid, stream)| (*mid, stream))
+fn by_ssrc(streams: &mut HashMap<Mid, Box<OutgoingRtpStream>>, ssrc: u32) -> Option<(Mid, &mut OutgoingRtpStream)> {
+    streams.iter_mut().find(|(_, stream)| stream.ssrcs.ssrc == ssrc).map(|(mid, stream)| (*mid, stream.as_mut()))
 }

@@ -3,6 +3,7 @@
 //! No receiver can show a frame before its last packet, so waiting for that packet does not delay the video. The kernel takes several
 //! packets as one message only if they have equal sizes (UDP GSO), so packets that are slightly shorter than the others are padded.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::packet::Packet;
@@ -28,9 +29,25 @@ struct PendingFrame {
     packets: Vec<Packet>,
 }
 
+/// Packets of one layer that are forwarded together, at least one.
+pub(crate) enum ReadyPackets {
+    /// Packet that has not waited, and needs no list on the heap.
+    Single([Arc<Packet>; 1]),
+    Frame(Vec<Arc<Packet>>),
+}
+
+impl ReadyPackets {
+    pub(crate) fn as_slice(&self) -> &[Arc<Packet>] {
+        match self {
+            Self::Single(packet) => packet,
+            Self::Frame(packets) => packets,
+        }
+    }
+}
+
 impl PendingFrames {
     /// Add a packet. Return the packets to forward now if the packet ends its frame or `may_wait` is false.
-    pub(crate) fn push(&mut self, packet: Packet, may_wait: bool, now: Instant) -> Option<Vec<Packet>> {
+    pub(crate) fn push(&mut self, packet: Packet, may_wait: bool, now: Instant) -> Option<ReadyPackets> {
         let is_last = !may_wait || packet.ends_frame();
         let is_same_layer = |first: &Packet| (first.source, first.layer) == (packet.source, packet.layer);
         match self.frames.iter().position(|frame| is_same_layer(&frame.packets[0])) {
@@ -39,7 +56,7 @@ impl PendingFrames {
                 packets.push(packet);
                 (is_last || packets.len() == MAX_PACKETS).then(|| self.take(index))
             }
-            None if is_last => Some(vec![packet]),
+            None if is_last => Some(ReadyPackets::Single([Arc::new(packet)])),
             None => {
                 self.frames.push(PendingFrame { due: now + MAX_WAIT, packets: vec![packet] });
                 None
@@ -53,7 +70,7 @@ impl PendingFrames {
     }
 
     /// Remove and return the packets of a frame whose last packet has not arrived in time.
-    pub(crate) fn pop_due(&mut self, now: Instant) -> Option<Vec<Packet>> {
+    pub(crate) fn pop_due(&mut self, now: Instant) -> Option<ReadyPackets> {
         (self.deadline()? <= now).then(|| self.take(0))
     }
 
@@ -67,7 +84,7 @@ impl PendingFrames {
         self.frames.retain(|frame| frame.packets[0].source != source);
     }
 
-    fn take(&mut self, index: usize) -> Vec<Packet> {
+    fn take(&mut self, index: usize) -> ReadyPackets {
         let mut packets = self.frames.remove(index).packets;
         let largest = packets.iter().map(|packet| packet.payload.len()).max().unwrap_or(0);
         // The last datagram of a message may be shorter than the others.
@@ -75,6 +92,6 @@ impl PendingFrames {
             let missing = largest - packet.payload.len();
             packet.padding = if missing <= MAX_PADDING { missing as u8 } else { 0 };
         }
-        packets
+        ReadyPackets::Frame(packets.into_iter().map(Arc::new).collect())
     }
 }

@@ -9,7 +9,7 @@ use str0m::Rtc;
 use str0m::bwe::Bitrate;
 use str0m::rtp::Ssrc;
 
-use crate::packet::Packet;
+use crate::packet::{Packet, rtp_ssrc};
 
 /// Time for which the packets of a stream are dropped before the next one is decrypted.
 const DROP_TIME: Duration = Duration::from_secs(1);
@@ -47,8 +47,7 @@ struct DroppedStream {
 impl IngressLimit {
     /// Return whether a datagram is an RTP packet of a dropped stream. The caller must have excluded RTCP.
     pub(crate) fn drops(&self, bytes: &[u8], now: Instant) -> bool {
-        let &[128..=191, _, _, _, _, _, _, _, a, b, c, d, ..] = bytes else { return false };
-        self.dropped.iter().any(|stream| *stream.ssrc == u32::from_be_bytes([a, b, c, d]) && now < stream.until)
+        rtp_ssrc(bytes).is_some_and(|ssrc| self.dropped.iter().any(|stream| stream.ssrc == ssrc && now < stream.until))
     }
 
     /// Drop the following packets of a stream, and request none of the missing ones.

@@ -71,6 +71,7 @@ mod srtp;
 mod stream;
 mod stun;
 mod tracks;
+mod working_set;
 
 pub use data::DataMessage;
 pub use downtrack::{LayerPreference, LayerSelectionReason, LayerStatus};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use str0m::format::{Codec, PayloadParams};
-use str0m::rtp::{ExtensionValues, RtpPacket};
+use str0m::rtp::{ExtensionValues, RtpPacket, Ssrc};
 
 use crate::dependencies::DependencyDescriptor;
 use crate::descriptor::PayloadDescriptor;
@@ -35,7 +35,8 @@ pub(crate) struct Packet {
     pub(crate) descriptor: Option<PayloadDescriptor>,
     /// Dependency descriptor of an AV1 packet.
     pub(crate) dependencies: Option<Arc<DependencyDescriptor>>,
-    pub(crate) extensions: ExtensionValues,
+    /// Audio level, the only header extension that is forwarded as it is. The others describe a single connection.
+    pub(crate) audio_level: Option<AudioLevel>,
     /// Whether the packet has a header extension for the congestion control of its publisher.
     pub(crate) has_congestion_control: bool,
     /// Offset of the primary payload behind redundant copies (RED), or None for packets without RED.
@@ -55,10 +56,27 @@ pub(crate) struct RtpFields {
     pub(crate) marker: bool,
     /// Whether the payload begins with redundant copies (RED).
     pub(crate) is_red: bool,
-    pub(crate) extensions: ExtensionValues,
+    pub(crate) audio_level: Option<AudioLevel>,
+    pub(crate) has_congestion_control: bool,
     pub(crate) dependencies: Option<Arc<DependencyDescriptor>>,
     pub(crate) payload: Arc<[u8]>,
     pub(crate) arrived: Instant,
+}
+
+/// Value of the header extension for the audio level: the voice activity bit, and the level in -dBov (RFC 6464 § 3).
+#[derive(Clone, Copy)]
+pub(crate) struct AudioLevel(pub(crate) u8);
+
+impl AudioLevel {
+    fn from_extensions(values: &ExtensionValues) -> Option<Self> {
+        let voice_bit = u8::from(values.voice_activity == Some(true)) << 7;
+        values.audio_level.map(|level| Self(voice_bit | level.unsigned_abs() & 0x7f))
+    }
+
+    /// Return the level in dBov, from -127 for silence to 0.
+    pub(crate) fn dbov(self) -> i8 {
+        -(self.0 & 0x7f).cast_signed()
+    }
 }
 
 impl Packet {
@@ -71,7 +89,8 @@ impl Packet {
             marker: header.marker,
             is_red: format.red() == Some(header.payload_type),
             dependencies: header.ext_vals.user_values.get_arc(),
-            extensions: header.ext_vals,
+            audio_level: AudioLevel::from_extensions(&header.ext_vals),
+            has_congestion_control: header.ext_vals.transport_cc.is_some() || header.ext_vals.abs_send_time.is_some(),
             payload: packet.payload,
             arrived: packet.timestamp,
         };
@@ -104,9 +123,8 @@ impl Packet {
             },
             descriptor,
             dependencies: packet.dependencies.filter(|_| codec == Codec::Av1),
-            has_congestion_control: packet.extensions.transport_cc.is_some()
-                || packet.extensions.abs_send_time.is_some(),
-            extensions: forwarded_extensions(packet.extensions),
+            audio_level: packet.audio_level,
+            has_congestion_control: packet.has_congestion_control,
             primary_offset,
             payload: packet.payload,
             padding: 0,
@@ -146,7 +164,7 @@ impl Packet {
             starts_keyframe: number == 0,
             descriptor: None,
             dependencies: None,
-            extensions: ExtensionValues::default(),
+            audio_level: None,
             has_congestion_control: false,
             primary_offset: None,
             payload: Vec::new().into(),
@@ -157,13 +175,10 @@ impl Packet {
     }
 }
 
-/// Return the header extensions that are forwarded to receivers. The others describe a single connection.
-fn forwarded_extensions(values: ExtensionValues) -> ExtensionValues {
-    ExtensionValues {
-        audio_level: values.audio_level,
-        voice_activity: values.voice_activity,
-        ..ExtensionValues::default()
-    }
+/// Return the SSRC of an encrypted RTP packet, or None for STUN and DTLS. The caller must have excluded RTCP.
+pub(crate) fn rtp_ssrc(datagram: &[u8]) -> Option<Ssrc> {
+    let &[128..=191, _, _, _, _, _, _, _, a, b, c, d, ..] = datagram else { return None };
+    Some(u32::from_be_bytes([a, b, c, d]).into())
 }
 
 /// Return the offset of the primary payload behind the redundant copies (RED, RFC 2198), or None if the packet is malformed or has another

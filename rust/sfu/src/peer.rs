@@ -32,6 +32,7 @@ use crate::packet::Packet;
 use crate::quality::QUALITY_INTERVAL;
 use crate::stream::{OutgoingRtpStream, Ssrcs};
 use crate::stun::{DEFAULT_PRIORITY, is_success_response};
+use crate::working_set::{Prefetcher, WorkingSet};
 
 /// Dummy SSRC for a PLI that is sent only to learn the nominated ICE address pair from the datagram that str0m produces.
 const UNUSED_SSRC: u32 = 0;
@@ -95,6 +96,8 @@ pub(crate) struct Peer {
     pub(crate) state: Option<State>,
     /// Time of str0m's next timeout for this connection.
     pub(crate) due: Option<Instant>,
+    /// Time of this connection's entry in the heap of timers, which is not later than `due`.
+    pub(crate) timer: Option<Instant>,
     /// Whether str0m may have output to poll.
     pub(crate) needs_poll: bool,
     /// Whether the peer is in the SFU's queue of peers with media packets to send.
@@ -113,6 +116,8 @@ pub(crate) struct Peer {
     last_check: Option<(String, Instant)>,
     /// Arrival time of the latest authentic RTP packet. RTCP sender reports of a peer that has sent no media are ignored.
     pub(crate) last_media: Option<Instant>,
+    /// Prefetcher for one of the peer's audio streams. None until the peer has sent audio.
+    pub(crate) prefetcher: Option<Prefetcher>,
     /// Messages for reliable data channels that SCTP does not buffer yet.
     pub(crate) unsent: SendQueues,
     /// Unreliable data channel that buffers more than `MAX_BUFFERED_BYTES`, and the time at which that began.
@@ -161,6 +166,7 @@ impl Peer {
             applied: AppliedSections::default(),
             state: None,
             due: None,
+            timer: None,
             needs_poll: false,
             is_scheduled: false,
             is_paced: false,
@@ -170,6 +176,7 @@ impl Peer {
             remote_credentials: None,
             last_check: None,
             last_media: None,
+            prefetcher: None,
             unsent: SendQueues::default(),
             burst: None,
             packet_rate: LeakyBucket::default(),
@@ -299,7 +306,7 @@ impl Peer {
                 continue;
             };
             let ssrcs = Ssrcs { ssrc: *ssrc, rtx: rtx.map(|ssrc| *ssrc) };
-            let stream = self.egress.streams.entry(mid).or_insert_with(|| OutgoingRtpStream::new(mid, ssrcs));
+            let stream = self.egress.streams.entry(mid).or_insert_with(|| Box::new(OutgoingRtpStream::new(mid, ssrcs)));
             stream.apply_negotiation(media);
         }
     }
@@ -445,6 +452,15 @@ impl Peer {
             address.is_none_or(|address| !self.translated.contains(&address))
         };
         description.split_inclusive('\n').filter(is_public).collect()
+    }
+
+    /// Add the state of an incoming stream to a working set, as far as str0m exposes the state.
+    pub(crate) fn add_to_working_set(&mut self, mid: Mid, ssrc: Ssrc, pt: Pt, working_set: &mut WorkingSet) {
+        working_set.add(&self.advertised[..]);
+        self.rtc.direct_api().stream_rx(&ssrc).into_iter().for_each(|stream| working_set.add(stream));
+        self.rtc.media(mid).into_iter().for_each(|media| working_set.add(media));
+        let format = self.rtc.codec_config().find(|format| format.pt() == pt);
+        format.into_iter().for_each(|format| working_set.add(format));
     }
 
     /// Return whether the input comes from this peer, by its ICE credentials or its address.

@@ -7,9 +7,13 @@ use std::time::{Duration, Instant};
 use foldhash::HashMap;
 
 use crate::peer::{Peer, PeerId};
+use crate::tracks::Section;
+use crate::working_set::WorkingSet;
 
 /// Interval at which paced packets are sent.
 const TICK: Duration = Duration::from_millis(4);
+/// Maximum number of listeners that get an audio packet without waiting for the rest of its batch.
+const FEW_LISTENERS: usize = 4;
 
 #[derive(Default)]
 pub(crate) struct Peers {
@@ -81,6 +85,20 @@ impl Peers {
         }
     }
 
+    /// Add the state that an audio packet for a subscriber's section touches to a working set.
+    pub(crate) fn add_to_working_set(&self, subscriber: Section, working_set: &mut WorkingSet) {
+        if let Some(peer) = working_set.add_entry(&self.by_id, &subscriber.peer) {
+            working_set.add(&peer.is_scheduled);
+            peer.egress.add_to_working_set(subscriber.mid, working_set);
+        }
+    }
+
+    /// Return whether at most `FEW_LISTENERS` peers are scheduled for sending, and none of them receives video.
+    pub(crate) fn schedules_only_few_listeners(&self) -> bool {
+        let is_listener = |id| self.by_id.get(id).is_none_or(|peer| !peer.egress.has_video);
+        self.scheduled.len() <= FEW_LISTENERS && self.scheduled.iter().all(is_listener)
+    }
+
     /// Return the peer whose packets have waited longest, and unmark it.
     pub(crate) fn next_scheduled(&mut self) -> Option<PeerId> {
         let Some(id) = self.scheduled.pop_front() else {
@@ -104,9 +122,13 @@ impl Peers {
     }
 
     /// Set the time of str0m's next timeout for a peer, in place of the previous one.
+    ///
+    /// Each RTP packet can postpone the timeout. The earlier entry then stays in the heap, and is renewed when it expires.
     pub(crate) fn set_timer(&mut self, id: PeerId, due: Instant) {
-        if let Some(peer) = self.by_id.get_mut(&id).filter(|peer| peer.due != Some(due)) {
-            peer.due = Some(due);
+        let Some(peer) = self.by_id.get_mut(&id) else { return };
+        peer.due = Some(due);
+        if peer.timer.is_none_or(|timer| due < timer) {
+            peer.timer = Some(due);
             self.timers.push(Reverse((due, id)));
         }
     }
@@ -126,14 +148,44 @@ impl Peers {
                 }
             }
         }
-        while let Some(&Reverse((due, id))) = self.timers.peek()
-            && due <= now
+        while let Some(&Reverse((timer, id))) = self.timers.peek()
+            && timer <= now
         {
             self.timers.pop();
-            if let Some(peer) = self.by_id.get_mut(&id).filter(|peer| peer.due == Some(due)) {
-                peer.due = None;
-                self.mark_for_poll(id);
+            let Some(peer) = self.by_id.get_mut(&id).filter(|peer| peer.timer == Some(timer)) else { continue };
+            peer.timer = None;
+            match peer.due.take() {
+                Some(due) if due > now => self.set_timer(id, due),
+                _ => self.mark_for_poll(id),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use str0m::crypto::from_feature_flags;
+
+    use super::*;
+
+    #[test]
+    fn a_peer_is_polled_at_its_latest_timeout_and_postponing_adds_no_timer() {
+        let (mut peers, start) = (Peers::default(), Instant::now());
+        let at = |millis| start + Duration::from_millis(millis);
+        let certificate = from_feature_flags().dtls_provider.generate_certificate().expect("a certificate");
+        peers.insert(7, Box::new(Peer::new(&certificate, &[], false, start)));
+        (10..=50).for_each(|millis| peers.set_timer(7, at(millis)));
+        assert_eq!(peers.timers.len(), 1);
+        let polls = |peers: &mut Peers, times: std::ops::Range<u64>| {
+            let is_polled = |&millis: &u64| {
+                peers.wake(at(millis));
+                peers.next_to_poll().is_some()
+            };
+            times.filter(is_polled).collect::<Vec<_>>()
+        };
+        assert_eq!(polls(&mut peers, 0..100), [50]);
+        [150, 110, 120].into_iter().for_each(|millis| peers.set_timer(7, at(millis)));
+        assert_eq!(polls(&mut peers, 100..200), [120]);
+        assert_eq!(peers.next_timer(), None);
     }
 }

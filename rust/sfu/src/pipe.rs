@@ -289,7 +289,6 @@ mod tests {
     use str0m::Rtc;
     use str0m::format::{Codec, PayloadParams};
     use str0m::net::Protocol;
-    use str0m::rtp::ExtensionValues;
 
     use super::*;
     use crate::capabilities::negotiable;
@@ -333,7 +332,8 @@ mod tests {
                 time: u32::MAX,
                 marker: true,
                 is_red: false,
-                extensions: ExtensionValues::default(),
+                audio_level: None,
+                has_congestion_control: false,
                 dependencies: DependencyDescriptor::new(&[0xc1, 2, 3]).map(Arc::new),
                 payload: vec![0x10; 1_388].into(), // of an RTP packet of 1,400 bytes, the default of GStreamer
                 arrived: now - Duration::from_millis(3),

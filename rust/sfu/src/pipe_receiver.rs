@@ -9,10 +9,9 @@ use std::time::{Duration, Instant};
 
 use str0m::format::{Codec, CodecSpec, FormatParams, PayloadParams};
 use str0m::media::Frequency;
-use str0m::rtp::ExtensionValues;
 
 use crate::dependencies::DependencyDescriptor;
-use crate::packet::{Packet, RtpFields};
+use crate::packet::{AudioLevel, Packet, RtpFields};
 use crate::pipe_channel::{Channels, KEEPALIVE_INTERVAL, MAX_WINDOW, PipeOutput, ROUTE_TIMEOUT, recovery_time};
 use crate::pipe_format::{
     CachePolicy, Header, MAX_MISSING, Media, MessageType, Origin, ReceiverStatus, SenderStatus, StreamDescription,
@@ -371,11 +370,8 @@ fn to_packet(
         time: media.time,
         marker: media.marker,
         is_red: media.is_red,
-        extensions: ExtensionValues {
-            audio_level: media.audio_level.map(|byte| -(byte & 0x7f).cast_signed()),
-            voice_activity: media.audio_level.map(|byte| byte & 0x80 != 0),
-            ..ExtensionValues::default()
-        },
+        audio_level: media.audio_level.map(AudioLevel),
+        has_congestion_control: false,
         dependencies: media.dependencies.and_then(DependencyDescriptor::new).map(Arc::new),
         payload: media.payload.into(),
         arrived: now.checked_sub(age)?,

@@ -193,7 +193,6 @@ impl PipeSender {
             self.send_status(&self.status(tracks), outbox);
         }
         let quarters = |later: Instant, earlier| (later.saturating_duration_since(earlier).as_micros() / 250) as i16;
-        let voice_bit = u8::from(packet.extensions.voice_activity == Some(true)) << 7;
         let media = Media {
             description: self.description_id as u8,
             origin: outgoing.origin,
@@ -206,7 +205,7 @@ impl PipeSender {
             time: packet.time,
             age: now.saturating_duration_since(packet.arrived).as_millis().try_into().unwrap_or(u16::MAX),
             capture_delay: quarters(packet.arrived, packet.captured) - quarters(packet.captured, packet.arrived),
-            audio_level: packet.extensions.audio_level.map(|level| voice_bit | level.unsigned_abs() & 0x7f),
+            audio_level: packet.audio_level.map(|level| level.0),
             dependencies: packet.dependencies.as_ref().map(|descriptor| descriptor.as_bytes()),
             payload: &packet.payload,
         };

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::descriptor::PayloadPatch;
 use crate::packet::Packet;
+use crate::working_set::WorkingSet;
 
 /// Initial outgoing sequence number. Far below 65,536, so that sender and receiver start with the same SRTP rollover counter.
 const FIRST_SEQ: u64 = 1_000;
@@ -68,6 +69,10 @@ impl RtpRewriter {
     /// Discard the offsets, because the next packet comes from another source or follows a pause.
     pub(crate) fn reset(&mut self) {
         self.ranges.clear();
+    }
+
+    pub(crate) fn add_to_working_set(&self, working_set: &mut WorkingSet) {
+        self.ranges.back().into_iter().for_each(|range| working_set.add(range));
     }
 
     /// Return the outgoing RTP timestamp that corresponds to `now`, for sender reports, or None before the first packet.

@@ -9,9 +9,9 @@ use foldhash::HashSet;
 use str0m::change::{SdpAnswer, SdpOffer};
 use str0m::config::DtlsCert;
 use str0m::crypto::from_feature_flags;
-use str0m::media::MediaKind;
+use str0m::media::{MediaKind, Pt};
 use str0m::net::{Protocol, Receive};
-use str0m::rtp::RtpPacket;
+use str0m::rtp::{RtpPacket, Ssrc};
 use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, RtcError};
 
 use crate::applied_sections::AppliedSections;
@@ -19,7 +19,7 @@ use crate::data::{Admission, DataChannels, DataMessage};
 use crate::downtrack::{LayerPreference, LayerStatus};
 use crate::outbox::{Outbox, TransportTuple};
 use crate::overload::{LoadSample, OverloadController};
-use crate::packet::Packet;
+use crate::packet::{AudioLevel, Packet};
 use crate::peer::{CHECK_COST, Peer, PeerId, REPORT_COST, State, guarded};
 use crate::peer_demux::PeerDemux;
 use crate::peers::Peers;
@@ -33,6 +33,7 @@ use crate::shard_pipes::{Content, ShardMessage, ShardPipes};
 use crate::speakers::{ActiveSpeakerDetector, AudioForwardingDecision};
 use crate::stun;
 use crate::tracks::{Section, Tracks};
+use crate::working_set::{Prefetcher, WorkingSet};
 
 /// Number of datagrams in an outbox at which it must be sent before more are written. A small outbox stays in the processor's cache.
 const OUTBOX_CAPACITY: usize = 64;
@@ -130,6 +131,8 @@ pub struct Sfu {
     /// Publishers that were asked for a lower bitrate, until the end of their limit has been sent often enough.
     limited_publishers: HashSet<PeerId>,
     bitrates_requested_at: Option<Instant>,
+    /// Space for the RTP packets that a poll of str0m yields. Empty between polls, and kept to save an allocation for each packet.
+    decrypted: Vec<RtpPacket>,
 }
 
 impl Sfu {
@@ -152,6 +155,7 @@ impl Sfu {
             overload_status: OverloadStatus::default(),
             limited_publishers: HashSet::default(),
             bitrates_requested_at: None,
+            decrypted: Vec::new(),
         })
     }
 
@@ -502,6 +506,9 @@ impl Sfu {
     fn process(&mut self, id: PeerId, is_known_source: bool, datagram: &Datagram<'_>, now: Instant) {
         let &Datagram { protocol, from, to, bytes } = datagram;
         let Some(peer) = self.peers.get(id) else { return };
+        if let Some(prefetcher) = peer.prefetcher.as_ref().filter(|_| !is_rtcp(bytes)) {
+            prefetcher.prefetch(bytes, &*peer);
+        }
         if !is_rtcp(bytes) && peer.ingress_limit.drops(bytes, now) {
             self.overload_status.shed_packets += 1;
             return;
@@ -589,6 +596,11 @@ impl Sfu {
             self.events.extend(events);
         }
         self.flush(now);
+        self.write_scheduled(now);
+    }
+
+    /// Write the queued packets of the scheduled peers, until `outbox` is full.
+    fn write_scheduled(&mut self, now: Instant) {
         while self.outbox.len() < OUTBOX_CAPACITY
             && let Some(id) = self.peers.next_scheduled()
             && let Some(peer) = self.peers.get(id)
@@ -630,7 +642,7 @@ impl Sfu {
             return self.fail(id, &error);
         }
         let mut final_state = None;
-        let mut packets = Vec::new();
+        let mut packets = std::mem::take(&mut self.decrypted);
         while final_state.is_none() {
             let Some(peer) = self.peers.get(id) else { return };
             match peer.poll() {
@@ -707,9 +719,10 @@ impl Sfu {
                 Err(error) => return self.fail(id, &error),
             }
         }
-        for packet in packets {
+        for packet in packets.drain(..) {
             self.receive_rtp(id, packet, now);
         }
+        self.decrypted = packets;
         if let Some(end) = final_state {
             self.report_state(id, end);
             self.remove_peer(id);
@@ -731,13 +744,35 @@ impl Sfu {
         for parameter_set in self.tracks.missing_parameter_sets(&mut packet) {
             self.forward(parameter_set, now);
         }
+        let (source, pt, is_audio) = (packet.source, packet.format.pt(), packet.is_audio());
         self.forward(packet, now);
+        if is_audio {
+            self.update_prefetcher(source, ssrc, pt, now);
+            // Waiting for the end of the batch only helps video and large audiences. Now the packet is still in the processor's cache,
+            // and the next packet can reuse its memory.
+            if self.peers.schedules_only_few_listeners() {
+                self.write_scheduled(now);
+            }
+        }
+    }
+
+    /// Collect the working set of an audio stream whose packet has just been forwarded, unless its publisher has a recent one.
+    fn update_prefetcher(&mut self, source: Section, ssrc: Ssrc, pt: Pt, now: Instant) {
+        let is_due = |peer: &&mut Peer| peer.prefetcher.as_ref().is_none_or(|prefetcher| prefetcher.is_expired(now));
+        let Some(publisher) = self.peers.get(source.peer).filter(is_due) else { return };
+        let mut working_set = WorkingSet::default();
+        publisher.add_to_working_set(source.mid, ssrc, pt, &mut working_set);
+        self.speakers.add_to_working_set(source, &mut working_set);
+        self.tracks.add_to_working_set(source, ssrc, &self.peers, &mut working_set);
+        if let Some(publisher) = self.peers.get(source.peer) {
+            publisher.prefetcher = Some(Prefetcher::new(ssrc, working_set, now));
+        }
     }
 
     /// Pass a packet on to subscribers and pipes, unless it belongs to a voice that is not among the loudest.
     fn forward(&mut self, packet: Packet, now: Instant) {
         let source = packet.source;
-        match self.speakers.record_level(source, packet.extensions.audio_level, now) {
+        match self.speakers.record_level(source, packet.audio_level.map(AudioLevel::dbov), now) {
             AudioForwardingDecision::Buffer => return self.speakers.buffer(packet),
             AudioForwardingDecision::Activate => {
                 self.tracks.resume(source);

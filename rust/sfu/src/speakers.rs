@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use foldhash::{HashMap, HashSet};
 
 use crate::packet::Packet;
+use crate::working_set::WorkingSet;
 use crate::{Event, PeerId, Section};
 
 const SLOT: Duration = Duration::from_millis(50);
@@ -98,7 +99,8 @@ impl ActiveSpeakerDetector {
             return;
         }
         self.remove_microphone(section);
-        let room: Arc<str> = room.into();
+        // The microphones of a room share its name, so that a lookup of the room reads one string instead of two.
+        let room: Arc<str> = self.rooms.get_key_value(room).map_or_else(|| room.into(), |(name, _)| name.clone());
         self.rooms.entry(room.clone()).or_default().microphones += 1;
         let microphone = AudioTrackActivity {
             room,
@@ -179,6 +181,17 @@ impl ActiveSpeakerDetector {
         }
     }
 
+    /// Add the state that `record_level` touches for a section to a working set.
+    pub(crate) fn add_to_working_set(&self, section: Section, working_set: &mut WorkingSet) {
+        if let Some(microphone) = working_set.add_entry(&self.microphones, &section)
+            && let Some(room) = working_set.add_entry(&self.rooms, &microphone.room)
+        {
+            working_set.add(&*microphone.room);
+            working_set.add(&room.forwarded[..]);
+            working_set.add(&room.recently_loud[..]);
+        }
+    }
+
     /// Keep a packet for which `record_level` has returned `Buffer`.
     pub(crate) fn buffer(&mut self, packet: Packet) {
         if let Some(microphone) = self.microphones.get_mut(&packet.source) {
@@ -209,17 +222,8 @@ impl ActiveSpeakerDetector {
                 return room.microphones > 0;
             }
             room.update_speakers(&mut self.microphones, now);
-            let speakers = room.speakers(&self.microphones);
-            let names: Vec<Arc<str>> = speakers.iter().map(|microphone| microphone.speaker.clone()).collect();
-            let has_changed = names != room.reported;
-            let interval = if has_changed { REPORT_INTERVAL } else { LEVEL_INTERVAL };
-            if (has_changed || !names.is_empty()) && room.reported_at.is_none_or(|at| now >= at + interval) {
-                let levels = speakers.iter().map(|microphone| microphone.loudness(now).round() as i8);
-                events.push(Event::Speakers(
-                    name.to_string(),
-                    names.iter().map(ToString::to_string).zip(levels).collect(),
-                ));
-                (room.reported, room.reported_at) = (names, Some(now));
+            if let Some((event, has_changed)) = room.report(name, &self.microphones, now) {
+                events.push(event);
                 self.has_changed |= has_changed;
             }
             is_active |= !room.recently_loud.is_empty() || !room.reported.is_empty();
@@ -249,6 +253,29 @@ impl RoomSpeakerState {
                 at -= 1;
             }
         }
+    }
+
+    /// Return the event about the room's speakers if one is due, and whether the speakers differ from those of the previous event.
+    fn report(
+        &mut self,
+        room: &str,
+        microphones: &HashMap<Section, AudioTrackActivity>,
+        now: Instant,
+    ) -> Option<(Event, bool)> {
+        let has_passed = |interval| self.reported_at.is_none_or(|at| now >= at + interval);
+        if !has_passed(REPORT_INTERVAL) {
+            return None;
+        }
+        let speakers = self.speakers(microphones);
+        let names = speakers.iter().map(|microphone| &microphone.speaker);
+        let has_changed = names.clone().ne(&self.reported);
+        if !has_changed && (speakers.is_empty() || !has_passed(LEVEL_INTERVAL)) {
+            return None;
+        }
+        (self.reported, self.reported_at) = (names.cloned().collect(), Some(now));
+        let levels =
+            speakers.iter().map(|microphone| (microphone.speaker.to_string(), microphone.loudness(now).round() as i8));
+        Some((Event::Speakers(room.to_owned(), levels.collect()), has_changed))
     }
 
     /// Return the loudest microphone of each active speaker, loudest first.

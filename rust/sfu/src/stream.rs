@@ -6,18 +6,19 @@ use std::time::{Duration, Instant};
 
 use str0m::format::PayloadParams;
 use str0m::media::{Media, Mid, Pt};
-use str0m::rtp::{Extension, ExtensionMap, ExtensionValues};
+use str0m::rtp::{Extension, ExtensionMap};
 
 use crate::bandwidth::TransportSequenceStamp;
 use crate::capabilities::dependency_extension;
 use crate::dependencies::ForwardedLayers;
 use crate::descriptor::PayloadPatch;
 use crate::downtrack::{Forwarding, ForwardingAction};
-use crate::packet::Packet;
+use crate::packet::{AudioLevel, Packet};
 use crate::rtcp;
 use crate::rtp_rewriter::RtpRewriter;
 use crate::srtp::SrtpEncryptor;
 use crate::tracks::Section;
+use crate::working_set::WorkingSet;
 
 /// Number of packets kept for retransmission: 1.5 s of video at 3 Mbit/s.
 const HISTORY: usize = 512;
@@ -179,6 +180,12 @@ impl OutgoingRtpStream {
         matches!(self.format, Some((_, _, Some(_))))
     }
 
+    /// Add the state that `send` touches to a working set.
+    pub(crate) fn add_to_working_set(&self, working_set: &mut WorkingSet) {
+        working_set.add(self);
+        self.rewriter.add_to_working_set(working_set);
+    }
+
     /// Encrypt a packet with the next sequence number, and append it to `out`. Return None if nothing is to be sent.
     pub(crate) fn send(
         &mut self,
@@ -209,7 +216,7 @@ impl OutgoingRtpStream {
         };
         let fixed =
             FixedHeader { marker, pt, number: rewritten.seq as u16, time: rewritten.time, ssrc: self.ssrcs.ssrc };
-        let (mut header, length) = self.header(&fixed, &packet.extensions, stamp, !self.is_ssrc_known);
+        let (mut header, length) = self.header(&fixed, packet.audio_level, stamp, !self.is_ssrc_known);
         scratch.clear();
         scratch.extend_from_slice(payload);
         rewritten.patch.apply(scratch);
@@ -263,7 +270,7 @@ impl OutgoingRtpStream {
         self.padding = (remaining > 1).then_some((pt, remaining - 1));
         let (seq, time) = self.rewriter.insert()?;
         let fixed = FixedHeader { marker: false, pt: *pt, number: seq as u16, time, ssrc: self.ssrcs.ssrc };
-        let (mut header, length) = self.header(&fixed, &ExtensionValues::default(), stamp, true);
+        let (mut header, length) = self.header(&fixed, None, stamp, true);
         header[0] |= HAS_PADDING;
         scratch.clear();
         scratch.extend([0, 0, 0, 4]); // the last byte of the padding is its length
@@ -303,7 +310,7 @@ impl OutgoingRtpStream {
         let start = out.len();
         self.rtx_seq += 1;
         let fixed = FixedHeader { marker: sent.marker, pt, number: self.rtx_seq as u16, time: sent.time, ssrc };
-        let (header, length) = self.header(&fixed, &sent.packet.extensions, stamp, true);
+        let (header, length) = self.header(&fixed, sent.packet.audio_level, stamp, true);
         scratch.clear();
         scratch.extend_from_slice(&(number as u16).to_be_bytes());
         scratch.extend_from_slice(&sent.packet.payload);
@@ -354,7 +361,7 @@ impl OutgoingRtpStream {
     fn header(
         &self,
         fixed: &FixedHeader,
-        values: &ExtensionValues,
+        audio_level: Option<AudioLevel>,
         stamp: TransportSequenceStamp,
         with_mid: bool,
     ) -> ([u8; HEADER], usize) {
@@ -379,9 +386,8 @@ impl OutgoingRtpStream {
         if !self.has_transport_feedback() {
             put(self.extensions.send_time, &stamp.time.to_be_bytes()[1..]); // the receiver estimates its bandwidth itself (REMB)
         }
-        if let Some(level) = values.audio_level {
-            let has_voice = values.voice_activity.unwrap_or(false);
-            put(self.extensions.audio_level, &[u8::from(has_voice) << 7 | level.unsigned_abs() & 0x7f]);
+        if let Some(level) = audio_level {
+            put(self.extensions.audio_level, &[level.0]);
         }
         if with_mid {
             put(self.extensions.mid, self.mid.as_bytes());

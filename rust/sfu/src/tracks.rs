@@ -26,7 +26,7 @@ use crate::pipe_format::{MAX_LAYERS, Origin};
 use crate::pipe_receiver::Delivery;
 use crate::pipe_sender::OutgoingPacket;
 use crate::publisher_clock::PublisherClock;
-use crate::stream::OutgoingRtpStream;
+use crate::working_set::WorkingSet;
 
 /// Limits of the interval between key frame requests for one layer, however many subscribers wait for one.
 const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(500);
@@ -53,6 +53,8 @@ const INTRA_ONLY_AFTER: u8 = 3;
 const LAYER_FACTOR: f64 = 3.3;
 /// Minimum number of subscribers at which packets are buffered until their frame is complete. Smaller calls get each packet at once.
 const MANY_SUBSCRIBERS: usize = 8;
+/// Maximum number of subscribers in the working set of a microphone. In larger rooms, most microphones are not forwarded.
+const MAX_PREFETCHED_SUBSCRIBERS: usize = 4;
 /// Maximum time between key frames of different layers that count as the same captured frame, so that their sizes can be compared.
 const SAME_FRAME: Duration = Duration::from_millis(200);
 
@@ -203,7 +205,7 @@ impl Tracks {
     pub(crate) fn wake(&mut self, peers: &mut Peers, now: Instant) {
         self.allocate_changed(peers, now);
         while let Some(packets) = self.pending_frames.pop_due(now) {
-            self.fan_out(packets, peers, now);
+            self.fan_out(packets.as_slice(), peers, now);
         }
         if self.next_request.take_if(|due| *due <= now).is_some() {
             self.may_need_keyframes.extend(self.deferred_requests.drain());
@@ -552,7 +554,7 @@ impl Tracks {
             self.request_keyframes(peers, now);
         }
         if let Some(packets) = self.pending_frames.push(packet, may_wait, now) {
-            self.fan_out(packets, peers, now);
+            self.fan_out(packets.as_slice(), peers, now);
         }
     }
 
@@ -585,14 +587,13 @@ impl Tracks {
     }
 
     /// Queue packets of one source for all its subscribers.
-    fn fan_out(&mut self, packets: Vec<Packet>, peers: &mut Peers, now: Instant) {
+    fn fan_out(&mut self, packets: &[Arc<Packet>], peers: &mut Peers, now: Instant) {
         let Some(track) = self.by_source.get_mut(&packets[0].source) else { return };
         let max_cached_bytes = MAX_TRACK_BYTES / track.layers.len();
         let layer = &mut track.layers[usize::from(packets[0].layer)];
         // A different subscriber is first each time, because the last of many hundreds receives its packets some milliseconds later.
         track.first = (track.first + 1) % track.downtracks.len().max(1);
         let (later, sooner) = track.downtracks.split_at(track.first);
-        let packets: Vec<Arc<Packet>> = packets.into_iter().map(Arc::new).collect();
         for section in sooner.iter().chain(later) {
             let Some(downtrack) = self.downtracks.get_mut(section) else { continue };
             let Some(receiver) = peers.get(section.peer) else { continue };
@@ -607,7 +608,7 @@ impl Tracks {
                 downtrack.is_started &= is_continued;
                 layer.needs_keyframe = true; // the request shows whether the publisher still ignores requests
             }
-            for packet in &packets {
+            for packet in packets {
                 let Some(has_codec) = receiver.has_codec(section.mid, packet) else { break };
                 self.layer_changes.extend(downtrack.set_has_codec(has_codec).map(|status| (*section, status)));
                 if has_codec && let Some(forwarding) = downtrack.decide(packet) {
@@ -623,6 +624,21 @@ impl Tracks {
         }
         if !track.is_paused {
             packets.iter().for_each(|packet| layer.cache.push(packet, max_cached_bytes));
+        }
+    }
+
+    /// Add the state that an audio packet of a publisher touches, from `parse` to its encryption for subscribers, to a working set.
+    pub(crate) fn add_to_working_set(&self, source: Section, ssrc: Ssrc, peers: &Peers, working_set: &mut WorkingSet) {
+        working_set.add_entry(&self.senders, &(source.peer, ssrc));
+        working_set.add_entry(&self.clocks, &source.peer);
+        let Some(track) = working_set.add_entry(&self.by_source, &source) else { return };
+        working_set.add(&track.layers[..]);
+        if track.downtracks.len() <= MAX_PREFETCHED_SUBSCRIBERS {
+            working_set.add(&track.downtracks[..]);
+            for &subscriber in &track.downtracks {
+                working_set.add_entry(&self.downtracks, &subscriber);
+                peers.add_to_working_set(subscriber, working_set);
+            }
         }
     }
 
@@ -787,7 +803,7 @@ impl Tracks {
         for section in &track.downtracks {
             self.downtracks.get_mut(section).into_iter().for_each(Downtrack::restart);
             let stream = peers.get(section.peer).and_then(|peer| peer.egress.streams.get_mut(&section.mid));
-            stream.into_iter().for_each(OutgoingRtpStream::forget_format);
+            stream.into_iter().for_each(|stream| stream.forget_format());
         }
     }
 }
