@@ -35,7 +35,15 @@ RELAY = Headline("CPU to relay an offer, without TLS", "gateway", "CPU per relay
 TLS_RELAY = Headline("CPU to relay an offer, with TLS", "gateway", "CPU per relayed offer, with TLS")
 PACKET = Headline("CPU to forward a packet to one of 10 receivers", "media", "CPU per packet, 10 receivers")
 BROADCAST = Headline("CPU to deliver a broadcast of 1 KiB", "broadcasts", "CPU per delivery of 1 KiB")
+AGAINST_SERVERS: Final = (
+    Headline("CPU of a join in a room of four, with TLS", "servers", "CPU per join, rooms of 4"),
+    Headline("CPU of a message to a room of four, with TLS", "servers", "CPU per message, rooms of 4"),
+    Headline("CPU of a leave from a room of four, with TLS", "servers", "CPU per leave, rooms of 4"),
+    Headline("CPU to set up one LiveKit client in a call of four", "servers", "CPU per person to set up calls of four"),
+    Headline("CPU to forward a packet in calls of four", "servers", "CPU per packet in calls of four"),
+)
 COMPARED: Final = (
+    *AGAINST_SERVERS,
     TLS_RELAY,
     RELAY,
     Headline("CPU per receiver of an event in a room of 1,000", "gateway", "CPU per receiver of a fan-out to 1,000"),
@@ -46,6 +54,7 @@ COMPARED: Final = (
 )
 """Figures at the top of the page: work that a deployed node does. All are costs, so that a lower ratio is always better."""
 IN_README: Final = (
+    *AGAINST_SERVERS,
     Headline(
         "one person in a video call of four, 720p, with TLS", "small-calls", "person in a video call of four, 720p"
     ),
@@ -55,7 +64,6 @@ IN_README: Final = (
         "CPU for a call of 4: Palaver's protocol",
         has_baseline=False,
     ),
-    Headline("CPU of a join with a TLS handshake, without media", "gateway", "CPU per join, with TLS"),
     TLS_RELAY,
     RELAY,
     Headline("15,000 people in calls of four, with TLS, without media", "people", "15,000 people at one node"),
