@@ -125,6 +125,7 @@ class CrowdedRoom(Stage):
             asking = self.connect()
         elif request == "reportRecording":
             asking = self.enter_with("recorder", hidden=True, recorder=True)
+        asking.fast_path = None  # the instructions of the Python path are counted
         admission, caller = self.plane.admission, self.plane.messages.caller(asking)
         limit, place = admission.rate_of(method)
         caller.meter.times[place] = self.now
