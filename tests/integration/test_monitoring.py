@@ -15,6 +15,7 @@ from harness.alerts import promtool as run_promtool
 from harness.node import running_node
 from harness.settings import KEY_ID
 from harness.unreachable_addresses import UNUSED_ADDRESS
+from palaver import pytest_plugin
 from palaver.client import Client
 
 pytestmark = pytest.mark.uvloop
@@ -63,6 +64,8 @@ def told(page_of_docs: Path) -> Iterator[str]:
     """Patterns of the metrics that it names. `…_sessions` after `palaver_signaling_rooms` is another one of its kind."""
     kind = ""
     for start, name in re.findall(r"`(palaver|…)_([a-z_]+)[`{ ]", page_of_docs.read_text("utf-8")):
+        if hasattr(pytest_plugin, f"{start}_{name}"):  # a fixture
+            continue
         if start == "palaver":
             kind = name.partition("_")[0]
             yield f"palaver_{name}(_bucket)?"
