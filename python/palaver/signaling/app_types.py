@@ -95,6 +95,7 @@ def _is_pydantic(kind: object) -> bool:
 
 def _to_pydantic(kind: Any, data: object) -> object:
     if not _is_pydantic(kind):
+        # msgspec's convention for a hook. A TypeError would blame the client's params for the application's mistake.
         raise NotImplementedError(f"params cannot contain the type {kind!r}")
     try:
         return kind.__pydantic_validator__.validate_json(msgspec.json.encode(data))
