@@ -1,6 +1,7 @@
 """Settings of a node: a strictly validated tree from a TOML file, the environment and flags."""
 
 from palaver.settings.dev import dev_settings as dev_settings
+from palaver.settings.groups import AcmeSettings as AcmeSettings
 from palaver.settings.groups import AgentSettings as AgentSettings
 from palaver.settings.groups import AuthSettings as AuthSettings
 from palaver.settings.groups import ClusterSettings as ClusterSettings

@@ -83,7 +83,9 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Addresses or networks of proxies whose X-Forwarded-For header is trusted. List only proxies that you run, because a "
         "trusted proxy can claim any client address.",
     ] = ()
-    tls_certificate: Annotated[str, "PEM file with the certificate chain. Empty: plain ws://."] = ""
+    tls_certificate: Annotated[
+        str, "PEM file with the certificate chain. Empty: plain ws://, unless acme.domain is set."
+    ] = ""
     tls_key: Annotated[str, "PEM file with the unencrypted private key. Required with tls_certificate."] = ""
     max_message_bytes: Annotated[
         Bytes,
@@ -144,7 +146,7 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     worker_url: Annotated[
         str,
         "URL template for clients to reach one particular worker, with the placeholders {worker} (from 1) and {port}, such as "
-        "wss://example.org:{port}/v1. Only used with gateway.tls_certificate. Clients are redirected to the worker that owns "
+        "wss://example.org:{port}/v1. Only used with TLS at the gateway. Clients are redirected to the worker that owns "
         "their room. Empty: clients are not redirected, and their messages may pass through two workers.",
     ] = ""
     control_frames_per_second: Annotated[
@@ -169,8 +171,30 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = True
 
     def url_at(self, place: str) -> str:
-        """Return the URL of the gateway at `host:port`."""
+        """Return the URL at `host:port` of a gateway without ACME. `Settings.gateway_url_at` covers all gateways."""
         return f"{'wss' if self.tls_certificate else 'ws'}://{place}{self.path}"
+
+
+class AcmeSettings(Struct, frozen=True, forbid_unknown_fields=True):
+    domain: Annotated[
+        str,
+        "Host name for which the node gets and renews the gateway's certificate. Port 443 of this name must lead to the "
+        "gateway. Setting a name accepts the terms of the certificate authority. Empty: no automatic certificate.",
+    ] = ""
+    directory: Annotated[str, "https URL of the ACME directory of the certificate authority."] = (
+        "https://acme-v02.api.letsencrypt.org/directory"
+    )
+    email: Annotated[str, "Contact address for the account at the certificate authority. Empty: none."] = ""
+
+    @property
+    def ascii_domain(self) -> str:
+        """Domain as it appears in DNS and in certificates: lower case, with A-labels. Raises UnicodeError for an invalid name."""
+        name = self.domain.removesuffix(".")
+        if name.isascii():
+            return name.lower()
+        import idna  # Python's own codec implements IDNA 2003, which turns faß.de into fass.de
+
+        return idna.encode(name, uts46=True).decode()
 
 
 class HttpSettings(Struct, frozen=True, forbid_unknown_fields=True):
@@ -802,3 +826,13 @@ class Settings(Struct, frozen=True, forbid_unknown_fields=True):
     recording: RecordingSettings = RecordingSettings()
     doors: DoorSettings = DoorSettings()
     agents: AgentSettings = AgentSettings()
+    acme: AcmeSettings = AcmeSettings()
+
+    @property
+    def has_gateway_tls(self) -> bool:
+        """Whether the gateway serves TLS, with certificate files or with a certificate from ACME."""
+        return bool(self.gateway.tls_certificate or self.acme.domain)
+
+    def gateway_url_at(self, place: str) -> str:
+        """Return the URL of the gateway at `host:port`."""
+        return f"{'wss' if self.has_gateway_tls else 'ws'}://{place}{self.gateway.path}"

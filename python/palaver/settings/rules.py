@@ -6,6 +6,7 @@ import ipaddress
 import itertools
 import re
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -26,6 +27,7 @@ from palaver.settings.cluster_rules import broken_cluster_rules, broken_record_r
 from palaver.settings.groups import (
     S3_BUCKET_PATTERN,
     S3_REGION_PATTERN,
+    AcmeSettings,
     AuthSettings,
     HttpSettings,
     MediaSettings,
@@ -52,6 +54,7 @@ def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -
     yield from _broken_media_engine_rules(settings.media)
     for group in ("gateway", "http"):
         yield from _broken_tls_rules(settings, group, files)
+    yield from _broken_acme_rules(settings)
     yield from _broken_key_rules(settings.auth, dev)
     yield from _broken_admin_rules(settings.http)
     yield from _broken_signing_rules(settings, "webhooks.key", "webhooks.urls")
@@ -280,6 +283,44 @@ def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[I
         yield InvalidSetting(paths, message)
     except OSError as error:  # the file was removed after the previous check
         yield InvalidSetting(paths, f"{paths[0]} or {paths[1]} cannot be read: {_reason(error)}")
+
+
+_DOMAIN = re.compile(r"(?=.{1,253}\Z)((?!-)[a-z0-9-]{1,63}(?<!-)\.)+(?![0-9]+\Z)(?!-)[a-z0-9-]{1,63}(?<!-)")
+"""Host name with at least two labels, of which the last is no number (RFC 1123 § 2.1)."""
+_EMAIL = re.compile(r"(?=[!-~]+\Z)[^@,:?]+@[^@,:?]+")
+
+
+def domain_problem(name: str) -> str:
+    """Return why ACME cannot get a certificate for a name, as the rest of a sentence that begins with the setting, or ""."""
+    if "*" in name:
+        return f"must be one host name, not the wildcard {name!r}: for a wildcard, use gateway.tls_certificate"
+    if is_address(name.strip("[]")):
+        return f"must be a host name, not the IP address {name!r}: create a DNS record that points to this address"
+    with suppress(UnicodeError):
+        if _DOMAIN.fullmatch(AcmeSettings(domain=name).ascii_domain):
+            return ""
+    return f"must be a full host name without scheme, port or path, such as call.example.org, not {name!r}"
+
+
+def _broken_acme_rules(settings: Settings) -> Iterator[InvalidSetting]:
+    acme = settings.acme
+    if not (acme.directory.startswith("https://") and _is_websocket_url(f"wss{acme.directory[5:]}")):
+        yield invalid_value("acme.directory", "an https:// URL", acme.directory)
+    if acme.email and not _EMAIL.fullmatch(acme.email):
+        yield invalid_value("acme.email", "one email address", acme.email)
+    if not acme.domain:
+        return
+    if problem := domain_problem(acme.domain):
+        yield InvalidSetting(("acme.domain",), f"acme.domain {problem}")
+    if settings.gateway.tls_certificate:
+        message = "acme.domain and gateway.tls_certificate exclude each other: keep one source of the certificate"
+        yield InvalidSetting(("acme.domain", "gateway.tls_certificate"), message)
+    if settings.cluster.enabled:
+        message = (
+            "acme.domain does not work in a cluster, because the authority's challenge may reach another node: "
+            "set gateway.tls_certificate and gateway.tls_key instead"
+        )
+        yield InvalidSetting(("acme.domain", "cluster.enabled"), message)
 
 
 def _check_readable(path: str, file: str) -> Iterator[InvalidSetting]:
