@@ -18,6 +18,7 @@ from palaver.settings.groups import RecordingSettings as RecordingSettings
 from palaver.settings.groups import RoomSettings as RoomSettings
 from palaver.settings.groups import Settings as Settings
 from palaver.settings.groups import TracingSettings as TracingSettings
+from palaver.settings.groups import TurnSettings as TurnSettings
 from palaver.settings.groups import WebhookSettings as WebhookSettings
 from palaver.settings.keys import DEV_KEY_ID as DEV_KEY_ID
 from palaver.settings.keys import dev_keys as dev_keys

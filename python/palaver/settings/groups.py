@@ -524,6 +524,20 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ""
 
 
+class TurnSettings(Struct, frozen=True, forbid_unknown_fields=True):
+    enabled: Annotated[
+        bool,
+        "Run the built-in STUN and TURN server, and offer it to all clients. It listens at turn.port, and at the gateway's "
+        "port if the gateway has TLS. It forwards only to media nodes of the cluster and to participants of the same room.",
+    ] = False
+    port: Annotated[Port, "UDP port for STUN and TURN, at media.addresses. 0 picks a free port."] = 3478
+    advertise: Annotated[
+        str,
+        "Where clients reach turn.port, as host, host:port or :port. Needed if a load balancer in front of the gateway passes "
+        "no UDP, or a NAT changes the port. Empty: the gateway's public host and turn.port.",
+    ] = ""
+
+
 class DoorSettings(Struct, frozen=True, forbid_unknown_fields=True):
     livekit: Annotated[
         bool,
@@ -836,3 +850,4 @@ class Settings(Struct, frozen=True, forbid_unknown_fields=True):
     def gateway_url_at(self, place: str) -> str:
         """Return the URL of the gateway at `host:port`."""
         return f"{'wss' if self.has_gateway_tls else 'ws'}://{place}{self.gateway.path}"
+    turn: TurnSettings = TurnSettings()

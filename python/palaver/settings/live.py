@@ -20,6 +20,7 @@ from palaver.settings.groups import (
     RecordingSettings,
     RoomSettings,
     Settings,
+    TurnSettings,
 )
 
 # Settings that take effect at a reload, by group; None means all of the group. Everything else needs a restart.
@@ -126,6 +127,7 @@ class LiveSettings:
     media: MediaSettings
     recording: RecordingSettings
     rooms: RoomSettings
+    turn: TurnSettings
 
     def __init__(self, settings: Settings) -> None:
         self.replace(settings)
