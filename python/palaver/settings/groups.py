@@ -841,6 +841,7 @@ class Settings(Struct, frozen=True, forbid_unknown_fields=True):
     doors: DoorSettings = DoorSettings()
     agents: AgentSettings = AgentSettings()
     acme: AcmeSettings = AcmeSettings()
+    turn: TurnSettings = TurnSettings()
 
     @property
     def has_gateway_tls(self) -> bool:
@@ -850,4 +851,3 @@ class Settings(Struct, frozen=True, forbid_unknown_fields=True):
     def gateway_url_at(self, place: str) -> str:
         """Return the URL of the gateway at `host:port`."""
         return f"{'wss' if self.has_gateway_tls else 'ws'}://{place}{self.gateway.path}"
-    turn: TurnSettings = TurnSettings()
