@@ -13,6 +13,7 @@ from typing import Protocol
 from palaver.gateway.counters import GatewayCounters
 from palaver.gateway.keepalive import CHECKS_PER_PING
 from palaver.gateway.message_handler import Message, MessageHandler
+from palaver.gateway.page_source import PageSource
 from palaver.gateway.refusal import HttpRefusal, RefusalLog
 from palaver.native import Outboxes
 from palaver.protocol.close_codes import CloseCode
@@ -169,6 +170,7 @@ class ConnectionTable:
         self.sockets: set[Socket] = set()
         self.half_open: set[TimerEntry] = set()
         self.door: HttpRequestHandler | None = None
+        self.pages: PageSource | None = None
         self.followers: list[ConnectionTable] = []
         """Other tables that get the same settings at a reload."""
         self.closing = False
@@ -267,6 +269,16 @@ class ConnectionTable:
         self.counters.half_open = len(self.half_open)
         self.wheel.set(entry, self.clock() + settings.handshake_seconds)
         return True
+
+    def has_spare_half_open(self, address: str | None = None) -> bool:
+        """Return whether at most half of the allowed half-open sockets are in use, in total and, if given, for an address."""
+        from_address = (
+            0 if address is None else self._half_open_per_address.get(limit_key(address, self._ipv6_prefix), 0)
+        )
+        settings = self.settings
+        return (
+            2 * len(self.half_open) <= settings.max_half_open and 2 * from_address <= settings.max_half_open_per_address
+        )
 
     def admit_head(self, size: int) -> bool:
         """Return whether a request head of `size` bytes may be parsed in this turn of the event loop, and count it if so."""

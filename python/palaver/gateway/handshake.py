@@ -33,7 +33,7 @@ _ACCEPT_GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 
 _HEALTH_PROBE = re.compile(rb"(GET|HEAD) / HTTP/1\.[01](?:\r\n|\Z)")
 _ROOM_HINT = re.compile(rb"GET ([^ ?]*+)\?(?:(?!room=)[^ &]*+&)*+room=([^ &]++)[ &]")
-_WEBSOCKET = re.compile(rb"\r\n(?:upgrade|sec-websocket-[a-z]+):", re.IGNORECASE)
+_WEBSOCKET = re.compile(rb"\r\n(?:upgrade:(?![ \t]*h2c?\b)|sec-websocket-[a-z]+:)", re.IGNORECASE)
 
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 _TARGET = re.compile(r"/[!-\"$-~]*")
@@ -104,6 +104,11 @@ def _bad_request(reason: str, advice: str = "") -> HttpRefusal:
 def cannot_be_http(head: bytes | bytearray) -> bool:
     """Return whether the first byte rules out an HTTP request, as in a TLS handshake. Such a client gets no HTTP response."""
     return not head[:1].isalpha()
+
+
+def is_websocket_request(head: bytes) -> bool:
+    """Return whether a request has a header of a WebSocket handshake. A proxy may have dropped the others."""
+    return _WEBSOCKET.search(head) is not None
 
 
 def room_hint(start: bytes, path: str) -> str | None:
@@ -203,7 +208,7 @@ def answer_request_slow_path(
     A web page sends a request without `Upgrade` to ask whether it may connect, and gets 403 or CONNECTION_ALLOWED. Since browsers
     send no Origin header with same-origin requests, the page passes its origin in the query: ?origin=….
     """
-    if policy.path != "/" and (probe := _HEALTH_PROBE.match(head)) and not _WEBSOCKET.search(head):
+    if policy.path != "/" and (probe := _HEALTH_PROBE.match(head)) and not is_websocket_request(head):
         return HealthProbe(probe[1] == b"GET")  # some health checks have no Host header, or use HTTP/1.0
     request = parse_request(head)
     if isinstance(request, HttpRefusal):

@@ -25,6 +25,7 @@ from palaver.gateway.handshake import (
     head_too_large,
     room_hint,
 )
+from palaver.gateway.page_transfer import PIECE_BYTES, PageTransfer, encode_head, limit_buffers, parse_page_request
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import ONE_PROXY_ADDRESS, HttpRefusal
 from palaver.gateway.tls import GatewayTls
@@ -44,6 +45,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
 
     __slots__ = (
         "_descriptor",
+        "_has_served_page",
         "_head",
         "_is_answered",
         "_on_connected",
@@ -52,6 +54,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         "_policy",
         "_silent_socket",
         "_table",
+        "_transfer",
         "_transport",
         "wheel_slot",
     )
@@ -74,6 +77,8 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._descriptor = -1
         self._head = bytearray()
         self._is_answered = False
+        self._has_served_page = False
+        self._transfer: PageTransfer | None = None
         self.wheel_slot = -1
 
     def open(self, client: socket.socket, tls: GatewayTls | None) -> None:
@@ -191,7 +196,9 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self.clean_up()
 
     def handle_deadline(self, now: float) -> float | None:
-        if self._is_answered:
+        if self._transfer is not None and (deadline := self._transfer.next_deadline(now)) is not None:
+            return deadline
+        if self._is_answered or self._has_served_page:
             self._abort()
         else:  # browsers open spare connections without using them, which is no problem to report
             self._abort_refused("too slow", handshake_advice.SLOW_REQUEST if self._head else "")
@@ -199,6 +206,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
 
     def clean_up(self) -> None:
         """Cancel the deadline and stop counting the socket as half-open, after it was closed or upgraded."""
+        self._transfer = None
         self._table.wheel.discard(self)
         self._table.release_half_open(self, self._peer)
 
@@ -213,6 +221,8 @@ class PendingUpgrade(asyncio.BufferedProtocol):
                 self._refuse(refusal)
             return
         answer = answer_request(head, self._peer, self._policy)
+        if not isinstance(answer, AcceptedUpgrade) and self._serve_page(head, rest):
+            return
         if isinstance(answer, AcceptedUpgrade) and not self._policy.is_local:
             answer = capacity_refusal(self._table, answer.address) or answer
         elif answer is CONNECTION_ALLOWED:
@@ -223,6 +233,36 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._respond_and_close(_health_response(self._table).response(with_body=answer.wants_body))
         else:
             self._upgrade(answer, rest)
+
+    def _serve_page(self, head: bytes, rest: bytes) -> bool:
+        """Answer a request for a page or a script. Return False for any other request.
+
+        After a small response, the connection can be reused until its handshake deadline, which saves a browser most of the TLS
+        handshakes for the client's modules. Pipelined requests are not answered.
+        """
+        table, transport = self._table, self._open_transport()
+        if table.pages is None or self not in table.half_open:  # the side port serves its own pages
+            return False
+        request = parse_page_request(head, transport.get_extra_info("sslcontext") is not None)
+        if request is None or (response := table.pages(request, _is_ready(table))) is None:
+            return False
+        self._head.clear()
+        limit_buffers(transport)
+        body = response.body if request.wants_body else b""
+        is_reusable = request.allows_reuse and not (rest or table.draining or self._policy.is_proxy(self._peer))
+        if is_reusable and len(body) <= PIECE_BYTES and table.has_spare_half_open(self._peer):
+            self._has_served_page = True
+            transport.write(encode_head(response, is_last=False) + body)
+            if not transport.get_write_buffer_size():
+                return True
+            body = b""  # the client does not read its responses
+        else:
+            transport.write(encode_head(response, is_last=True))
+        self._is_answered = True
+        table.wheel.set(self, table.clock() + table.settings.handshake_seconds)
+        self._transfer = PageTransfer(table, transport, body, self.clean_up)
+        self._transfer.start()
+        return True
 
     def _upgrade(self, upgrade: AcceptedUpgrade, rest: bytes) -> None:
         self._is_answered = True
@@ -315,8 +355,12 @@ def capacity_refusal(table: ConnectionTable, address: str) -> HttpRefusal | None
     return None
 
 
+def _is_ready(table: ConnectionTable) -> bool:
+    return not (table.closing or table.draining) if table.is_ready is None else table.is_ready()
+
+
 def _health_response(table: ConnectionTable) -> HttpRefusal:
-    is_ready = not (table.closing or table.draining) if table.is_ready is None else table.is_ready()
+    is_ready = _is_ready(table)
     return HttpRefusal(HTTPStatus.OK, "ok") if is_ready else _unavailable("this node accepts no clients right now")
 
 

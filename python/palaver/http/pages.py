@@ -33,6 +33,9 @@ _SHARED = ("colours", "icon", "isolated", "starting")
 PAGE_FILES = {"/": ("index.html", _HTML), **_files_named("demo", "palaver", *_SHARED)}
 """Files of the meeting page: name in `static/` and media type, by path."""
 
+SCRIPT_FILES = {path: file for path, file in PAGE_FILES.items() if path.startswith("/palaver")}
+"""Files of the client library, which pages of any origin may load."""
+
 CONSOLE_FILES = {"/console": ("console.html", _HTML), **_files_named("console", *_SHARED)}
 """Files of the operator's console, in the same format as PAGE_FILES."""
 

@@ -9,11 +9,10 @@ from __future__ import annotations
 import re
 import secrets
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from http import HTTPStatus
-from typing import Any, Final, cast
+from typing import Final, cast
 
-import msgspec
 from aiohttp import web, web_app
 from aiohttp.typedefs import Handler, Middleware
 
@@ -21,21 +20,10 @@ from palaver.admin.api import AdminApi
 from palaver.admin.web import AdminHttpHandlers
 from palaver.errors import StartError
 from palaver.gateway import ClientGateway
+from palaver.gateway.page_source import PageRequest
 from palaver.http.connections import HttpAcceptor, HttpConnection, track_activity
-from palaver.http.pages import (
-    CONSOLE_FILES,
-    PAGE_FILES,
-    accepts_gzip,
-    compress,
-    console_security_headers,
-    etag_with,
-    gateway_url_for,
-    load_page,
-    requested_host,
-    security_headers,
-    translation_for,
-    with_preload,
-)
+from palaver.http.page_server import CONFIG_PATH, DEFAULT_HEADERS, PageConfig, PageServer
+from palaver.http.pages import CONSOLE_FILES, PAGE_FILES, gateway_url_for
 from palaver.net.listening import explain_bind_error
 from palaver.observe import Metric, MetricsExporter
 from palaver.settings.addresses import url_host
@@ -48,18 +36,7 @@ CLOSE_SECONDS = 1.0
 PROBE_LAG_SECONDS: Final = 0.05
 """Lag of the event loop from which all health checks are answered at their accept, in seconds."""
 
-DEFAULT_HEADERS = {
-    "Cache-Control": "no-cache",
-    "Content-Security-Policy": "default-src 'none'; frame-ancestors 'none'",
-    "Referrer-Policy": "no-referrer",
-    "Server": "palaver",
-    "X-Content-Type-Options": "nosniff",
-}
-
 _PROBE: Final = re.compile(rb"GET /(?P<path>livez|readyz) HTTP/1\.(?P<minor>[01])\r\n(?:[\w-]+:[^\r\n]*\r\n)*\r\n")
-
-IMMUTABLE = "public, max-age=31536000, immutable"
-"""Cache-Control value for a file whose URL contains its version."""
 
 CODE_BYTES: Final = 9
 """Number of random bytes in the path of a shortened join URL. Too many to guess over a network."""
@@ -128,7 +105,7 @@ class SidePortHttpServer:
         settings: HttpSettings,
         ready: Callable[[], str | None],
         exporter: MetricsExporter,
-        page_config: Callable[[str | None], Mapping[str, Any]],
+        page_config: PageConfig,
         admin: AdminApi | None = None,
         remark: Callable[[], str | None] = lambda: None,
         gateway: ClientGateway | None = None,
@@ -144,7 +121,6 @@ class SidePortHttpServer:
         self._settings = settings
         self._ready = ready
         self._exporter = exporter
-        self._page_config = page_config
         self._remark = remark
         self._is_late = is_late
         self._gateway = gateway
@@ -156,6 +132,9 @@ class SidePortHttpServer:
         self._admin = None
         if admin and settings.admin_token:
             self._admin = AdminHttpHandlers(admin, settings.admin_token, self._address_of)
+        # Fixed tables instead of a directory: no path can reach any other file.
+        files = (PAGE_FILES if settings.demo else {}) | (CONSOLE_FILES if self._admin is not None else {})
+        self._pages = PageServer(settings, files, page_config, self._gateway_url)
         self._runner: web.AppRunner | None = None
         self._acceptor: HttpAcceptor | None = None
         self._address: tuple[str, int] | None = None
@@ -202,6 +181,7 @@ class SidePortHttpServer:
         app.on_response_prepare.append(_add_headers)
         if self._gateway is not None and self._forwards_websockets:
             app.middlewares.append(websocket_upgrade(self._gateway))
+        self._pages.load()
         app.add_routes(self._routes())
         if self._admin is not None:
             self._admin.add_to(app)
@@ -246,16 +226,10 @@ class SidePortHttpServer:
             web.get("/livez", self._livez),
             web.get("/readyz", self._readyz),
             web.get("/metrics", self._metrics),
-            web.get("/config.json", self._config),
         ]
-        # Fixed tables instead of a directory: no path can reach any other file.
-        files: dict[str, tuple[str, str]] = {}
         if self._settings.demo:
-            files |= PAGE_FILES
             routes.append(web.get(ShortLinks.ROUTE, self.short_links.redirect))
-        if self._admin is not None:
-            files |= CONSOLE_FILES
-        return routes + [web.get(path, self._file_handler(path)) for path in files]
+        return routes + [web.get(path, self._page) for path in (CONFIG_PATH, *self._pages.paths)]
 
     async def _livez(self, request: web.Request) -> web.StreamResponse:
         return web.Response(text="ok\n")
@@ -294,46 +268,13 @@ class SidePortHttpServer:
         body = self._exporter.export()
         return web.Response(body=body, headers={"Content-Type": self._exporter.content_type})
 
-    async def _config(self, request: web.Request) -> web.StreamResponse:
-        return web.Response(body=msgspec.json.encode(self._config_for(request)), content_type="application/json")
+    async def _page(self, request: web.Request) -> web.StreamResponse:
+        page = self._pages.respond(PageRequest(request.path, request.query_string, request.headers, request.secure))
+        return web.Response(status=page.status, headers=page.headers, body=page.body or None)
 
-    def _config_for(self, request: web.Request) -> dict[str, Any]:
-        config = dict(self._page_config(requested_host(request.headers.get("Host", ""))))
-        url = str(config.get("gateway", ""))
+    def _gateway_url(self, request: PageRequest, listening_url: str) -> str:
         public_url = "" if self._gateway is None else self._gateway.settings.url
-        gateway = gateway_url_for(url, request.headers, request.secure, self._forwards_websockets, public_url)
-        return config | {"gateway": gateway}
-
-    def _file_handler(self, path: str) -> Handler:
-        page = load_page(path)
-
-        async def serve(request: web.Request) -> web.StreamResponse:
-            file = page
-            headers = {"Content-Type": file.content_type, "Vary": "Accept-Encoding"}
-            if path == "/console":
-                headers |= console_security_headers()
-            elif file.content_type.startswith("text/html"):
-                config = self._config_for(request)
-                gateways = [str(config.get("gateway", "")), *config.get("alternatives", ())]
-                headers |= security_headers(gateways, self._settings.frames)
-                headers["Vary"] = "Accept-Encoding, Accept-Language"
-                if texts := translation_for(request.headers.get("Accept-Language", "")):
-                    file = with_preload(page, texts)
-            elif path.startswith("/palaver"):
-                headers["Access-Control-Allow-Origin"] = "*"  # the client library may be used by any page
-            is_compressed = accepts_gzip(request.headers.get("Accept-Encoding", ""))
-            encoding = {"Content-Encoding": "gzip"} if is_compressed else {}
-            headers["ETag"] = etag_with(file, headers | encoding)
-            if request.query_string == file.version:
-                headers["Cache-Control"] = IMMUTABLE
-            known = {etag.value for etag in request.if_none_match or ()}
-            if known & {"*", headers["ETag"].strip('"')}:
-                # A 304 must have the headers of the 200, because browsers replace their stored headers.
-                return web.Response(status=304, headers=headers)
-            body = compress(file.body) if is_compressed else file.body
-            return web.Response(body=body, headers=headers | encoding)
-
-        return serve
+        return gateway_url_for(listening_url, request.headers, request.is_secure, self._forwards_websockets, public_url)
 
 
 async def _add_headers(request: web.Request, response: web.StreamResponse) -> None:

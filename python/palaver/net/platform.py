@@ -17,6 +17,8 @@ IP_PKTINFO: Final = 26 if sys.platform == "darwin" else 8
 """Socket option and control message for the local IPv4 address of a datagram (ip(7)). Python 3.11 lacks the name."""
 IPV6_RECVPKTINFO: Final[int] = getattr(socket, "IPV6_RECVPKTINFO", 61)
 """Socket option for the local IPv6 address of a datagram (RFC 3542). Some builds of Python for macOS lack the name."""
+TCP_NOTSENT_LOWAT: Final = 0x201 if sys.platform == "darwin" else 25
+"""Socket option for the maximum of unsent bytes in the kernel. Some builds of Python lack the name."""
 RECEIVE_CLOSE_ON_EXEC: Final = int(socket.MSG_CMSG_CLOEXEC) if IS_LINUX else 0
 """Flag of `recvmsg` that keeps received descriptors from child processes."""
 MACOS_OPEN_MAX: Final = 10_240

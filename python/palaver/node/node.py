@@ -133,7 +133,8 @@ class SignalingNode:
             await self.side_port.start(shared=worker is not None)
             self._http_address = self.side_port.address
             if self.settings.http.demo:
-                self.gateway.allow_page_ports(worker.side_ports if worker else (self.http_address[1],))
+                ports = (*worker.side_ports, *worker.own_ports) if worker else (self.http_address[1],)
+                self.gateway.allow_page_ports((*ports, self.gateway.address[1]))
             if self.cluster is not None:
                 await self.cluster.start()
                 if self.rooms is not None:

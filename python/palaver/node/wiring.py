@@ -23,6 +23,7 @@ from palaver.errors import StartError
 from palaver.gateway import ClientGateway
 from palaver.gossip.identity import node_name
 from palaver.http import KeySets, SidePortHttpServer
+from palaver.http.page_server import GatewayPages
 from palaver.http.side_port import PROBE_LAG_SECONDS
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.ledger.writer import LedgerWriter
@@ -330,11 +331,16 @@ class NodeComponents(NodeParts):
             self.cluster = create_membership(settings, name, lambda: node_vitals(self), is_new=is_new)
         self.health = HealthReport(lambda: find_issues(self))
         self.admin: NodeAdminService = create_admin(self)
+
+        def config_for(host: str | None) -> dict[str, Any]:
+            return page_config(live.tree, gateway.address, worker, directory.nodes, host)
+
+        gateway.table.pages = GatewayPages(settings.http, config_for, gateway).respond
         self.side_port = SidePortHttpServer(
             settings=settings.http,
             ready=self.health.why_not_ready,
             exporter=MetricsExporter(metric_sources(self)),
-            page_config=lambda host: page_config(live.tree, gateway.address, worker, directory.nodes, host),
+            page_config=config_for,
             admin=self.admin.api,
             remark=self.health.summary,
             is_late=lambda: self.lag.seconds > PROBE_LAG_SECONDS,
