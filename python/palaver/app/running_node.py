@@ -47,8 +47,8 @@ class RunningNode:
     @property
     def url(self) -> str:
         """WebSocket URL for clients: gateway.url, or else the gateway's address for clients on this machine."""
-        gateway = self._node.settings.gateway
-        return gateway.url or gateway.url_at(local_address(self._node.gateway_address))
+        settings = self._node.settings
+        return settings.gateway.url or settings.gateway_url_at(local_address(self._node.gateway_address))
 
     @property
     def http_url(self) -> str:

@@ -230,7 +230,7 @@ async def guest_code(administration: ModerationService, room: str) -> str:
 
 def whip_url(settings: Settings, gateway: tuple[str, int], code: str) -> str:
     """Return the WHIP URL at which encoders such as OBS publish with this invitation code."""
-    return f"{'https' if settings.gateway.tls_certificate else 'http'}://{local_address(gateway)}/whip/{code}"
+    return f"{'https' if settings.has_gateway_tls else 'http'}://{local_address(gateway)}/whip/{code}"
 
 
 def livekit_variables(settings: Settings, gateway: tuple[str, int]) -> dict[str, str]:
@@ -238,7 +238,7 @@ def livekit_variables(settings: Settings, gateway: tuple[str, int]) -> dict[str,
     from palaver.settings import DEV_KEY_ID
 
     return {
-        "LIVEKIT_URL": f"{'wss' if settings.gateway.tls_certificate else 'ws'}://{local_address(gateway)}",
+        "LIVEKIT_URL": f"{'wss' if settings.has_gateway_tls else 'ws'}://{local_address(gateway)}",
         "LIVEKIT_API_KEY": DEV_KEY_ID,
         "LIVEKIT_API_SECRET": settings.auth.keys[DEV_KEY_ID],
     }

@@ -216,7 +216,7 @@ def gossip_information(node: SignalingNode) -> dict[str, str]:
 
 def gateway_url(settings: Settings, address: tuple[str, int]) -> str:
     """Return the URL at which local clients reach a gateway that is bound to `address`."""
-    return settings.gateway.url_at(local_address(address))
+    return settings.gateway_url_at(local_address(address))
 
 
 def side_port_url(settings: Settings, address: tuple[str, int]) -> str:

@@ -9,7 +9,6 @@ from urllib.parse import urlsplit
 
 from palaver.doctor.certificate_trust import CERTIFICATE_EXPIRED, explain_error, verification_error
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.doctor.system_processes import belongs_to, locker_of
 from palaver.node.expiry import WARNING_SECONDS
@@ -17,6 +16,7 @@ from palaver.node.reload import CHECK_SECONDS
 from palaver.node.state_lock import LOCK_FILE
 from palaver.settings import GatewaySettings, HttpSettings
 from palaver.settings.tls import read_pem
+from palaver.tasks import run_in_daemon_thread
 
 
 async def check(target: CheckTarget) -> list[Finding]:

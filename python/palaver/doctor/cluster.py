@@ -9,7 +9,6 @@ from contextlib import suppress
 from pathlib import Path
 
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.doctor.nats import check_cluster_subjects
 from palaver.errors import SettingsError
@@ -23,6 +22,7 @@ from palaver.settings import ClusterSettings
 from palaver.settings.addresses import host_addresses, url_host
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.remarks import explain_loopback_advertised, is_loopback_advertised
+from palaver.tasks import run_in_daemon_thread
 
 
 async def check(target: CheckTarget) -> list[Finding]:

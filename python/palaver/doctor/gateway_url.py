@@ -14,11 +14,12 @@ from urllib.parse import SplitResult, urlsplit
 
 from palaver.doctor.certificate_trust import explain_error
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import resolve_host, run_in_daemon_thread
+from palaver.doctor.daemon_thread import resolve_host
 from palaver.doctor.finding import Finding
 from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS
 from palaver.net.outgoing import open_tunnel, proxy_for, through
 from palaver.settings.tls import CERTIFICATE_FILE as SELF_SIGNED_FILE
+from palaver.tasks import run_in_daemon_thread
 
 _ADVICE_BY_STATUS: Final = {
     404: "configure the proxy to forward this path unchanged, and set gateway.path to the same path",

@@ -16,11 +16,11 @@ from palaver.doctor.cluster import (
     check_ticket,
     reachable_seeds,
 )
-from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.gossip.bootstrap import BootstrapConfig
 from palaver.gossip.manager import format_address
 from palaver.settings import ClusterSettings
+from palaver.tasks import run_in_daemon_thread
 
 LINK_SECONDS: Final = 1.0
 """Time that two nodes need to connect after they have discovered each other, in seconds."""

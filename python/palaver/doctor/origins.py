@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
-from palaver.settings import GatewaySettings, HttpSettings
+from palaver.settings import AcmeSettings, GatewaySettings, HttpSettings, Settings
 from palaver.settings.addresses import LOCAL_HOSTS
 
 PROXY_SECONDS: Final = 60
@@ -16,13 +16,15 @@ PROXY_SECONDS: Final = 60
 
 
 async def check(target: CheckTarget) -> list[Finding]:
-    findings = list(check_settings(target.settings.gateway, target.settings.http))
+    findings = list(check_settings(target.settings.gateway, target.settings.http, target.settings.acme))
     if target.running is not None:
         findings += [Finding(refusal) for refusal in target.running.report.refused]
     return findings
 
 
-def check_settings(gateway: GatewaySettings, http: HttpSettings | None = None) -> Iterator[Finding]:
+def check_settings(
+    gateway: GatewaySettings, http: HttpSettings | None = None, acme: AcmeSettings | None = None
+) -> Iterator[Finding]:
     """Report problems in the settings. `http` is included because clients can also connect through the side port."""
     url = urlsplit(gateway.url)
     is_public = gateway.host not in LOCAL_HOSTS or url.hostname not in (None, *LOCAL_HOSTS)
@@ -37,7 +39,8 @@ def check_settings(gateway: GatewaySettings, http: HttpSettings | None = None) -
             f"gateway.url is {gateway.url}, but browsers only let a page of {secure[0]} connect to wss://: set "
             "gateway.tls_certificate or terminate TLS in a proxy, and begin gateway.url with wss://"
         )
-    ends_tls = gateway.tls_certificate or (http is not None and http.demo and http.tls_certificate)
+    has_tls = Settings(gateway=gateway, acme=acme or AcmeSettings()).has_gateway_tls
+    ends_tls = has_tls or (http is not None and http.demo and http.tls_certificate)
     is_behind_proxy = bool(gateway.trusted_proxies) or (url.scheme == "wss" and not ends_tls)
     if is_behind_proxy and not gateway.trusted_proxies:
         yield warning(

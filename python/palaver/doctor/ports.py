@@ -6,12 +6,12 @@ import errno
 import socket
 
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.doctor.system_processes import belongs_to, listener_at, locker_of
 from palaver.net.listening import explain_bind_error, open_listener
 from palaver.node.state_lock import LOCK_FILE
 from palaver.settings.rules import ListenAddress, listen_addresses
+from palaver.tasks import run_in_daemon_thread
 
 
 async def check(target: CheckTarget) -> list[Finding]:

@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.doctor.system_processes import belongs_to, listener_at, locker_of
 from palaver.gossip.identity import CREDENTIALS_FILE, IDENTITY_FILE
@@ -19,6 +18,7 @@ from palaver.settings import DEV_KEY_ID
 from palaver.settings.rules import listen_addresses
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.private_file import why_exposed
+from palaver.tasks import run_in_daemon_thread
 
 MIN_FREE_BYTES: Final = 64 << 20
 """Recommended free disk space, in bytes. The event journal (webhooks.queue_events) takes some tens of MiB."""

@@ -9,13 +9,13 @@ from urllib.error import HTTPError
 from urllib.request import Request
 
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.errors import StartError
 from palaver.net.outgoing import split_credentials
 from palaver.observe.opentelemetry import require_library
 from palaver.server import reach
 from palaver.settings.addresses import redacted_url
+from palaver.tasks import run_in_daemon_thread
 
 MISSING_CREDENTIALS: Final = (401, 403)
 """HTTP statuses that the check tolerates, because only the node has the credentials (OTEL_EXPORTER_OTLP_HEADERS)."""

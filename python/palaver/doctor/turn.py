@@ -12,11 +12,12 @@ from contextlib import suppress
 from typing import Final
 
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import resolve_host, run_in_daemon_thread
+from palaver.doctor.daemon_thread import resolve_host
 from palaver.doctor.finding import Finding
 from palaver.net.stun import StunServer, parse_server, request_binding
 from palaver.protocol.types import IceServer
 from palaver.signaling.media import ice_servers
+from palaver.tasks import run_in_daemon_thread
 
 REFUSAL_SECONDS: Final = 0.3
 """Time to wait for an ICMP "port unreachable" in reply to a STUN request to a TURN server, in seconds.

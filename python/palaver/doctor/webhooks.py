@@ -9,9 +9,9 @@ from functools import partial
 from urllib.parse import urlsplit
 
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding
 from palaver.net.outgoing import open_tunnel, port_of, proxy_for, through
+from palaver.tasks import run_in_daemon_thread
 
 
 async def check(target: CheckTarget) -> list[Finding]:

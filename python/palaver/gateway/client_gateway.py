@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
 import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar, cast
+
+from msgspec.structs import replace
 
 from palaver.errors import StartError
 from palaver.gateway.connection import WebSocketConnection
@@ -161,6 +164,8 @@ class ClientGateway:
         self._tls = GatewayTls.load(settings)
         self.certificate = read_certificate(settings.tls_certificate)
         """Certificate that clients see, in PEM format. Empty without TLS."""
+        self.certificate_file = settings.tls_certificate
+        self._find_challenge: Callable[[], ssl.SSLContext | None] | None = None
         self.table = ConnectionTable(
             settings=settings,
             handler=handler,
@@ -270,11 +275,24 @@ class ClientGateway:
         certificate = read_certificate(settings.tls_certificate)
 
         def apply() -> None:
-            self._policy, self._tls, self.certificate = policy, tls, certificate
-            self.settings = settings
+            if self._find_challenge is None:
+                self._tls, self.certificate, self.certificate_file = tls, certificate, settings.tls_certificate
+            self._policy, self.settings = policy, settings
             self.table.reconfigure(settings)
 
         return apply
+
+    def expect_certificate(self, find_challenge: Callable[[], ssl.SSLContext | None]) -> None:
+        """Use TLS with the certificates of `use_certificate`, and close the sockets of clients until the first one.
+
+        `find_challenge` is called for each new socket. It returns the context for a pending ACME challenge, or None.
+        """
+        self._tls, self._find_challenge = GatewayTls.without_certificate(), find_challenge
+
+    def use_certificate(self, file: str) -> None:
+        """Serve new handshakes with the key and chain in a PEM file. Raises SettingsError."""
+        tls = GatewayTls.load(replace(self.settings, tls_certificate=file, tls_key=file))
+        self._tls, self.certificate, self.certificate_file = tls, read_certificate(file), file
 
     def allow_page_ports(self, ports: Iterable[int]) -> None:
         """Allow WebSockets from the web pages that this node serves at these ports, in addition to gateway.origins."""
@@ -384,7 +402,7 @@ class ClientGateway:
         if self.table.closing:
             client.close()
         else:
-            PendingUpgrade(self.table, self._policy, self._connected, peer).open_steered(client, self._tls)
+            PendingUpgrade(self.table, self._policy, self._connected, peer).open_steered(client, self._current_tls())
 
     def client_address(self, peer: str, forwarded_for: Sequence[str]) -> str:
         """Return a client's address, given the peer address of its socket and the values of X-Forwarded-For."""
@@ -420,6 +438,13 @@ class ClientGateway:
             settings.path, settings.origins, settings.trusted_proxies, token_in_query, self._page_ports
         )
 
+    def _current_tls(self) -> GatewayTls | None:
+        if self._find_challenge is not None:
+            challenge = self._find_challenge()  # may replace self._tls
+            assert self._tls is not None, "expect_certificate has turned TLS on"
+            self._tls.challenge = challenge
+        return self._tls
+
     def _is_abandoned(self, client: socket.socket) -> bool:
         """Return whether a client has closed its connection before the TLS handshake. A plain HTTP client may still read."""
         return self._tls is not None and has_peer_closed(client.fileno())
@@ -430,7 +455,7 @@ class ClientGateway:
             return
         upgrade = PendingUpgrade(self.table, self._policy, self._connected, peer)
         if steering is None or self._tls is not None:
-            upgrade.open(client, self._tls)
+            upgrade.open(client, self._current_tls())
         else:
             upgrade.open_or_steer(client, lambda room: steering(room, client, peer))
 

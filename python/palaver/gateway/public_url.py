@@ -28,5 +28,5 @@ def door_url(settings: Settings, headers: Mapping[str, str], path: str) -> str:
     if url.netloc and port_of(url) != settings.http.port:
         is_secure, host = url.scheme == "wss", url.netloc
     else:
-        is_secure, host = requested_origin(headers, bool(settings.gateway.tls_certificate))
+        is_secure, host = requested_origin(headers, settings.has_gateway_tls)
     return f"{'https' if is_secure else 'http'}://{host or headers.get('Host', '')}{path}"

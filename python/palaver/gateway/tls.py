@@ -27,6 +27,10 @@ class GatewayTls:
 
     def __init__(self, context: ssl.SSLContext, config: TlsServerConfig | None) -> None:
         self.context = context
+        self.has_certificate = True
+        """False until the first certificate has arrived by ACME."""
+        self.challenge: ssl.SSLContext | None = None
+        """Context that answers the pending challenge of a certificate authority."""
         self._config = config
         self._ciphertext = memoryview(bytearray(READ_BYTES))
         """Shared buffer into which all sockets read. The plaintext goes to the read buffer of the connection table."""
@@ -42,6 +46,12 @@ class GatewayTls:
         except (CoreError, OSError) as error:
             log.info("the gateway uses Python's TLS, which costs more CPU and memory", extra={"reason": str(error)})
             return cls(context, None)
+
+    @classmethod
+    def without_certificate(cls) -> GatewayTls:
+        tls = cls(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), None)
+        tls.has_certificate = False
+        return tls
 
     def open(
         self,

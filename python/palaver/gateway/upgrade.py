@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, cast
 
 from palaver.gateway import handshake_advice
+from palaver.gateway.client_hello import MAX_HELLO_BYTES, examine_hello
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable, log
 from palaver.gateway.discard_protocol import DiscardProtocol
@@ -71,7 +74,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._opening: asyncio.Future[Any] | None = None
         self._silent_socket: socket.socket | None = None
-        """Socket without a transport, whose first bytes are awaited for steering."""
+        """Socket without a transport, whose first bytes are awaited for steering or because of a challenge."""
         self._policy = policy
         self._on_connected = connected
         self._descriptor = -1
@@ -139,8 +142,39 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         if tls is None:
             self._descriptor = client.fileno()
             self._opening = open_transport(self._table.loop, client, self, self._opening_failed)
+        elif tls.challenge is not None:
+            self._silent_socket = client
+            self._await_hello(client, tls, tls.challenge, 1)
         else:
+            self._open_tls(client, tls)
+
+    def _open_tls(self, client: socket.socket, tls: GatewayTls) -> None:
+        if tls.has_certificate:
             self._opening = tls.open(self._table, client, self, self._opening_failed)
+        else:  # a health issue tells the operator
+            self._table.counters.refused[_NO_RESPONSE] += 1
+            client.close()
+            self.clean_up()
+
+    def _await_hello(self, client: socket.socket, tls: GatewayTls, challenge: ssl.SSLContext, size: int) -> None:
+        """Examine the socket when it has `size` unread bytes. Without a low-water mark, a partial hello would be a busy loop."""
+        _set_low_water_mark(client, size)
+        self._table.loop.add_reader(client.fileno(), self._hello_arrived, tls, challenge, size)
+
+    def _hello_arrived(self, tls: GatewayTls, challenge: ssl.SSLContext, awaited_size: int) -> None:
+        client = self._take_silent_socket()
+        start = _peek(client, MAX_HELLO_BYTES) or b""
+        is_challenge, needed_size = examine_hello(start)
+        if needed_size and len(start) >= awaited_size:  # with fewer bytes, the client has closed the connection
+            self._silent_socket = client
+            self._await_hello(client, tls, challenge, needed_size)
+            return
+        _set_low_water_mark(client, 1)
+        if is_challenge:
+            self._is_answered = True  # the handshake is the answer, and data are ignored (RFC 8737 § 3)
+            self._opening = open_transport(self._table.loop, client, self, self._opening_failed, ssl=challenge)
+        else:
+            self._open_tls(client, tls)
 
     def handle_request(self, transport: asyncio.Transport, head: bytes) -> None:
         """Answer an upgrade request whose request line and headers (`head`) were read at another HTTP port of this process."""
@@ -321,10 +355,15 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self.clean_up()
 
 
-def _peek(client: socket.socket) -> bytes | None:
+def _set_low_water_mark(client: socket.socket, size: int) -> None:
+    with suppress(OSError):  # macOS refuses options for a connection that was reset
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size)
+
+
+def _peek(client: socket.socket, size: int = MAX_HINT_BYTES) -> bytes | None:
     """Return the first bytes from a socket and leave them unread. Return None if nothing has arrived yet."""
     try:
-        return client.recv(MAX_HINT_BYTES, _PEEK)
+        return client.recv(size, _PEEK)
     except BlockingIOError:
         return None
     except OSError:  # the transport will find the connection closed

@@ -17,7 +17,7 @@ from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.node.membership import InterNodeLinks, Membership, host_of, links_of, machines_of
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe.load import Load
-from palaver.settings import GatewaySettings, Settings
+from palaver.settings import Settings
 from palaver.settings.addresses import url_host
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
@@ -69,6 +69,7 @@ class RoomRouterDriver:
         self.hosted_media = MediaRpcServer(self.timers.call_later, _call_soon, self.forwarding.owns, engine)
         self.links: InterNodeLinks | None = None
         self._worker_handoff = worker_handoff
+        self._settings = settings
         self._weight = settings.cluster.weight
         self._location = settings.node.region, settings.cluster.zone
         self._has_worker_replicas = self._replicates_to_siblings = settings.gateway.worker_replicas
@@ -103,7 +104,7 @@ class RoomRouterDriver:
             hand_off=None if self._worker_handoff is None else self._worker_handoff.hand_over,
             is_sibling=lambda member: self._worker_handoff is not None and self._worker_handoff.is_sibling(member),
             is_running=self.links.is_running,
-            client_url=client_url(gateway.settings, gateway.address[1], cluster.advertised),
+            client_url=client_url(self._settings, gateway.address[1], cluster.advertised),
             name=cluster.name,
         )
         router.roster.set_location(*self._location)
@@ -254,16 +255,17 @@ def may_link(member: events.Member) -> bool:
     return member.takes_links or member.address is None  # unknown until its record arrives
 
 
-def client_url(gateway: GatewaySettings, port: int, gossip: str) -> str:
+def client_url(settings: Settings, port: int, gossip: str) -> str:
     """Return the URL at which clients reach a node: gateway.url, or one derived from its gossip address. Empty if unknown.
 
     On loopback, all nodes are on one machine, and `{host}` is a placeholder for the host that the client uses.
     """
+    gateway = settings.gateway
     if gateway.url or not gossip:
         return gateway.url
     host = host_of(gossip)
     if ipaddress.ip_address(host).is_loopback:
-        return gateway.url_at(f"{{host}}:{port}")
-    if gateway.tls_certificate or ipaddress.ip_address(gateway.host).is_loopback:
+        return settings.gateway_url_at(f"{{host}}:{port}")
+    if settings.has_gateway_tls or ipaddress.ip_address(gateway.host).is_loopback:
         return ""  # certificates and proxies need a host name, which is unknown here
-    return gateway.url_at(f"{url_host(host)}:{port}")
+    return settings.gateway_url_at(f"{url_host(host)}:{port}")

@@ -33,7 +33,8 @@ class CredentialExpiry(NamedTuple):
 def find_expiries(node: NodeParts) -> Iterator[tuple[str, CredentialExpiry]]:
     """Yield (setting name, expiry) for certificates and credentials. The loaded certificates count, not their current files."""
     settings = node.live.tree
-    in_use = {"gateway.tls_certificate": node.gateway.certificate, "http.tls_certificate": node.side_port.certificate}
+    source = "acme.domain" if settings.acme.domain else "gateway.tls_certificate"
+    in_use = {source: node.gateway.certificate, "http.tls_certificate": node.side_port.certificate}
     for setting, certificate in in_use.items():
         if certificate and (timestamp := certificate_expiry(certificate)) is not None:
             yield setting, CredentialExpiry(timestamp)

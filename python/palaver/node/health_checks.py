@@ -12,6 +12,7 @@ from palaver.node.expiry import WARNING_SECONDS, find_expiries
 from palaver.node.health import HealthIssue
 from palaver.observe.load import Resource
 from palaver.settings.addresses import redacted_source
+from palaver.settings.tls import certificate_expiry
 from palaver.webhooks.callbacks import EVENT_CALLBACK
 
 if TYPE_CHECKING:
@@ -40,6 +41,7 @@ def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
     yield from check_readiness(node)
     yield from check_load(node)
     yield from check_settings(node)
+    yield from check_acme(node)
     yield from check_expiries(node)
     yield from check_cluster(node)
     yield from check_media(node)
@@ -100,10 +102,26 @@ def check_settings(node: NodeParts) -> Iterator[HealthIssue]:
         yield HealthIssue("tokens", "more tokens are refused than accepted", advice)
 
 
+def check_acme(node: NodeParts) -> Iterator[HealthIssue]:
+    """Yield a missing or unrenewed certificate. The node stays ready, because a load balancer must pass the challenge on."""
+    if node.certificates is None:
+        return
+    domain, problem, now = node.certificates.domain, node.certificates.problem, node.certificates.wall_clock()
+    end = certificate_expiry(node.gateway.certificate) if node.gateway.certificate else None
+    if end is None or end <= now:
+        summary = f"the gateway has no {'' if end is None else 'valid '}certificate for {domain}"
+        yield HealthIssue("certificate", summary, problem or "the node is ordering one", subject="acme.domain")
+    elif problem:
+        day = f"{datetime.fromtimestamp(end, UTC):%Y-%m-%d}"
+        summary = f"the certificate for {domain} expires on {day} and has not been renewed"
+        yield HealthIssue("certificate", summary, problem, subject="acme.domain", may_wait=True)
+
+
 def check_expiries(node: NodeParts) -> Iterator[HealthIssue]:
     now = time.time()
     for setting, expiry in find_expiries(node):
-        if expiry.timestamp - now < WARNING_SECONDS:
+        # A certificate from ACME may be valid for less than the warning period. `check_acme` reports a failed renewal.
+        if setting != "acme.domain" and expiry.timestamp - now < WARNING_SECONDS:
             day = f"{datetime.fromtimestamp(expiry.timestamp, UTC):%Y-%m-%d}"
             summary = f"{setting} {'expires' if expiry.timestamp > now else 'expired'} on {day}"
             yield HealthIssue("certificate", summary, expiry.advice, subject=setting, may_wait=expiry.timestamp > now)

@@ -150,9 +150,19 @@ class SignalingNode:
             asyncio.create_task(self.recorders.run(), name="recorders"),
             asyncio.create_task(parts.engine_switch.run(), name="engine switch"),
         ]
+        if parts.certificates is not None:
+            self._background_tasks.append(asyncio.create_task(parts.certificates.run(), name="certificates"))
         self.started.set()
         self.reloader.log_warnings()
         log.info("serving", extra={"node": self.name, "gateway": self.gateway_address, "http": self.http_address})
+
+    async def wait_for_certificate(self) -> None:
+        """Return when the gateway has a valid certificate for acme.domain, or at once without this setting.
+
+        The node never gives up, so the wait has no end of its own. The log and a health issue say what is missing.
+        """
+        if self._parts.certificates is not None:
+            await self._parts.certificates.wait_for_certificate()
 
     def stop(self, at_once: bool = False, *, drain_seconds: float | None = None) -> None:
         """Make `run_until_stopped` drain and return, like SIGTERM. Not thread-safe.

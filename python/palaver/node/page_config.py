@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from palaver.settings import GatewaySettings, Settings, Worker
+from palaver.settings import Settings, Worker
 from palaver.settings.addresses import ANY_ADDRESS, LOOPBACK, url_host
 from palaver.settings.workers import worker_urls
 from palaver.signaling.media import open_server
@@ -24,20 +24,20 @@ def page_config(
     """
     host = _public_host(address[0], requested_host)
     return {
-        "gateway": gateway_url(settings.gateway, address, requested_host),
+        "gateway": gateway_url(settings, address, requested_host),
         "records": bool(settings.recording.folder),
         "iceServers": [open_server(server) for server in settings.media.ice_servers],
         "alternatives": [
             *settings.gateway.alternatives,
-            *([] if worker is None else worker_urls(settings.gateway, worker, host)),
+            *([] if worker is None else worker_urls(settings, worker, host)),
             *sorted(nodes(host)),
         ],
     }
 
 
-def gateway_url(settings: GatewaySettings, address: tuple[str, int], requested_host: str | None = None) -> str:
+def gateway_url(settings: Settings, address: tuple[str, int], requested_host: str | None = None) -> str:
     """Return the URL of a gateway that listens at `address`."""
-    return settings.url_at(f"{_public_host(address[0], requested_host)}:{address[1]}")
+    return settings.gateway_url_at(f"{_public_host(address[0], requested_host)}:{address[1]}")
 
 
 def _public_host(bound: str, requested_host: str | None) -> str:

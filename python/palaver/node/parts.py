@@ -19,6 +19,7 @@ from palaver.observe.load import LoadMeter
 from palaver.webhooks import WebhookService
 
 if TYPE_CHECKING:
+    from palaver.certificates.manager import CertificateManager
     from palaver.media import EmbeddedMediaNode
 
 
@@ -38,6 +39,7 @@ class NodeParts(ReloadableParts, Protocol):
     rooms: RoomRouterDriver | None
     media: EmbeddedMediaNode | None
     engine_switch: EngineSwitch
+    certificates: CertificateManager | None
     doors: ProtocolAdapters
     drain: NodeDrain
     machine_drain: MachineDrain | None

@@ -294,7 +294,7 @@ class RecorderManager:
     async def _start(self, room: str, id: str, stderr: IO[bytes]) -> Process:
         settings = self._settings
         token = mint_for_room(settings.auth, id, room, time.time(), hidden=True, recorder=True)
-        certificate = settings.gateway.tls_certificate
+        certificate = self._gateway.certificate_file
         trust = ("--certificate", certificate) if certificate else ()
         variables = {
             "PALAVER_TOKEN": token,

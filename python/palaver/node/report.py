@@ -40,7 +40,7 @@ def node_report(node: NodeParts) -> NodeSetupReport:
     member = cluster if isinstance(cluster, ClusterMember) and cluster.is_member else None
     return NodeSetupReport(
         pid=os.getpid(),
-        gateway=gateway_url(settings.gateway, gateway.address),
+        gateway=gateway_url(settings, gateway.address),
         gossip=member.address if member else "",
         advertised=member.advertised if member else "",
         descriptors=resource.getrlimit(resource.RLIMIT_NOFILE)[0],

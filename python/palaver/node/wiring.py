@@ -65,6 +65,7 @@ from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.join_authorizer import JoinAuthorizer
 
 if TYPE_CHECKING:
+    from palaver.certificates.manager import CertificateManager
     from palaver.media import EmbeddedMediaNode
 
 log = logging.getLogger(__name__)
@@ -83,6 +84,16 @@ time."""
 def _shuffled_urls(urls: tuple[str, ...], host: str, _order: int) -> list[str]:
     """Return the gateway URLs of all nodes in random order, for clients that have connected to `host`."""
     return [url.replace("{host}", host) for url in random.sample(urls, len(urls))]
+
+
+def _create_certificate_manager(
+    settings: Settings, worker: Worker | None, gateway: ClientGateway
+) -> CertificateManager | None:
+    if not settings.acme.domain:
+        return None
+    from palaver.certificates.manager import CertificateManager  # imports cryptography's X.509
+
+    return CertificateManager(settings, worker, gateway)
 
 
 class SingleNodeRoomDirectory:
@@ -285,6 +296,7 @@ class NodeComponents(NodeParts):
             may_read=None if rooms is None else rooms.forwarding.may_read,
             may_write=None if rooms is None else rooms.forwarding.may_write,
         )
+        self.certificates = _create_certificate_manager(settings, worker, gateway)
         self.doors = ProtocolAdapters(
             settings.doors,
             gateway,

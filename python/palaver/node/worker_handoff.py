@@ -159,7 +159,7 @@ class WorkerHandoff:
             return False  # the owner's drain only disconnects the clients that it had at its start
         number = self._workers[owner].number
         if connection.is_secure and self._settings.worker_url:
-            url = worker_url(self._settings, self._worker, number, connection.host)
+            url = worker_url(self._settings, self._worker, number)
             connection.close(CloseCode.SHUTDOWN, f"go to {url}")
             return True
         client = _encode(TransferredClient(attached, messages, connection.may_reset))

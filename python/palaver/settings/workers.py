@@ -80,17 +80,17 @@ def side_port(settings: Settings, number: int) -> int:
     return settings.http.port and settings.http.port + PORT_STRIDE * (number - 1)
 
 
-def worker_url(gateway: GatewaySettings, worker: Worker, number: int, host: str) -> str:
-    """Return the URL of one worker for clients that have connected to `host`."""
-    port = worker.own_ports[number - 1]
-    if gateway.worker_url:
-        return gateway.worker_url.replace("{worker}", str(number)).replace("{port}", str(port))
-    return gateway.url_at(f"{host}:{port}")
+def worker_url(gateway: GatewaySettings, worker: Worker, number: int) -> str:
+    """Return the URL of one worker according to gateway.worker_url, or an empty string without this setting."""
+    return gateway.worker_url.replace("{worker}", str(number)).replace("{port}", str(worker.own_ports[number - 1]))
 
 
-def worker_urls(gateway: GatewaySettings, worker: Worker, host: str) -> list[str]:
+def worker_urls(settings: Settings, worker: Worker, host: str) -> list[str]:
     """Return the URL of each worker for clients that have connected to `host`."""
-    return [worker_url(gateway, worker, number, host) for number in range(1, len(worker.own_ports) + 1)]
+    return [
+        worker_url(settings.gateway, worker, number) or settings.gateway_url_at(f"{host}:{port}")
+        for number, port in enumerate(worker.own_ports, 1)
+    ]
 
 
 def gossip_port(cluster: ClusterSettings, number: int) -> int:

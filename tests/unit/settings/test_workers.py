@@ -60,7 +60,7 @@ def test_each_worker_process_advertises_its_own_cluster_port(advertise: str, sec
     ],
 )
 def test_worker_urls_are_distinct_and_follow_the_gateway_settings(gateway: dict[str, str], url: str) -> None:
-    settings = GatewaySettings(workers=3, **gateway)  # type: ignore[arg-type]
+    settings = Settings(gateway=GatewaySettings(workers=3, **gateway))  # type: ignore[arg-type]
     told = worker_urls(settings, Worker(1, 7880, PORTS, SIDE_PORTS), "[::1]")
     assert len(set(told)) == 3
     assert all(re.fullmatch(url, each) for each in told)

@@ -1,0 +1,111 @@
+"""Times at which a certificate may be ordered and must be renewed. All times are Unix times, and all durations in seconds."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+HOUR: Final = 3_600.0
+DAY: Final = 24 * HOUR
+WEEK: Final = 7 * DAY
+
+ORDER_SECONDS: Final = 300.0
+"""Time limit of one order. The authority counts a failure or a certificate at most this much later than the node does."""
+MAX_FAILURES: Final = 5
+"""Let's Encrypt's limit of failed validations for one name in an hour."""
+MAX_CERTIFICATES: Final = 5
+"""Let's Encrypt's limit of certificates for one name in a week."""
+SHORT_LIFETIME: Final = 6 * DAY
+"""Lifetime below which a certificate is not from Let's Encrypt. A private authority's certificates for one day need more than
+five renewals a week, so they only count during their lifetime."""
+RETRY_DELAYS: Final = (60.0, 300.0, 600.0, 1_200.0, 1_800.0, *[HOUR] * 24, 6 * HOUR)
+"""Delay after each failed order in a row. The last is long because Let's Encrypt pauses accounts that fail for months."""
+MAX_PAUSE: Final = WEEK + DAY
+"""Longest Retry-After that is obeyed. No limit of Let's Encrypt lasts longer than a week."""
+
+
+class Period(Struct, frozen=True):
+    start: float
+    seconds: float
+
+    @property
+    def end(self) -> float:
+        return self.start + self.seconds
+
+
+class OrderHistory(Struct, frozen=True):
+    """Recent orders for one name at one authority.
+
+    Store the result of `with_order` before an order is created, and that of `with_issuance` before it is finalized. An order
+    thereby counts as failed, and its certificate as issued, even if the process does not live to see the answer.
+    """
+
+    failures: tuple[float, ...] = ()
+    """Start times of the last orders that have not succeeded."""
+    failures_in_a_row: int = 0
+    issuances: tuple[Period, ...] = ()
+    """Periods during which the last certificates count towards MAX_CERTIFICATES."""
+    pause: Period = Period(0.0, 0.0)
+    """Period for which the authority has asked for no requests (Retry-After)."""
+    problem: str = ""
+    """Cause of the last failure, for the operator. Empty after a success."""
+
+    def with_order(self, now: float) -> OrderHistory:
+        failures = (*self.failures, now)[-MAX_FAILURES:]
+        return replace(self, failures=failures, failures_in_a_row=self.failures_in_a_row + 1)
+
+    def with_issuance(self, now: float) -> OrderHistory:
+        counted = (period for period in self.issuances if period.end > now)
+        return replace(self, issuances=(*counted, Period(now, WEEK + ORDER_SECONDS)))
+
+    def without_issuance(self) -> OrderHistory:
+        """Return the history after the authority has refused to finalize the order."""
+        return replace(self, issuances=self.issuances[:-1])
+
+    def with_success(self, lifetime: float) -> OrderHistory:
+        *earlier, last = self.issuances
+        if lifetime < SHORT_LIFETIME:
+            last = Period(last.start, lifetime)
+        return OrderHistory(failures=self.failures[:-1], issuances=(*earlier, last))
+
+    def with_pause(self, now: float, seconds: float) -> OrderHistory:
+        return replace(self, pause=Period(now, min(seconds, MAX_PAUSE)))
+
+    def clamp(self, now: float) -> OrderHistory:
+        """Move events in the future to the present, so that a clock that was set back does not prolong a delay."""
+
+        def clamp_period(period: Period) -> Period:
+            return Period(min(period.start, now), period.seconds)
+
+        return replace(
+            self,
+            failures=tuple(min(start, now) for start in self.failures),
+            issuances=tuple(map(clamp_period, self.issuances)),
+            pause=clamp_period(self.pause),
+        )
+
+    def next_order_time(self, lifetime: float = 0.0) -> float:
+        """Return the earliest time of the next order. `lifetime` is that of the certificate to renew, if there is one."""
+        times = [self.pause.end, self.weekly_limit_end()]
+        if self.failures and self.failures_in_a_row > 0:
+            times.append(self.failures[-1] + RETRY_DELAYS[min(self.failures_in_a_row, len(RETRY_DELAYS)) - 1])
+        if len(self.failures) >= MAX_FAILURES:
+            times.append(self.failures[-MAX_FAILURES] + HOUR + ORDER_SECONDS)
+        if self.issuances and not self.failures_in_a_row:
+            # With a clock that is far ahead, every new certificate seems due at once.
+            times.append(self.issuances[-1].start + min(lifetime / 3, 6 * HOUR))
+        return max(times)
+
+    def weekly_limit_end(self) -> float:
+        """Return the time from which fewer than MAX_CERTIFICATES count."""
+        ends = sorted(period.end for period in self.issuances)
+        return ends[-MAX_CERTIFICATES] if len(ends) >= MAX_CERTIFICATES else 0.0
+
+
+def renewal_time(validity: Period, suggested: float | None = None) -> float:
+    """Return when to renew a certificate. `suggested` is the authority's advice (ARI, RFC 9773), if there is any."""
+    if suggested is None:
+        return validity.start + validity.seconds * 2 / 3
+    return min(suggested, validity.end - validity.seconds / 10)  # leaves time for retries

@@ -1,0 +1,117 @@
+"""Files of ACME in the directory `acme` of the state directory, which all workers share.
+
+| file            | content                                                     |
+|-----------------|-------------------------------------------------------------|
+| account.pem     | key of the account                                          |
+| certificate.pem | URL of the authority's directory, private key and chain     |
+| challenge.pem   | key and certificate of a challenge, while it is pending     |
+| orders.json     | `OrderHistory` by name and authority                        |
+
+Each file is valid by itself and replaced atomically, so a power loss cannot separate a certificate from its key.
+"""
+
+from __future__ import annotations
+
+import logging
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from palaver.certificates.schedule import OrderHistory, Period
+from palaver.settings import AcmeSettings
+from palaver.storage.private_file import read_private, write_private
+
+log = logging.getLogger(__name__)
+
+MAX_HISTORIES: Final = 16
+"""Number of names and authorities whose orders are remembered, for an operator who changes a setting back."""
+
+
+class StoredCertificate(NamedTuple):
+    pem: bytes
+    """Certificate without its chain and key."""
+    validity: Period
+    is_from_directory: bool
+    """Whether the authority of acme.directory has issued the certificate."""
+
+
+def create_key() -> ec.EllipticCurvePrivateKey:
+    return ec.generate_private_key(ec.SECP256R1())
+
+
+def encode_key(key: ec.EllipticCurvePrivateKey) -> bytes:
+    return key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+
+
+class CertificateStore:
+    """Reader and writer of the files. Damaged content counts as missing; a file that is inaccessible raises SettingsError."""
+
+    def __init__(self, state_dir: Path, settings: AcmeSettings) -> None:
+        directory = state_dir / "acme"
+        self.account_file = directory / "account.pem"
+        self.certificate_file = directory / "certificate.pem"
+        self.challenge_file = directory / "challenge.pem"
+        self.history_file = directory / "orders.json"
+        self._domain = settings.ascii_domain
+        self._header = f"Directory: {settings.directory}\n".encode()
+        self._history_key = f"{self._domain} {settings.directory}"
+
+    def load_or_create_account_key(self) -> ec.EllipticCurvePrivateKey:
+        with suppress(ValueError, TypeError, UnsupportedAlgorithm):
+            stored = serialization.load_pem_private_key(read_private(self.account_file) or b"", None)
+            if isinstance(stored, ec.EllipticCurvePrivateKey) and isinstance(stored.curve, ec.SECP256R1):
+                return stored
+        key = create_key()
+        write_private(self.account_file, encode_key(key))
+        return key
+
+    def read_certificate(self) -> StoredCertificate | None:
+        content = read_private(self.certificate_file)
+        try:
+            return None if content is None else self.parse_certificate(content)
+        except ValueError as error:
+            log.warning("%s is not used: %s", self.certificate_file, error)
+            return None
+
+    def encode_certificate(self, key_and_chain: bytes) -> bytes:
+        """Return the content of the certificate's file. PEM allows text before the first block (RFC 7468 § 2)."""
+        return self._header + key_and_chain
+
+    def parse_certificate(self, content: bytes) -> StoredCertificate:
+        """Return the certificate in the content of its file. Raise ValueError with the reason if the gateway cannot use it."""
+        try:
+            key = serialization.load_pem_private_key(content, None)
+            leaf = x509.load_pem_x509_certificates(content)[0]
+            names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+            is_intact = leaf.public_key() == key.public_key() and content.rstrip().endswith(b"END CERTIFICATE-----")
+        except (ValueError, TypeError, UnsupportedAlgorithm, x509.ExtensionNotFound, x509.InvalidVersion):
+            is_intact = False
+        if not is_intact:
+            raise ValueError("the certificate or its key is damaged")
+        if self._domain not in names.get_values_for_type(x509.DNSName):
+            raise ValueError(f"the certificate is not for {self._domain}")
+        start, end = leaf.not_valid_before_utc.timestamp(), leaf.not_valid_after_utc.timestamp()
+        pem = leaf.public_bytes(serialization.Encoding.PEM)
+        return StoredCertificate(pem, Period(start, end - start), content.startswith(self._header))
+
+    def read_history(self) -> OrderHistory:
+        return self._read_histories().get(self._history_key, OrderHistory())
+
+    def write_history(self, history: OrderHistory) -> None:
+        others = [entry for entry in self._read_histories().items() if entry[0] != self._history_key]
+        histories = dict([*others, (self._history_key, history)][-MAX_HISTORIES:])
+        write_private(self.history_file, msgspec.json.encode(histories))
+
+    def _read_histories(self) -> dict[str, OrderHistory]:
+        try:
+            return msgspec.json.decode(read_private(self.history_file) or b"{}", type=dict[str, OrderHistory])
+        except ValueError:  # includes DecodeError
+            return {}
