@@ -44,7 +44,7 @@ class NodeSetupReport(Result):
         dict[str, str], Meta(description="The node's http_proxy, https_proxy and no_proxy, without credentials.")
     ] = {}
     discovered_addresses: Annotated[
-        list[str], Meta(description="Public IP addresses that media.stun_server reported when the node started.")
+        list[str], Meta(description="Public IP addresses that media.stun_server has reported last.")
     ] = []
 
 

@@ -29,16 +29,17 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
     media = target.settings.media
     if not media.embedded:
         return []
-    findings: list[Finding] = []
-    if media.stun_server:
-        from palaver.media.address_discovery import discover_addresses
+    from palaver.media.address_discovery import address_source
 
+    findings: list[Finding] = []
+    if (source := address_source(target.settings)) is not None:
         try:
-            discovered, warnings = await run_in_daemon_thread(discover_addresses, media, target.timeout)
+            discovered, warnings = await run_in_daemon_thread(source.discover, target.timeout)
         except StartError as error:
             return [Finding(str(error))]
         findings += (*map(warning, warnings), *_check_address_change(target, discovered))
-        media = replace(media, engine="native", stun_server="", advertise=(*discovered, *media.advertise))
+        engine = "native" if media.stun_server else media.engine
+        media = replace(media, engine=engine, stun_server="", advertise=(*discovered, *media.advertise))
     is_stopped = target.running is None and locker_of(target.state_dir / LOCK_FILE) is None
     if is_stopped and (problems := await _try_media_node(media)):
         return findings + problems
@@ -46,12 +47,12 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
 
 
 def _check_address_change(target: CheckTarget, discovered: Sequence[str]) -> Iterator[Finding]:
-    """Report a public address that the running node did not have at its start."""
+    """Report a public address that the running node does not announce yet."""
     announced = target.running.report.discovered_addresses if target.running else []
     if announced and not {*discovered} <= {*announced}:
-        yield Finding(
+        yield warning(
             f"the public address of this machine has changed from {', '.join(announced)} to {', '.join(discovered)}: "
-            "restart the node, so that clients send media there"
+            "the node announces the new address within 30 seconds; restart the node if this warning stays"
         )
 
 

@@ -1,4 +1,4 @@
-"""Discovery of the node's public IP addresses at media.stun_server.
+"""Discovery of the node's public IP addresses: the choice of their source, and the query of media.stun_server.
 
 Only the address of a STUN response is used. Its port belongs to an outgoing flow, for which a NAT or Kubernetes may pick any
 port, and says nothing about the forwarded port at which clients arrive.
@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import ipaddress
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from functools import partial
 from typing import Final, NamedTuple
 
 from palaver.errors import StartError
 from palaver.net.stun import parse_server, request_binding
-from palaver.settings import MediaSettings
+from palaver.settings import MediaSettings, Settings
 from palaver.settings.addresses import ANY_ADDRESS
 
 TIMEOUT_SECONDS: Final = 5.0
@@ -28,6 +29,32 @@ class Discovery(NamedTuple):
     """Public addresses, IPv4 first."""
     warnings: tuple[str, ...]
     """Messages about local addresses whose public address is unknown."""
+
+    def completed_by(self, previous: Sequence[str]) -> tuple[str, ...]:
+        """Return the addresses, with the previous ones of each IP version for which the query has failed."""
+        versions = {*map(_version, self.addresses)}
+        kept = [address for address in previous if self.warnings and _version(address) not in versions]
+        return tuple(sorted((*self.addresses, *kept), key=_version))
+
+
+class AddressSource(NamedTuple):
+    """Service that reveals the node's public addresses. The node asks at its start, and again while it runs."""
+
+    name: str
+    """Name for messages, such as "media.stun_server stun:a.example"."""
+    discover: Callable[[float], Discovery]
+    """Function that blocks for at most the given number of seconds. Raises StartError with the cause and the cure."""
+
+
+def address_source(settings: Settings) -> AddressSource | None:
+    """Return the source of the node's public addresses, or None if the settings name none."""
+    return stun_source(settings.media)
+
+
+def stun_source(settings: MediaSettings) -> AddressSource | None:
+    if not settings.stun_server:
+        return None
+    return AddressSource(f"media.stun_server {settings.stun_server}", partial(discover_addresses, settings))
 
 
 def discover_addresses(settings: MediaSettings, seconds: float = TIMEOUT_SECONDS) -> Discovery:
@@ -111,6 +138,6 @@ def _query(source: str, server: tuple[str, int], seconds: float) -> str:
 
 def _start_error(url: str, reason: str) -> StartError:
     return StartError(
-        f"media.stun_server {url} does not reveal the public address, without which the node cannot start: {reason}; "
+        f"media.stun_server {url} does not reveal the public address: {reason}; "
         "check the server and allow outgoing UDP to it, or set media.advertise instead"
     )

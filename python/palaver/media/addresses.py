@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable, Sequence
+from typing import Final
 
-from palaver.settings.addresses import LOOPBACK, can_bind, host_addresses
+from palaver.settings.addresses import ANY_ADDRESS, LOOPBACK, can_bind, host_addresses
+
+WILDCARDS: Final = {ipaddress.ip_address(address).version: address for address in ANY_ADDRESS}
 
 
 def media_addresses(chosen: Sequence[str] = ()) -> list[str]:
@@ -34,6 +37,40 @@ def engine_addresses(chosen: Sequence[str], advertised: Sequence[str]) -> list[s
     addresses = [ipaddress.ip_address(text) for text in chosen]
     wildcard_version = max((address.version for address in addresses if address.is_unspecified), default=0)
     return list(dict.fromkeys(str(address) for address in addresses if address.version > wildcard_version))
+
+
+def bound_addresses(chosen: Sequence[str], advertised: Sequence[str]) -> list[str]:
+    """Return the addresses that the engine binds: `engine_addresses`, and a wildcard for each other advertised IP version."""
+    local = [str(ipaddress.ip_address(text)) for text in engine_addresses(chosen, advertised)]
+    missing = {*map(_version, advertised)} - {*map(_version, local)}
+    return local + [WILDCARDS[version] for version in sorted(missing)]
+
+
+def announced_hosts(bound: Sequence[str], advertised: Sequence[str]) -> list[str]:
+    """Return the addresses of the ICE candidates. Advertised addresses replace the bound ones of the same IP version."""
+    found: list[str] = []
+    for local in bound:
+        for addresses in (advertised, media_addresses([local])):
+            if usable := [str(ipaddress.ip_address(text)) for text in addresses if _version(text) == _version(local)]:
+                found += usable
+                break
+    return list(dict.fromkeys(found))
+
+
+def unserved_addresses(bound: Sequence[str], chosen: Sequence[str], advertised: Sequence[str]) -> list[str]:
+    """Return the advertised addresses at which the engine would only listen after a restart."""
+    versions, restarted = {*map(_version, bound)}, bound_addresses(chosen, advertised)
+
+    def is_unserved(address: str) -> bool:
+        wildcard = WILDCARDS[_version(address)]
+        needs_wildcard = address not in bound and address in host_addresses()
+        return _version(address) not in versions or (needs_wildcard and wildcard in restarted and wildcard not in bound)
+
+    return [address for address in advertised if is_unserved(str(ipaddress.ip_address(address)))]
+
+
+def _version(address: str) -> int:
+    return ipaddress.ip_address(address).version
 
 
 def pipe_addresses(addresses: Iterable[tuple[ipaddress.IPv4Address | ipaddress.IPv6Address, int]]) -> tuple[str, ...]:

@@ -72,7 +72,9 @@ class EmbeddedMediaNode(ABC):
     """Maximum number of media sections in an SDP."""
     pipe_addresses: tuple[str, ...] = ()
     discovered_addresses: tuple[str, ...] = ()
-    """Public IP addresses that media.stun_server reported at the start."""
+    """Public IP addresses that their source, such as media.stun_server, has reported last."""
+    announced_addresses: tuple[tuple[str, int], ...] = ()
+    """IP address and port of the ICE candidates in new offers and answers. Empty for an engine without a fixed port."""
     _own_addresses: tuple[str, ...] = ()
     """Addresses of the media port as `host:port`, including those that clients are not told."""
     codecs: Sequence[Codec]
@@ -102,6 +104,8 @@ class EmbeddedMediaNode(ABC):
         self._turns = TurnShare(seconds=NEGOTIATION_SHARE_SECONDS)
         self._large_negotiations = WeakValueDictionary[str, asyncio.Semaphore]()
         self._forwarded = 0
+        self.failure_count = 0
+        """Number of connections that have failed, before or after they were established."""
         self._closed = False
         self.limitations: list[MediaHealthIssue] = []
         """Fallbacks that were necessary at startup, such as another port or engine, for the health report."""
@@ -143,6 +147,10 @@ class EmbeddedMediaNode(ABC):
 
     def _update_cache(self, producer: Producer, paused: bool) -> None:  # noqa: B027
         """Tell an engine that caches video for new consumers whether a producer is paused."""
+
+    def announce(self, advertised: Sequence[str]) -> Sequence[str]:
+        """Replace the advertised IP addresses, and return those that need a restart. Does nothing without a fixed port."""
+        return ()
 
     # negotiation
 
@@ -404,6 +412,7 @@ class EmbeddedMediaNode(ABC):
         def on_state(connection: MediaConnection, state: TransportState) -> None:
             if transport.connection is not connection:
                 return
+            self.failure_count += state == "failed"
             if state == "closed":  # the client has closed the connection
                 self._close_connection(transport, state)
             else:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from palaver.errors import StartError
-from palaver.media.address_discovery import discover_addresses
+from palaver.media.address_discovery import TIMEOUT_SECONDS, AddressSource, stun_source
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue
 from palaver.net.listening import LOW_PORT_ADVICE
 from palaver.net.platform import IS_LINUX
@@ -42,16 +42,21 @@ def with_free_port(settings: Settings) -> MediaSettings:
 
 
 def media_node(
-    settings: MediaSettings, node: str, events: MediaEventListener, *, ipv6_prefix: int = 64
+    settings: MediaSettings,
+    node: str,
+    events: MediaEventListener,
+    *,
+    ipv6_prefix: int = 64,
+    source: AddressSource | None = None,
 ) -> EmbeddedMediaNode:
     """Return the media node for these settings and gateway.ipv6_prefix. Raise StartError if it cannot run.
 
-    Blocks while waiting for media.stun_server.
+    Blocks while waiting for the `source` of the public addresses, which is media.stun_server by default.
     """
     if settings.engine == "aiortc":
         return _aiortc_node(settings, node, events)
     try:
-        return _native_node(settings, node, events, ipv6_prefix)
+        return _native_node(settings, node, events, ipv6_prefix, source or stun_source(settings))
     except StartError as error:
         needs_native = settings.engine == "native" or settings.advertise_port or settings.stun_server
         if needs_native or settings.port not in (0, DEFAULT_PORT):
@@ -68,7 +73,9 @@ def _aiortc_node(settings: MediaSettings, node: str, events: MediaEventListener)
     return AiortcMediaNode(node, events, settings.addresses)
 
 
-def _native_node(settings: MediaSettings, node: str, events: MediaEventListener, ipv6_prefix: int) -> EmbeddedMediaNode:
+def _native_node(
+    settings: MediaSettings, node: str, events: MediaEventListener, ipv6_prefix: int, source: AddressSource | None
+) -> EmbeddedMediaNode:
     """Create a native media node, on a free port if another node uses the default port. Raise StartError."""
     try:
         from palaver.media.native import NativeMediaNode
@@ -78,9 +85,9 @@ def _native_node(settings: MediaSettings, node: str, events: MediaEventListener,
     # Only Linux gives each datagram to the socket of its thread.
     threads = settings.threads or min(math.ceil(available_cores()), MAX_MEDIA_THREADS if IS_LINUX else 1)
     discovered: tuple[str, ...] = ()
-    if settings.stun_server:
-        discovered, warnings = discover_addresses(settings)
-        log.info("found the public media addresses", extra={"addresses": ", ".join(discovered)})
+    if source is not None:
+        discovered, warnings = source.discover(TIMEOUT_SECONDS)
+        log.info("found the public media addresses", extra={"addresses": ", ".join(discovered), "source": source.name})
         for warning in warnings:
             log.warning("%s", warning)
 

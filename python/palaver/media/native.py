@@ -35,7 +35,13 @@ from palaver.media._engine import (
     SpeakersChanged,
     StateChanged,
 )
-from palaver.media.addresses import engine_addresses, pipe_addresses
+from palaver.media.addresses import (
+    announced_hosts,
+    bound_addresses,
+    engine_addresses,
+    pipe_addresses,
+    unserved_addresses,
+)
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayersChanged, OnState
 from palaver.media.pipes import Pipes
@@ -43,6 +49,7 @@ from palaver.media.shards import ShardPlacement, ShardSpeakers
 from palaver.media.transport import Producer
 from palaver.rooms.participant import BACKUP_SUFFIX, MAX_LAYER
 from palaver.sdp import Codec, Description, NegotiatedSections, Offer, Section, complete_answer
+from palaver.sdp.local_candidates import replace_candidates
 from palaver.sdp.text import MAX_NATIVE_SECTIONS
 from palaver.signaling.ports import (
     BadSdp,
@@ -125,6 +132,23 @@ class NativeMediaNode(EmbeddedMediaNode):
         self._engine = AsyncEngineWrapper(engine, events)
         self._pipes = self._engine.pipes
         self.pipe_addresses = self._own_addresses = pipe_addresses(engine.addresses)
+        self._chosen, self._bound = addresses, bound_addresses(addresses, advertised)
+        self._announced_port = advertised_port or engine.port
+        self.announced_addresses = self._candidates_for(advertised)
+
+    def announce(self, advertised: Sequence[str]) -> Sequence[str]:
+        unserved = unserved_addresses(self._bound, self._chosen, advertised)
+        candidates = self._candidates_for([address for address in advertised if address not in unserved])
+        if candidates and candidates != self.announced_addresses:
+            self.announced_addresses = self._engine.changed_candidates = candidates
+            addresses = (*candidates, *((host, self.port) for host in self._bound))
+            self._own_addresses = pipe_addresses((ipaddress.ip_address(host), port) for host, port in addresses)
+            if self.pipe_addresses:  # otherwise pipes are switched off
+                self.pipe_addresses = self._own_addresses
+        return unserved
+
+    def _candidates_for(self, advertised: Sequence[str]) -> tuple[tuple[str, int], ...]:
+        return tuple((host, self._announced_port) for host in announced_hosts(self._bound, advertised))
 
     def _new_connection(
         self, handle: SfuTransportId, on_state: OnState, on_layers: OnLayersChanged
@@ -285,6 +309,8 @@ class AsyncEngineWrapper:
         self._batch: deque[_Event] = deque()
         """Events that were taken from the engine and are not handled yet."""
         self._closed = False
+        self.changed_candidates: Sequence[tuple[str, int]] = ()
+        """Addresses that replace the engine's own candidates in its SDP. As behind NAT, the engine need not know them."""
         self.crashed_at: float | None = None
         """Time at which a shard was last restarted after a crash, in monotonic seconds. None if none has crashed."""
 
@@ -311,7 +337,8 @@ class AsyncEngineWrapper:
         self._requests[number] = peer, reply
         try:
             method(number, peer, *arguments)
-            return await reply
+            sdp = await reply
+            return replace_candidates(sdp, self.changed_candidates) if self.changed_candidates else sdp
         finally:
             del self._requests[number]
 

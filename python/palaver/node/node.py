@@ -149,6 +149,7 @@ class SignalingNode:
             asyncio.create_task(self.health.run(), name="attention"),
             asyncio.create_task(self.recorders.run(), name="recorders"),
             asyncio.create_task(parts.engine_switch.run(), name="engine switch"),
+            asyncio.create_task(parts.address_watcher.run(), name="address watcher"),
         ]
         if parts.certificates is not None:
             self._background_tasks.append(asyncio.create_task(parts.certificates.run(), name="certificates"))

@@ -22,6 +22,7 @@ from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
 if TYPE_CHECKING:
     from palaver.gateway import ClientGateway
     from palaver.http import KeySets, SidePortHttpServer
+    from palaver.node.address_watcher import AddressWatcher
     from palaver.node.health import HealthReport
     from palaver.node.membership import Membership
     from palaver.settings import LiveSettings
@@ -49,6 +50,7 @@ class ReloadableParts(Protocol):
     join_authorizer: JoinAuthorizer
     cluster: Membership | None
     health: HealthReport
+    address_watcher: AddressWatcher
 
 
 class SettingsReloader:
@@ -144,6 +146,8 @@ class SettingsReloader:
         if settings.log != before.log:
             configure_logs(settings.log)
         self._node.live.replace(settings)
+        if settings.media.advertise != before.media.advertise:
+            self._node.address_watcher.announce()
         self._secret_files, self._files = secret_files, files
         self.problem, self._rejected, self._has_failed = "", None, False
         await self._node.key_sets.configure(settings.auth)

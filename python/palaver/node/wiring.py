@@ -27,6 +27,7 @@ from palaver.http.page_server import GatewayPages
 from palaver.http.side_port import PROBE_LAG_SECONDS
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.ledger.writer import LedgerWriter
+from palaver.node.address_watcher import AddressWatcher
 from palaver.node.admin import NodeAdminService, create_admin
 from palaver.node.agents import AgentDispatcher
 from palaver.node.app_calls import AppCalls
@@ -284,6 +285,7 @@ class NodeComponents(NodeParts):
         self.rooms, self.media, self._media_nodes = rooms, media, media_nodes
         if media is not None:
             undo.push_async_callback(media.close)
+        self.address_watcher = AddressWatcher(self)
         self.engine_switch = EngineSwitch(self, engine_build if hosts_media else None)
 
         # Clients.
@@ -382,6 +384,8 @@ class NodeComponents(NodeParts):
 
     def _create_engine(self, engine: EngineName, events: MediaEventListener) -> EmbeddedMediaNode:
         from palaver.media import media_node, with_free_port  # the import takes a second
+        from palaver.media.address_discovery import address_source
 
         settings = replace(with_free_port(self.live.tree), engine=engine)
-        return media_node(settings, self.name, events, ipv6_prefix=self.live.gateway.ipv6_prefix)
+        source = address_source(self.live.tree)
+        return media_node(settings, self.name, events, ipv6_prefix=self.live.gateway.ipv6_prefix, source=source)

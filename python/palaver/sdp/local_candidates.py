@@ -1,15 +1,20 @@
-"""ICE candidates with a media node's own addresses, for the recorders of nodes. Behind NAT, the announced ones may not work.
+"""Changes to the ICE candidates in a media node's SDP: addresses that are new since its start, and local ones for recorders.
 
-The room's owner marks a recorder's offer with a last line, which a media node of an earlier release ignores.
+Behind NAT, the announced addresses may not work for the recorders of nodes. The room's owner marks a recorder's offer with a last
+line, which a media node of an earlier release ignores.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 _MARK: Final = "a=x-palaver-local\r\n"
 _HIGHEST_HOST_PRIORITY: Final = 126 << 24 | 0xFFFFFF  # RFC 8445 § 5.1.2.1
+_CANDIDATE_LINES: Final = re.compile(r"(?:\r\na=candidate:[^\r]*)+")
+_TRANSPORTS: Final = (("udp", 126, ""), ("tcp", 90, " tcptype passive"))
+"""Protocol, type preference (RFC 8445 § 5.1.2.2) and extension of the candidates for each address, as in the native engine."""
 
 
 def mark_offer(sdp: str, *, is_local: bool) -> str:
@@ -19,6 +24,16 @@ def mark_offer(sdp: str, *, is_local: bool) -> str:
 
 def is_marked(sdp: str) -> bool:
     return sdp.endswith(_MARK)
+
+
+def replace_candidates(sdp: str, addresses: Sequence[tuple[str, int]]) -> str:
+    """Return an SDP whose candidates are replaced by a UDP and a TCP candidate for each (host, port)."""
+    lines = ""
+    for protocol, preference, extension in _TRANSPORTS:
+        for number, (host, port) in enumerate(addresses):
+            priority = (preference << 24 | 0xFFFFFF) - (number << 8)
+            lines += f"\r\na=candidate:{protocol}{number} 1 {protocol} {priority} {host} {port} typ host{extension}"
+    return _CANDIDATE_LINES.sub(lines, sdp)
 
 
 def add_candidates(answer: str, addresses: Iterable[str]) -> str:

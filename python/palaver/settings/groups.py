@@ -519,8 +519,8 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 0
     stun_server: Annotated[
         str,
-        "STUN server, as stun:host[:port], from which a starting node learns its public IP addresses. The native engine "
-        "announces these addresses ahead of media.advertise. Empty: no server is asked.",
+        "STUN server, as stun:host[:port], from which the node learns its public IP addresses, at its start and every 30 s. "
+        "The native engine announces these addresses ahead of media.advertise. Empty: no server is asked.",
     ] = ""
 
 

@@ -55,6 +55,7 @@ RELOADABLE: Final[dict[str, frozenset[str] | None]] = {
     "log": None,
     "media": frozenset(
         {
+            "advertise",
             "answer_seconds",
             "ice_servers",
             "max_bits_per_second",

@@ -89,7 +89,9 @@ class MediaNodes:
         if not status.media_capacity:
             if len(self.by_node) > 1:
                 self._remove(member)
-        elif member not in self._remote_nodes:
+        elif member in self._remote_nodes:
+            self._remote_nodes[member].pipe_addresses = status.pipe_addresses
+        else:
             for former_process in [former for former in self._remote_nodes if former.node == member.node]:
                 self._remove(former_process)
             remote_node = RemoteMediaNode(
