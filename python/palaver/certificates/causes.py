@@ -35,7 +35,9 @@ _CAUSES: Final = {
     "rateLimited": "a rate limit of the authority is reached",
     "rejectedIdentifier": "the authority issues no certificates for {domain}",
     "tls": _OTHER_SERVER,
-    "unauthorized": _OTHER_SERVER,
+    "unauthorized": (  # authorities use this type both for a closed port and for a wrong answer
+        "the challenge has not reached the gateway: open TCP port 443 of {domain}, and check that no other server answers there"
+    ),
     "unsupportedContact": "the authority refuses acme.email",
 }
 """Explanation of each type of error (RFC 8555 § 6.7)."""

@@ -27,7 +27,6 @@ from palaver.certificates.schedule import (
     DAY,
     HOUR,
     MAX_CERTIFICATES,
-    MAX_PAUSE,
     ORDER_SECONDS,
     OrderHistory,
     renewal_time,
@@ -128,7 +127,7 @@ class CertificateManager:
                 is_expected = isinstance(error, SettingsError)
                 problem = str(error) if is_expected else f"unexpected error: {error!r}"
                 if problem != self._local_problem:
-                    log.error("no certificate for %s: %s", self.domain, problem, exc_info=not is_expected)
+                    log.error("cannot get a certificate for %s: %s", self.domain, problem, exc_info=not is_expected)
                 self._local_problem = problem
             await asyncio.sleep(CHECK_SECONDS)
 
@@ -187,6 +186,7 @@ class CertificateManager:
         if history != self._history:
             await asyncio.to_thread(self._store.write_history, history)
             self._history = history
+            self._versions[self._store.history_file] = _file_version(self._store.history_file)
 
     async def _save_certificate(self, content: bytes) -> None:
         self._unsaved = content
@@ -250,8 +250,6 @@ class CertificateManager:
                 content = await self._order(session)
         except AuthorityError as error:
             self._delay_retry()
-            # The pause must hold even if it cannot be stored.
-            self._retry_at = max(self._retry_at, time.monotonic() + min(error.retry_after, MAX_PAUSE))
             history = (
                 self._history.with_pause(self.wall_clock(), error.retry_after) if error.retry_after else self._history
             )
@@ -274,10 +272,14 @@ class CertificateManager:
 
     async def _report(self, history: OrderHistory, problem: str) -> None:
         is_new = problem != self._logged_problem
-        await self._record(replace(history, problem=problem))
+        history = replace(history, problem=problem)
+        try:
+            await self._record(history)
+        finally:
+            self._history = history  # the authority's pause also holds if the disk is full
         self._local_problem, self._logged_problem = "", problem
         if is_new:
-            log.warning("no certificate for %s: %s", self.domain, self.problem)
+            log.warning("cannot get a certificate for %s: %s", self.domain, self.problem)
 
     async def _order(self, session: AuthoritySession) -> bytes:
         """Return the content of the file of a new certificate. Raises AuthorityError and SettingsError."""

@@ -8,6 +8,7 @@ from itertools import chain
 from typing import Final
 
 from palaver.doctor import (
+    acme,
     certificate,
     cluster,
     events,
@@ -35,6 +36,7 @@ CHECKS: Final[dict[str, Check]] = {
     "state directory": state_directory.check,
     "keys": keys.check,
     "certificate": certificate.check,
+    "ACME": acme.check,
     "origins and proxies": origins.check,
     "way in": gateway_url.check,
     "STUN and TURN": turn.check,

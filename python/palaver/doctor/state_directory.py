@@ -48,7 +48,7 @@ def _findings(target: CheckTarget) -> Iterator[Finding]:
             f"{directory}: only {free >> 20} MiB are free on its disk, and a node that cannot write accepts no new "
             f"clients and no bans: free {MIN_FREE_BYTES >> 20} MiB, or set node.state_dir to a directory on a larger disk"
         )
-    for path in (*directory.glob("*"), *directory.glob("cluster/**/*")):
+    for path in (*directory.glob("*"), *directory.glob("cluster/**/*"), *directory.glob("acme/*")):
         # The development key may be read-only.
         if path.name != DEV_KEY_ID and not os.access(path, os.R_OK | os.W_OK):
             denied = PermissionError(errno.EACCES, os.strerror(errno.EACCES))

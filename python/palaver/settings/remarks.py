@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from palaver.net.outgoing import is_loopback, proxy_warnings
 from palaver.settings.addresses import is_blocked_by_firefox, is_private
 from palaver.settings.cluster_rules import parse_advertised
-from palaver.settings.groups import ClusterSettings, MediaSettings, Settings
+from palaver.settings.groups import AcmeSettings, ClusterSettings, MediaSettings, Settings
 from palaver.settings.keys import MIN_SECRET_BYTES, normalize_secret
 
 TURN_SECRET: Final = "media.turn_secret"
@@ -32,6 +32,8 @@ def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iter
         yield "auth.keys is empty, so no client could join"
     if not settings.gateway.worker_replicas and settings.gateway.workers == 1:
         yield "gateway.worker_replicas has no effect while gateway.workers is 1"
+    if settings.acme != AcmeSettings() and not settings.acme.domain:
+        yield "acme.directory and acme.email have no effect while acme.domain is empty"
     yield from _cluster_remarks(settings.cluster)
     yield from _webhook_remarks("webhooks.urls", settings.webhooks.urls)
     yield from _webhook_remarks("auth.ask", [settings.auth.ask] if settings.auth.ask else ())
