@@ -37,5 +37,5 @@ async def run_in_daemon_thread(function: Callable[P, T], *args: P.args, **kwargs
         with suppress(RuntimeError):  # the event loop has already been closed
             loop.call_soon_threadsafe(complete, settle, outcome)
 
-    threading.Thread(target=run, name=function.__name__, daemon=True).start()
+    threading.Thread(target=run, name=getattr(function, "__name__", None), daemon=True).start()
     return await future
