@@ -286,7 +286,7 @@ def test_doctor_reports_insufficient_system_resources(scene: DoctorSetup) -> Non
     scene.set("gateway.port=443")
     told = doctor_process(scene, "unshare", "--net", "--mount", "sh", "-ec", POOR_MACHINE, "sh")
     assert [each.partition(": ")[2] for each in told.errors] == [
-        f"not permitted; choose a gateway.port above 1023, or {LOW_PORT_ADVICE}",
+        f"not permitted; run the node as the service of docs/one-server.md, or {LOW_PORT_ADVICE}",
         "the state directory cannot be used: No space left on device; "
         "set node.state_dir to a writable directory, or use --state-dir",
     ]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from palaver.cli.local_node import OLDER_RELEASE, NodeError, find_admin_node, missing_node_error
+from palaver.cli.local_node import OLDER_RELEASE, NodeError, find_admin_node, find_node_directory, missing_node_error
 from palaver.cli.options import Assignments, Config, Json, StateDir, Verbose, find_state_dir, overrides
 from palaver.cli.output import EXIT_FAILED, print_error, print_json, print_text
 
@@ -104,7 +104,7 @@ def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, CheckTar
     from palaver.doctor import CheckTarget, Finding, RunningNode
     from palaver.settings.load import settings_of_node
 
-    directory = find_state_dir(state_dir)
+    directory = find_node_directory(state_dir)
     node = find_admin_node(directory)
     if node is None:
         raise missing_node_error(directory, "select your node with --state-dir, or check settings with --config")

@@ -6,8 +6,8 @@ from typing import Annotated, Final
 
 import typer
 
-from palaver.cli.local_node import NodeError, running_nodes
-from palaver.cli.options import StateDir, Verbose, find_state_dir
+from palaver.cli.local_node import NodeError, find_node_directory, running_nodes
+from palaver.cli.options import StateDir, Verbose
 from palaver.cli.output import print_text
 
 TIMEOUT_SECONDS: Final = 5.0
@@ -27,7 +27,7 @@ def health(
       palaver health
       palaver health --ready
     """
-    directory = find_state_dir(state_dir)
+    directory = find_node_directory(state_dir)
     nodes = list(running_nodes(directory))
     if not nodes:
         raise NodeError(f"no node runs with the state directory {directory}")

@@ -70,6 +70,7 @@ def invite(
         else:
             print_error("the invitation had already expired or been revoked")
         return
+    is_own_page = not page
     page = page or find_meeting_page(node)
     if listing:
         invitations = [_with_link(invitation, page) for invitation in node.get(path)["invitations"]]
@@ -88,6 +89,16 @@ def invite(
             "this node serves no meeting page: add the URL of your page with --page, or pass the code to a client "
             "in place of a token"
         )
+    elif is_own_page:
+        _report_missing_certificate(node.get("/v1/node"))
+
+
+def _report_missing_certificate(report: dict[str, Any]) -> None:
+    """Say why a link does not work yet at a node that is waiting for its certificate from ACME."""
+    if report["settings"].get("acme", {}).get("domain"):
+        for issue in report.get("attention") or ():
+            if issue["kind"] == "certificate" and not issue.get("mayWait"):
+                print_error(f"the link does not work yet, because {issue['message']}")
 
 
 def find_meeting_page(node: LocalNodeClient) -> str | None:

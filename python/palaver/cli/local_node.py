@@ -29,6 +29,8 @@ from palaver.server import Admin, AdminError, AdminUnreachable, reach, side_port
 log = logging.getLogger(__name__)
 
 CONNECTION_FILE: Final = "running.json"
+SERVICE_STATE_DIR: Final = Path("/var/lib/palaver")
+"""State directory of the shipped systemd units."""
 TIMEOUT_SECONDS: Final = 10.0
 """Default timeout for a request to the admin API, in seconds."""
 NO_CLUSTER: Final = "the node is not in a cluster: start it with --join or cluster.enabled"
@@ -68,13 +70,19 @@ class NodeError(PalaverError):
 
 @contextmanager
 def store_connection_info(
-    directory: str, http: str, token: str, certificate: str = "", gateway: str = ""
+    directory: str,
+    http: str,
+    token: str,
+    certificate: str = "",
+    gateway: str = "",
+    read_signing: Callable[[], Mapping[str, Any]] = dict,
 ) -> Iterator[Callable[[str, str], None]]:
     """Publish a node's URLs and admin token for local commands in the file running.json, while the context is active.
 
     `token` is empty without an admin API. `gateway` is the URL for clients, and `certificate` the PEM certificate of `http`, or
-    empty. The context provides a function that must be called with the new certificate and token after each reload. That
-    function writes on a thread. Entering and leaving the context block.
+    empty. `read_signing` returns the settings of [auth] with which local commands may sign tokens. The context provides a
+    function that must be called with the new certificate and token after each reload. That function writes on a thread.
+    Entering and leaving the context block.
     """
     from palaver.storage.private_file import write_private
 
@@ -82,7 +90,7 @@ def store_connection_info(
 
     def write_info(certificate: str, token: str) -> None:
         info = {"pid": os.getpid(), "http": http, "adminToken": token, "certificate": certificate, "gateway": gateway}
-        write_private(path, json.dumps(info).encode())
+        write_private(path, json.dumps(info | {"signing": read_signing()}).encode())
 
     def rewrite(certificate: str, token: str) -> None:
         try:
@@ -113,7 +121,7 @@ def find_node(url: str | None, token: str | None, state_dir: Path | None) -> Loc
     """Return a client for the node given by --url and --admin-token, or else by the state directory. Raises NodeError."""
     if url is not None and token is not None:
         return LocalNodeClient(url, token)
-    directory = find_state_dir(state_dir)
+    directory = find_node_directory(state_dir)
     if (node := find_admin_node(directory, url, token)) is not None:
         return node
     if url is not None:
@@ -121,6 +129,17 @@ def find_node(url: str | None, token: str | None, state_dir: Path | None) -> Loc
     raise missing_node_error(
         directory, "start one (`palaver dev`, or `palaver serve` with http.admin_token), or add --url and --admin-token"
     )
+
+
+def find_node_directory(option: Path | None) -> Path:
+    """Return the state directory of the node that a command queries, given --state-dir.
+
+    This is the directory of the systemd service if the user has chosen none, runs no node, and may read that directory.
+    """
+    directory = find_state_dir(option)
+    if option or os.environ.get("PALAVER_STATE_DIR") or not os.access(SERVICE_STATE_DIR, os.R_OK | os.X_OK):
+        return directory
+    return directory if any(_running_connection_infos(directory)) else SERVICE_STATE_DIR
 
 
 def missing_node_error(directory: Path, advice: str) -> NodeError:
@@ -133,6 +152,10 @@ def missing_node_error(directory: Path, advice: str) -> NodeError:
             f"the node with the state directory {directory}, {lock_holder}, is still starting or has no admin API: set "
             "http.admin_token, and restart the node"
         )
+    if directory == SERVICE_STATE_DIR:
+        advice = f"`systemctl status 'palaver*'` shows the state of the service; otherwise {advice}"
+    elif os.path.lexists(SERVICE_STATE_DIR) and not os.access(SERVICE_STATE_DIR, os.R_OK):
+        advice = f"for the systemd service, run this command as root; otherwise {advice}"
     return NodeError(f"no node runs with the state directory {directory}: {advice}")
 
 
@@ -147,6 +170,14 @@ def find_admin_node(directory: Path, url: str | None = None, token: str | None =
 def find_gateway_url(directory: Path) -> str | None:
     """Return the gateway URL of the node that runs with a state directory, or None if no such node is known."""
     return next((info["gateway"] for info in _running_connection_infos(directory) if info.get("gateway")), None)
+
+
+def find_signing_settings(directory: Path) -> dict[str, Any] | None:
+    """Return the settings of [auth] that the running node of a state directory has published, or None if no node runs.
+
+    The result is empty unless the node has node.domain.
+    """
+    return next((info.get("signing", {}) for info in _running_connection_infos(directory)), None)
 
 
 def running_nodes(directory: Path, token: str | None = None) -> Iterator[LocalNodeClient]:

@@ -96,9 +96,13 @@ def run_node(
 
             process_stop.set_listener(lambda urgency: loop.call_soon_threadsafe(stop, urgency))
             http = side_port_url(settings, node.http_address)
-            gateway = gateway_url(settings, node.gateway_address)
+            # The certificate of node.domain is only valid for the public URL.
+            gateway = (settings.node.domain and settings.gateway.url) or gateway_url(settings, node.gateway_address)
             token, certificate = settings.http.admin_token, node.side_port.certificate
-            info, files = store_connection_info(settings.node.state_dir, http, token, certificate, gateway), ExitStack()
+            info = store_connection_info(
+                settings.node.state_dir, http, token, certificate, gateway, lambda: _signing_settings(node.settings)
+            )
+            files = ExitStack()
             async with AsyncExitStack() as stack:
                 stack.push_async_callback(asyncio.to_thread, files.close)
                 renew = await asyncio.to_thread(files.enter_context, info)
@@ -134,6 +138,12 @@ def run_node(
         # An application needs a normal exit, which flushes its files and runs its atexit functions.
         if not settings.node.app:
             process_stop.exit_process()
+
+
+def _signing_settings(settings: Settings) -> dict[str, object]:
+    """Return what `palaver token` needs to sign for a node with node.domain, which needs no settings file. Empty for others."""
+    names = ("keys", "audience", "max_ttl_seconds") if settings.node.domain else ()
+    return {name: getattr(settings.auth, name) for name in names}
 
 
 def _load_app(reference: str) -> Callable[..., SignalingNode]:

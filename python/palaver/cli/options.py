@@ -70,6 +70,14 @@ Workers = Annotated[
 AppName = Annotated[
     str | None, typer.Option("--app", metavar="MODULE:NAME", help="Run this palaver.app.App in the node.")
 ]
+Domain = Annotated[
+    str | None,
+    typer.Option(
+        metavar="NAME",
+        help="Run a public server with this host name: port 443, certificate, meeting page, TURN server and generated "
+        "secrets. --host then applies only to clients.",
+    ),
+]
 HttpPort = Annotated[
     int | None, typer.Option(help="Port for health, metrics and the admin API (7881); 0 picks a free one.")
 ]
@@ -78,6 +86,7 @@ HttpPort = Annotated[
 def overrides(
     assignments: Iterable[str] | None = None,
     *,
+    domain: str | None = None,
     host: str | None = None,
     port: int | None = None,
     http_port: int | None = None,
@@ -90,6 +99,8 @@ def overrides(
     """Return the options as overrides of settings. Specific options have priority over --set."""
     from palaver.settings import Override
 
+    if domain is not None and not domain.strip():
+        raise typer.BadParameter("must be a host name, such as call.example.org", param_hint="--domain")
     result = []
     for assignment in assignments or ():
         path, has_value, value = assignment.partition("=")
@@ -98,7 +109,12 @@ def overrides(
         result.append(Override("--set", path.strip(), value))
     flags: tuple[tuple[str, str, object], ...] = (
         ("--host", "gateway.host", host),
-        ("--host", "http.host", host),
+        (
+            "--host",
+            "http.host",
+            None if domain else host,
+        ),  # the address of a public server must not expose the side port
+        ("--domain", "node.domain", domain),
         ("--port", "gateway.port", port),
         ("--http-port", "http.port", http_port),
         ("--gossip-port", "cluster.port", gossip_port),

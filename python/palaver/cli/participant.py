@@ -11,8 +11,8 @@ from typing import Annotated, Any
 
 import typer
 
-from palaver.cli.local_node import NodeError, find_gateway_url
-from palaver.cli.options import find_state_dir, protocol_name
+from palaver.cli.local_node import NodeError, find_gateway_url, find_node_directory
+from palaver.cli.options import protocol_name
 from palaver.cli.token import signing_settings
 
 
@@ -47,11 +47,11 @@ def find_gateway(url: str | None, state_dir: Path | None) -> str:
     """Return the gateway URL: `url` if given, else that of the node running with the state directory, else the default."""
     if url is not None:
         return url
-    return find_gateway_url(find_state_dir(state_dir)) or "ws://127.0.0.1:7880/v1"
+    return find_gateway_url(find_node_directory(state_dir)) or "ws://127.0.0.1:7880/v1"
 
 
 def development_token(room: str, identity: str, state_dir: Path | None, **grants: bool) -> str:
-    """Return a token signed with the development key, which a running `palaver dev` accepts."""
+    """Return a token for the local node: a `palaver dev`, or a running node with node.domain."""
     from palaver.signaling.tokens import mint
 
     _, key_id, secret = signing_settings(None, None, state_dir)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import shlex
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -13,6 +15,7 @@ from palaver.cli.options import (
     AppName,
     Assignments,
     Config,
+    Domain,
     GossipPort,
     Host,
     HttpPort,
@@ -36,6 +39,7 @@ if TYPE_CHECKING:
 
 def serve(
     config: Config = None,
+    domain: Domain = None,
     host: Host = None,
     port: Port = None,
     http_port: HttpPort = None,
@@ -57,22 +61,27 @@ def serve(
 
     \b
     Examples:
+      palaver serve --domain call.example.org
       palaver serve --config palaver.toml
       palaver serve -c palaver.toml --port 8443 --set log.level=debug
       palaver serve -c palaver.toml --join 192.0.2.1:7882
       palaver serve -c palaver.toml --workers 4
       palaver serve -c palaver.toml --app clinic:app
     """
+    import asyncio
+
     from msgspec.structs import replace
 
     from palaver import settings as sources
     from palaver.cli.service_manager import inherited_sockets, open_sockets, with_socket_address
     from palaver.cli.workers import SupervisorPipe, end_with_supervisor, parse_worker, receive_invitation, supervise
     from palaver.gossip.identity import node_name
+    from palaver.settings.domain import read_or_create_secret
     from palaver.settings.load import secret_files
 
     flags = overrides(
         assign,
+        domain=domain,
         host=host,
         port=port,
         http_port=http_port,
@@ -89,11 +98,13 @@ def serve(
     listeners = inherited_sockets(os.environ) if this_worker is None else open_sockets(this_worker.listeners)
 
     def load_settings() -> Settings:
-        settings = sources.load(config, environ=os.environ, overrides=flags, state=state_dir)
+        settings = sources.load(
+            config, environ=os.environ, overrides=flags, state=state_dir, read_secret=read_or_create_secret
+        )
         if not settings.auth.keys and not settings.auth.jwks:
             raise SettingsError(
                 f"{config or 'settings'}: auth.keys is empty, so no client could join: add a key there or in "
-                "PALAVER_AUTH__KEYS__<id>, or key sets in auth.jwks; `palaver dev` has a key of its own"
+                "PALAVER_AUTH__KEYS__<id>, or key sets in auth.jwks; --domain and `palaver dev` create a key"
             )
         directory = find_state_dir(state_dir, settings)
         settings = replace(settings, node=replace(settings.node, state_dir=str(directory)))
@@ -102,11 +113,18 @@ def serve(
         return settings if this_worker is None else sources.worker_settings(settings, this_worker)
 
     settings = load_settings()
+    public_url = settings.node.domain and settings.gateway.url
     if this_worker is None and settings.gateway.workers > 1:
         command = [sys.executable, "-m", "palaver.cli", *sys.argv[1:], *([] if json else ["--json"])]
-        sys.exit(supervise(settings, command, lambda nodes: _print_workers(nodes, json), listeners))
+        sys.exit(supervise(settings, command, lambda nodes: _print_workers(nodes, public_url, json), listeners))
+
+    tasks: list[asyncio.Task[None]] = []  # the event loop holds only weak references
 
     def announce(node: SignalingNode) -> None:
+        if settings.node.domain and (this_worker is None or this_worker.number == 1):
+            directory = Path(settings.node.state_dir).absolute()
+            explaining = _explain_invitations(node, directory if this_worker is None else directory.parent)
+            tasks.append(asyncio.create_task(explaining, name="advice on invitations"))
         gateway = gateway_url(settings, node.gateway_address)
         http = side_port_url(settings, node.http_address)
         cluster = gossip_information(node)
@@ -119,7 +137,7 @@ def serve(
             print_json({"gateway": gateway, "http": http, **cluster})
         else:
             others = "".join(f", {key} {value}" for key, value in cluster.items() if key != "nodeId")
-            print_error(f"palaver: clients {gateway}, side port {http}{others}")
+            print_error(f"palaver: clients {public_url or gateway}, side port {http}{others}")
 
     reload_source = sources.Source(
         load_settings, () if config is None else (config,), lambda: secret_files(config, os.environ, flags)
@@ -127,13 +145,27 @@ def serve(
     run_node(settings, announce, reload_source, this_worker, listeners)
 
 
-def _print_workers(nodes: list[dict[str, Any]], json: bool) -> None:
+async def _explain_invitations(node: SignalingNode, state_dir: Path) -> None:
+    """Print how to invite a guest, once the node has its certificate. A link would be a secret, which no log may contain."""
+    await node.wait_for_certificate()
+    command = shlex.join([*_find_program(), "invite", "demo", "--state-dir", str(state_dir)])
+    advice = f"; to invite a guest, run as root or as the node's user: {command}"
+    print_error(f"palaver: {node.settings.node.domain} is ready{advice if node.settings.http.admin_token else ''}")
+
+
+def _find_program() -> list[str]:
+    """Return the words that run this installation's `palaver` from any directory, whatever the user's PATH."""
+    script = Path(sys.executable).with_name("palaver")
+    return [str(script)] if os.path.isfile(script) else [sys.executable, "-m", "palaver"]
+
+
+def _print_workers(nodes: list[dict[str, Any]], public_url: str, json: bool) -> None:
     """Print the addresses of all workers."""
     gateway = nodes[0]["gateway"]
     if json:
         print_json({"gateway": gateway, "http": nodes[0]["http"], "workers": nodes})
         return
-    print_error(f"palaver: clients {gateway}, {len(nodes)} workers")
+    print_error(f"palaver: clients {public_url or gateway}, {len(nodes)} workers")
     for node in nodes:
         gossip = f", gossip {node['gossip']}" if "gossip" in node else ""
         addresses = f"port of its own {node['ownGateway']}, side port {node['http']}{gossip}"

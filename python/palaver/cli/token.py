@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
+from palaver.cli.local_node import find_node_directory, find_signing_settings, missing_node_error
 from palaver.cli.options import Config, Json, StateDir, Verbose, find_state_dir, option_seconds, protocol_name
 from palaver.cli.output import print_error, print_result
 
@@ -41,8 +42,8 @@ def token(
 ) -> None:
     """Create a token for a participant of a room.
 
-    Without --config, the token is signed with the development key of the state directory, which a running `palaver dev` accepts.
-    The key is created if there is none.
+    Without --config, the token is for the running `palaver serve --domain` of this machine, or else for `palaver dev`, whose key
+    is created if there is none.
 
     \b
     Examples:
@@ -86,18 +87,35 @@ def signing_settings(
 ) -> tuple[AuthSettings, str, str]:
     """Return the token settings, and the id and the secret of the signing key.
 
-    Without `config`, this is the development key of the state directory.
+    Without `config`, this is the key of a running node with node.domain, or else the development key of the state directory.
     """
     from msgspec.structs import replace
 
     from palaver import settings as sources
+    from palaver.settings.domain import read_existing_secret
 
-    settings = sources.load(config, environ=os.environ, dev=config is None, files=False)
+    if config is None and (auth := _find_auth_of_domain_node(state_dir)) is not None:
+        return auth, *signing_key(auth, key, option)
+    settings = sources.load(
+        config, environ=os.environ, dev=config is None, files=False, state=state_dir, read_secret=read_existing_secret
+    )
     auth = settings.auth
-    if config is None:
+    if config is None and not settings.node.domain:
         dev_key, secret = sources.dev_keys(find_state_dir(state_dir, settings))
         auth, key = replace(auth, keys={dev_key: secret, **auth.keys}), key or dev_key
     return auth, *signing_key(auth, key, option)
+
+
+def _find_auth_of_domain_node(state_dir: Path | None) -> AuthSettings | None:
+    """Return the token settings of a local node with node.domain, or None. Raises NodeError if such a node is stopped."""
+    from palaver.settings import DEV_KEY_ID, AuthSettings
+    from palaver.settings.domain import SECRETS_FOLDER
+
+    directory = find_node_directory(state_dir)
+    signing = find_signing_settings(directory)
+    if signing is None and os.path.isdir(directory / SECRETS_FOLDER) and not os.path.exists(directory / DEV_KEY_ID):
+        raise missing_node_error(directory, "start the node, whose key signs the token, or add --config")
+    return AuthSettings(**signing) if signing else None
 
 
 def signing_key(auth: AuthSettings, requested_id: str | None, option: str = "--key") -> tuple[str, str]:

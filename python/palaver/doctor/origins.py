@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit
 
+from msgspec.structs import replace
+
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
 from palaver.settings import AcmeSettings, GatewaySettings, HttpSettings, Settings
@@ -16,7 +18,10 @@ PROXY_SECONDS: Final = 60
 
 
 async def check(target: CheckTarget) -> list[Finding]:
-    findings = list(check_settings(target.settings.gateway, target.settings.http, target.settings.acme))
+    settings, gateway = target.settings, target.settings.gateway
+    if settings.node.domain and not gateway.origins:  # such a server may well have only its own page
+        gateway = replace(gateway, origins=("https://" + settings.node.domain,))
+    findings = list(check_settings(gateway, settings.http, settings.acme))
     if target.running is not None:
         findings += [Finding(refusal) for refusal in target.running.report.refused]
     return findings

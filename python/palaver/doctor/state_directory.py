@@ -15,6 +15,7 @@ from palaver.doctor.system_processes import belongs_to, listener_at, locker_of
 from palaver.gossip.identity import CREDENTIALS_FILE, IDENTITY_FILE
 from palaver.node.state_lock import LOCK_FILE, StateDirectoryInUse, explain_unusable
 from palaver.settings import DEV_KEY_ID
+from palaver.settings.domain import SECRET_PATHS, SECRETS_FOLDER
 from palaver.settings.rules import listen_addresses
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.private_file import why_exposed
@@ -22,7 +23,10 @@ from palaver.tasks import run_in_daemon_thread
 
 MIN_FREE_BYTES: Final = 64 << 20
 """Recommended free disk space, in bytes. The event journal (webhooks.queue_events) takes some tens of MiB."""
-SECRET_FILES: Final = ("devkey", "running.json", f"cluster/{IDENTITY_FILE}", f"cluster/{CREDENTIALS_FILE}")
+SECRET_FILES: Final = (
+    *("devkey", "running.json", f"cluster/{IDENTITY_FILE}", f"cluster/{CREDENTIALS_FILE}"),
+    *(f"{SECRETS_FOLDER}/{path}" for path in SECRET_PATHS.values()),
+)
 
 
 async def check(target: CheckTarget) -> list[Finding]:

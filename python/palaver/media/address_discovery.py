@@ -1,4 +1,4 @@
-"""Discovery of the node's public IP addresses: the choice of their source, and the query of media.stun_server.
+"""Discovery of the node's public IP addresses: the choice of their source, and the queries of media.stun_server and of DNS.
 
 Only the address of a STUN response is used. Its port belongs to an outgoing flow, for which a NAT or Kubernetes may pick any
 port, and says nothing about the forwarded port at which clients arrive.
@@ -8,15 +8,16 @@ from __future__ import annotations
 
 import ipaddress
 import socket
+import threading
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor, as_completed
+from concurrent.futures import Future, ThreadPoolExecutor, as_completed
 from functools import partial
 from typing import Final, NamedTuple
 
 from palaver.errors import StartError
 from palaver.net.stun import parse_server, request_binding
 from palaver.settings import MediaSettings, Settings
-from palaver.settings.addresses import ANY_ADDRESS
+from palaver.settings.addresses import ANY_ADDRESS, host_addresses, is_private
 
 TIMEOUT_SECONDS: Final = 5.0
 """Time for which a starting node waits for the STUN server, in seconds."""
@@ -48,13 +49,62 @@ class AddressSource(NamedTuple):
 
 def address_source(settings: Settings) -> AddressSource | None:
     """Return the source of the node's public addresses, or None if the settings name none."""
-    return stun_source(settings.media)
+    domain, media = settings.node.domain, settings.media
+    if domain and not (media.stun_server or media.advertise or media.engine == "aiortc"):
+        return AddressSource(f"the DNS records of {domain}", partial(discover_from_records, domain, media))
+    return stun_source(media)
 
 
 def stun_source(settings: MediaSettings) -> AddressSource | None:
     if not settings.stun_server:
         return None
     return AddressSource(f"media.stun_server {settings.stun_server}", partial(discover_addresses, settings))
+
+
+def discover_from_records(domain: str, settings: MediaSettings, seconds: float = TIMEOUT_SECONDS) -> Discovery:
+    """Return the addresses of a name for each IP version in which this machine has only private addresses, as behind 1:1 NAT.
+
+    A missing record is only a warning, because the operator may create the record after the start.
+    """
+    is_any = not settings.addresses or any(address in ANY_ADDRESS for address in settings.addresses)
+    local = host_addresses() if is_any else settings.addresses
+    public = [address for address in local if not is_private(address)]
+    private_versions = {*map(_version, local)} - {*map(_version, public)}
+    if not private_versions:
+        return Discovery((), ())
+    try:
+        records = [record for record in _resolve(domain, seconds) if _version(record) in private_versions]
+        problem = "has no A or AAAA record for the IP version of this machine: create one with the public address"
+    except OSError as error:
+        records, problem = (
+            [],
+            f"cannot be resolved ({error.strerror or error}): create a DNS record with the public address",
+        )
+    if usable := [record for record in records if not ipaddress.ip_address(record).is_loopback]:
+        # The engine announces only the listed addresses, so the public ones of the other version belong to the result.
+        return Discovery(tuple(sorted((*usable, *public), key=_version)), ())
+    if 4 not in private_versions and public:
+        return Discovery((), ())
+    if records:
+        problem = f"is {records[0]} on this machine: remove the name from /etc/hosts"
+    return Discovery((), (f"the public media address is unknown, because {domain} {problem}, or set media.advertise",))
+
+
+def _resolve(name: str, seconds: float) -> list[str]:
+    """Return the addresses of a name. Raises OSError, also after the timeout, which getaddrinfo itself lacks."""
+    result: Future[list[str]] = Future()
+
+    def resolve() -> None:
+        try:
+            result.set_result(sorted({str(entry[4][0]) for entry in socket.getaddrinfo(name, None)}))
+        except OSError as error:
+            result.set_exception(error)
+
+    threading.Thread(target=resolve, name="DNS query", daemon=True).start()
+    try:
+        return result.result(seconds)
+    except TimeoutError:
+        raise OSError("the name server does not answer") from None
 
 
 def discover_addresses(settings: MediaSettings, seconds: float = TIMEOUT_SECONDS) -> Discovery:

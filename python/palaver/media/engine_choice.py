@@ -87,7 +87,10 @@ def _native_node(
     discovered: tuple[str, ...] = ()
     if source is not None:
         discovered, warnings = source.discover(TIMEOUT_SECONDS)
-        log.info("found the public media addresses", extra={"addresses": ", ".join(discovered), "source": source.name})
+        if discovered:
+            log.info(
+                "found the public media addresses", extra={"addresses": ", ".join(discovered), "source": source.name}
+            )
         for warning in warnings:
             log.warning("%s", warning)
 

@@ -61,10 +61,18 @@ def explain_bind_error(group: str, host: str, port: int, error: OSError, holder:
     `group` is the group of the settings `host` and `port`. `holder` is the program that uses the port, if known.
     """
     where = f"cannot listen on {host}:{port}"
+    is_https = group == "gateway" and port == 443  # ACME and guests behind strict firewalls need exactly this port
     if error.errno == errno.EADDRINUSE:
         by, owner = (f" by {holder}", "it") if holder else ("", "the program that has it")
+        if is_https:
+            return (
+                f"{where}: the port is taken{by}; stop {owner} (`ss -ltnp sport = 443` shows it), or run the node behind "
+                "that web server, without --domain and at another gateway.port (docs/deploying.md)"
+            )
         return f"{where}: the port is taken{by}; stop {owner}, or set another {group}.port ({PORT_FLAGS[group]})"
     if error.errno in (errno.EACCES, errno.EPERM):
+        if is_https:
+            return f"{where}: not permitted; run the node as the service of docs/one-server.md, or {LOW_PORT_ADVICE}"
         return f"{where}: not permitted; choose a {group}.port above 1023, or {LOW_PORT_ADVICE}"
     # The messages of asyncio's errors would repeat the address.
     reason = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror or error

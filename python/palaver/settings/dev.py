@@ -46,6 +46,8 @@ def dev_settings(
     With `lan`, the page is served with TLS at this machine's network address. Raises SettingsError, StartError.
     """
     environ, overrides = environ or {}, tuple(overrides)
+    if environ.get("PALAVER_NODE__DOMAIN") or any(override.path == "node.domain" for override in overrides):
+        raise SettingsError("node.domain is for a public server, not for `palaver dev`: use `palaver serve --domain`")
     has_host = "PALAVER_HTTP__HOST" in environ or any(override.path == "http.host" for override in overrides)
     base = Settings(
         node=NodeSettings(name="dev"),

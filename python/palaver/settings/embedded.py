@@ -45,6 +45,7 @@ UNUSABLE: Final = {
     "log.level": _OWN_LOGGING,
     "log.format": _OWN_LOGGING,
     "node.app": "pass the App to `embed`",
+    "node.domain": "set gateway.url, [acme] and [turn] one by one, or use `palaver serve --domain --app`",
 }
 """Settings that only apply to the `palaver` command, with the reason."""
 

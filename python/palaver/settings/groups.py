@@ -58,6 +58,11 @@ class NodeSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Python application that runs in the node, as module:name of a palaver.app.App. The module is installed or in the "
         "working directory. Empty: none.",
     ] = ""
+    domain: Annotated[
+        str,
+        "Host name of a single public server (`palaver serve --domain`). Changes the defaults to a gateway at port 443 with a "
+        "certificate by ACME, the meeting page, the TURN server and generated secrets. Empty: no such preset.",
+    ] = ""
 
 
 SILENT_PINGS: Final = 2.5

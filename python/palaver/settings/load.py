@@ -19,6 +19,14 @@ from msgspec.structs import replace
 from palaver.errors import SettingsError
 from palaver.settings.addresses import without_userinfo
 from palaver.settings.describe import ENV_PREFIX, Setting, all_settings
+from palaver.settings.domain import (
+    SECRETS_FOLDER,
+    SecretReader,
+    broken_domain_rules,
+    preset_values,
+    read_secret_or_placeholder,
+    secret_paths,
+)
 from palaver.settings.groups import Settings
 from palaver.settings.keys import TextFileError, normalize_secret, read_text, state_dir, was_invited
 from palaver.settings.remarks import TURN_SECRET
@@ -80,15 +88,25 @@ def load(
     dev: bool = False,
     files: bool = True,
     state: str | Path | None = None,
+    read_secret: SecretReader = read_secret_or_placeholder,
 ) -> Settings:
     """Load settings. `path` is a TOML file, `base` replaces the defaults, and `dev` allows weak secrets.
 
     Without `files`, certificates need not be readable, which is enough to create tokens. `state` is the value of --state-dir: if
     the directory contains cluster credentials, the authorities of this cluster decide about admission, even if the settings do
-    not say so. A secret given as file:PATH is replaced by the content of that file. Raises SettingsError with one line for each
-    problem.
+    not say so. A secret given as file:PATH is replaced by the content of that file. `read_secret` supplies the generated secrets
+    of node.domain. Raises SettingsError with one line for each problem.
     """
-    settings, problems = read(path, environ=environ, overrides=overrides, base=base, dev=dev, files=files, state=state)
+    settings, problems = read(
+        path,
+        environ=environ,
+        overrides=overrides,
+        base=base,
+        dev=dev,
+        files=files,
+        state=state,
+        read_secret=read_secret,
+    )
     if settings is None:
         raise SettingsError("\n".join(map(str, problems)))
     return settings
@@ -103,11 +121,14 @@ def read(
     dev: bool = False,
     files: bool = True,
     state: str | Path | None = None,
+    read_secret: SecretReader = read_secret_or_placeholder,
 ) -> tuple[Settings | None, list[Problem]]:
     """Load settings like `load`, but return the problems as data. The settings are None if there are problems."""
     reader, environ = _SettingsReader(base or Settings()), environ or {}
     reader.read_sources(path, environ, overrides)
     reader.read_secret_files()
+    if reader.values["node"]["domain"] and not reader.problems:
+        reader.apply_domain_preset(state, environ, read_secret)
     if reader.problems:
         return None, reader.problems
     settings = msgspec.convert(reader.values, Settings)
@@ -335,6 +356,26 @@ class _SettingsReader:
                 self.values[setting.group][setting.name] = _strip_value(setting, text)
             else:  # with its line end, because an application may sign tokens with the whole file (secret_variants)
                 self.values[setting.group][setting.name][entry] = text
+
+    def apply_domain_preset(
+        self, state: str | Path | None, environ: Mapping[str, str], read_secret: SecretReader
+    ) -> None:
+        """Fill in the settings that no source has set, from the preset of node.domain. Call this after `read_secret_files`."""
+        settings, given = msgspec.convert(self.values, Settings), self.given_values()
+        for broken in broken_domain_rules(settings):
+            self.report_violation(broken.paths, broken.message)
+        if self.problems:
+            return
+        where, _ = self._origins.get("node.domain", ("settings", None))
+        values = preset_values(settings, given)
+        try:
+            for path in secret_paths(settings, given):
+                values[path] = read_secret(state_dir(state, environ=environ, settings=settings) / SECRETS_FOLDER / path)
+        except SettingsError as error:
+            self._add_problem(where, None, str(error))
+        for path, value in values.items():
+            group, name, *entry = path.split(".")
+            self.values[group][name] = {entry[0]: value} if entry else value
 
     def report_violation(self, paths: tuple[str, ...], message: str) -> None:
         """Record an error at the file line, variable or flag that set the first of the settings in `paths`."""

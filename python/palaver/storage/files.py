@@ -1,4 +1,4 @@
-"""Replacement of a file that survives a crash or a power failure."""
+"""Replacement of files and creation of directories that survive a crash or a power failure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,18 @@ def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
     except OSError:
         temporary.unlink(missing_ok=True)
         raise
-    directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    _sync_directory(path.parent)
+
+
+def create_directory(path: Path) -> None:
+    """Create a directory and its missing parents with mode 0700, so that they survive a power failure. Raise OSError."""
+    for directory in reversed([folder for folder in (path, *path.parents) if not folder.is_dir()]):
+        directory.mkdir(mode=0o700, exist_ok=True)
+        _sync_directory(directory.parent)
+
+
+def _sync_directory(path: Path) -> None:
+    directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(directory)
     finally:

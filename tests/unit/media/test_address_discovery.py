@@ -94,3 +94,28 @@ def test_name_with_several_addresses_needs_one_answer_over_ipv4(monkeypatch: pyt
     assert warning.endswith("the request over IPv6 failed (silence)")
     with pytest.raises(StartError, match="over IPv4 failed"):
         discover({"::1": PUBLIC_6, "127.0.0.1": None})
+
+
+@pytest.mark.parametrize(
+    ("local", "records", "addresses", "cure"),
+    [
+        (["10.0.0.1"], [PUBLIC_4, PUBLIC_6], (PUBLIC_4,), ""),
+        (["10.0.0.1", "fd00::1"], [PUBLIC_6, PUBLIC_4], (PUBLIC_4, PUBLIC_6), ""),
+        (["10.0.0.1", PUBLIC_6], [PUBLIC_4], (PUBLIC_4, PUBLIC_6), ""),
+        (["10.0.0.1", PUBLIC_4], ["198.51.100.1"], (), ""),
+        ([PUBLIC_4, "fd00::1"], [], (), ""),
+        (["10.0.0.1"], [], (), "create a DNS record"),
+        (["10.0.0.1"], [PUBLIC_6], (), "no A or AAAA record for the IP version"),
+        (["10.0.0.1"], ["127.0.1.1"], (), "remove the name from /etc/hosts"),
+    ],
+)
+def test_records_of_the_domain_replace_only_private_addresses(monkeypatch, local, records, addresses, cure) -> None:
+    def resolve(*_: object) -> list[tuple]:
+        if not records:
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return [(0, 0, 0, "", (record, 0)) for record in records]
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    found = address_discovery.discover_from_records("call.example.org", MediaSettings(addresses=tuple(local)))
+    assert found.addresses == addresses
+    assert [cure in warning for warning in found.warnings] == ([True] if cure else [])

@@ -1,0 +1,67 @@
+"""`palaver serve --domain` as a process, with certificate files and free ports. test_one_server.py has the service."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import trustme
+
+from harness.command import clean_environ, palaver
+from harness.pebble import DOMAIN
+from harness.process import NodeProcess
+from harness.settings import SECRET
+from harness.tls import certificate, trusting
+from harness.waiting import wait_until
+from palaver.cli import local_node
+from palaver.cli.local_node import NodeError, find_node_directory, store_connection_info
+from palaver.cli.token import signing_settings
+from palaver.client import RequestRefused, connect
+from palaver.server import make_token
+
+
+async def test_workers_admit_only_guests_of_the_printed_command_and_tokens_of_the_generated_key(tmp_path: Path) -> None:
+    authority, state, log = trustme.CA(), tmp_path / "the state", tmp_path / "log"
+    values = {f"gateway.{name}": file for name, file in certificate(tmp_path, authority).items()}
+    values |= {"media.embedded": "false", "media.addresses": "127.0.0.1", "auth.audience": "calls"}
+    command = [sys.executable, "-m", "palaver", "serve", "--json", "--domain", DOMAIN, "--state-dir", state]
+    command += ["--workers", "2", "--host", "127.0.0.1", "--port", "0", "--http-port", "0"]
+    command += [f"--set={name}={value}" for name, value in values.items()]
+    with NodeProcess(command, log=log, stop_seconds=10) as node:
+        (invite,) = await wait_until(lambda: re.findall(r"to invite a guest, .*?: (.+)", log.read_text()))
+        link = await asyncio.to_thread(subprocess.check_output, shlex.split(invite), env=clean_environ(), text=True)
+        code = link.strip().partition("#")[2]
+        token = palaver("token", "--room", "demo", "--identity", "ada", "--state-dir", str(state)).strip()
+        tls = trusting(authority)
+        async with connect(node.url, token, tls=tls) as ada, connect(node.url, code, tls=tls) as guest:
+            await ada.join("demo")
+            await guest.join("demo")
+            assert len(guest.room.peers) == 1
+        with pytest.raises(RequestRefused):
+            async with connect(node.url, make_token("main", SECRET, "eve", room="demo"), tls=tls) as eve:
+                await eve.join("demo")
+    secrets = [file.read_text().strip() for file in state.glob("**/secrets/*")]
+    assert len(secrets) == 2
+    assert not any(secret in log.read_text() for secret in (*secrets, code))
+    with pytest.raises(NodeError, match="start the node, whose key signs the token"):
+        signing_settings(None, None, state)
+    assert not (state / "devkey").exists()
+
+
+def test_commands_choose_the_service_only_for_a_user_without_a_node_or_a_state_directory(tmp_path, monkeypatch):
+    own, service = tmp_path / "palaver", tmp_path / "service"
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.delenv("PALAVER_STATE_DIR", raising=False)
+    monkeypatch.setattr(local_node, "SERVICE_STATE_DIR", service)
+    assert find_node_directory(None) == own
+    service.mkdir()
+    assert (find_node_directory(None), find_node_directory(own)) == (service, own)
+    with store_connection_info(str(own), "http://127.0.0.1:1", ""):
+        assert find_node_directory(None) == own
+    monkeypatch.setenv("PALAVER_STATE_DIR", str(own))
+    assert find_node_directory(None) == own
