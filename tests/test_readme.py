@@ -34,6 +34,12 @@ def test_each_code_block_of_the_readme_has_a_test() -> None:
     assert not re.search(r"\n\n {4}", prose(ROOT / "README.md")), "an indented block would escape this test"
 
 
+def test_readme_deploys_a_node_with_the_tested_commands_of_the_page_for_one_server() -> None:
+    (commands,) = code_blocks("docs/one-server.md", "sh", "Install")
+    assert code_blocks("README.md", "sh", "Deploy a node") == [commands]
+    assert len(commands.splitlines()) <= 6
+
+
 def test_performance_figures_in_the_readme_match_the_benchmarks_page() -> None:
     measured = (ROOT / "docs/internals/benchmarks.md").read_text("utf-8")
     rows = re.findall(r"^\| \[.+\]\(docs/internals/benchmarks.md#([\w-]+)\) \|(.+)\|.+\|$", README, re.MULTILINE)

@@ -106,6 +106,11 @@ async def test_a_node_runs_from_the_wheel_alone(python: Path, tmp_path: Path) ->
             assert (await alice.join("room")).you.identity == "alice"
 
 
+def test_the_wheel_installs_the_systemd_unit_for_one_server(python: Path) -> None:
+    unit = "share/palaver/palaver@.service"
+    assert (python.parents[1] / unit).read_text() == (ROOT / "deploy/wheel/data" / unit).read_text()
+
+
 def run_installed(python: Path, *arguments: str, **variables: str) -> str:
     """Run the Python that has the wheel, outside the source tree, and return its output."""
     done = subprocess.run(

@@ -72,17 +72,21 @@ def download_packages(wheel: Path, folder: Path) -> None:
     subprocess.run([*pip, "download", "--quiet", "--dest", folder, f"{wheel}[{EXTRAS}]"], check=True)
 
 
+def prepare_packages(folder: Path) -> dict[str, str]:
+    """Create the folder that a machine mounts at /packages, with a wheel. Return the files with which the machine installs it."""
+    folder.mkdir(parents=True)
+    if wheel := os.environ.get("PALAVER_WHEEL"):
+        download_packages(Path(wheel), folder)
+        return {"/etc/pip.conf": "[global]\nno-index = true\nfind-links = /packages\n"}
+    (folder / "palaver_rtc-source.whl").touch()
+    return dict(SOURCE_TREE_INSTALLER)
+
+
 @asynccontextmanager
 async def running_installation(directory: Path) -> AsyncIterator[Installation]:
     """Install and start the service as the manual says. During the block, this thread's sockets are on the host OUTSIDE."""
     packages = directory / "packages"
-    packages.mkdir()
-    if wheel := os.environ.get("PALAVER_WHEEL"):
-        download_packages(Path(wheel), packages)
-        files = {"/etc/pip.conf": "[global]\nno-index = true\nfind-links = /packages\n"}
-    else:
-        (packages / "palaver_rtc-source.whl").touch()
-        files = SOURCE_TREE_INSTALLER
+    files = prepare_packages(packages)
     async with AsyncExitStack() as stack:
         network = stack.enter_context(closing(HostNetwork()))
         network.add(NODE)

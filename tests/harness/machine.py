@@ -22,6 +22,7 @@ from pathlib import Path
 import pytest
 
 from harness.manual import ROOT
+from harness.service import ONE_SERVER_UNIT
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 
 PYTHON = (
@@ -32,6 +33,7 @@ PYTHON = (
 SOURCE_TREE_INSTALLER = {
     "/usr/local/bin/python3": '#!/bin/sh\ncp -r /opt/tests/venv "$3"\n',
     "/opt/tests/venv/bin/pip": '#!/bin/sh\n[ "${2%.whl}" = "$2" ] || [ -f "$2" ]\n',
+    "/opt/tests/venv/share/palaver/palaver@.service": ONE_SERVER_UNIT.read_text(),
     "/opt/tests/venv/bin/python": f'#!/bin/sh\nexec {PYTHON} "$@"\n',
     "/opt/tests/venv/bin/palaver": f'#!/bin/sh\nexec {PYTHON} -P -m palaver "$@"\n',
 }

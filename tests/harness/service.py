@@ -17,6 +17,7 @@ from harness.command import clean_environ
 from harness.waiting import TIMEOUT_SECONDS
 
 UNITS = Path(__file__).parents[2] / "deploy/systemd"
+ONE_SERVER_UNIT = UNITS.parent / "wheel/data/share/palaver/palaver@.service"
 PASS_SOCKET_COMMAND = (
     "import os, sys; os.dup2(int(sys.argv[1]), 3); os.environ['LISTEN_PID'] = str(os.getpid());"
     "os.execv(sys.argv[2], sys.argv[2:])"

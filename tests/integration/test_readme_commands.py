@@ -6,14 +6,12 @@ import asyncio
 import re
 from pathlib import Path
 
-from harness.manual import ROOT, code_blocks
 from harness.media import LOOPBACK
 from harness.process import NodeProcess, dev_command
 from harness.readme import WITHOUT_BUILDS, commands, terminal
 from harness.video_measurements import send_video
 from harness.waiting import wait_until
 from palaver.client import connect
-from palaver.server import make_token
 
 MAKE_RUN, MAKE_TEST = (f"{command} {WITHOUT_BUILDS}" for command in commands())
 
@@ -40,23 +38,6 @@ async def test_readme_failover_demo_keeps_its_call_when_one_of_two_nodes_is_kill
                 await video.wait_for_frames(30)
             assert alice.room.you.id == seat
             assert seat in bob.room.peers
-
-
-async def test_node_deployed_with_the_readme_commands_accepts_a_token_signed_with_the_exported_key(
-    tmp_path: Path,
-) -> None:
-    setup, *preparations, serve = commands("Deploy a node")
-    with terminal(tmp_path / "state", tmp_path) as shell:
-        shell.run(f"{setup} --directory {ROOT} {WITHOUT_BUILDS}")
-        for command in preparations:
-            shell.run(command)
-        with (tmp_path / "palaver.toml").open("a") as settings:  # readers append the settings of other pages
-            settings.write(code_blocks("docs/regions.md", "toml")[0])
-        secret = shell.run("printenv PALAVER_AUTH__KEYS__prod").split()[0]
-        shell.enter(serve)
-        (url,) = re.findall(r"ws://[\w.:]+/v1", shell.read_until("ws://"))
-        async with connect(url, make_token("prod", secret, "ada", room="garden")) as ada:
-            assert (await ada.join("garden")).you.identity == "ada"
 
 
 def test_node_that_runs_the_debug_build_of_the_tests_says_so(tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ import pytest
 from harness.host_network import HostNetwork, needs_hosts
 from harness.machine import PYTHON, needs_machines, running_machine
 from harness.manual import code_blocks
-from harness.service import UNITS, ServiceManagerStub, Unit
+from harness.service import ONE_SERVER_UNIT, UNITS, ServiceManagerStub, Unit
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import connect
@@ -46,7 +46,7 @@ def service(tmp_path: Path) -> Iterator[ServiceManagerStub]:
 
 @analyzes
 def test_units_pass_systemd_analyze_verify(tmp_path: Path) -> None:
-    for unit in UNITS.glob("palaver.*"):
+    for unit in (*UNITS.glob("palaver.*"), ONE_SERVER_UNIT):
         text = unit.read_text().replace("/opt/palaver/bin/palaver", sys.executable)
         (tmp_path / unit.name).write_text(text)
     command = ["systemd-analyze", "verify", "--man=no", *map(str, sorted(tmp_path.iterdir()))]
@@ -63,6 +63,21 @@ def test_systemd_service_has_a_security_exposure_score_below_2() -> None:
     command = ["systemd-analyze", "security", "--offline=true", "--threshold=19", "--no-pager"]
     run = subprocess.run([*command, str(UNITS / "palaver.service")], capture_output=True, text=True)
     assert run.returncode == 0, run.stdout + run.stderr
+
+
+def test_unit_for_one_server_is_the_service_with_low_ports_and_a_domain() -> None:
+    def directives(*units: Path) -> set[str]:
+        lines = (line for unit in units for line in unit.read_text().splitlines())
+        return {line for line in lines if "=" in line and not line.startswith("#")}
+
+    expected = directives(UNITS / "palaver.service", UNITS / "low-ports.conf")
+    actual = {
+        line.replace(" --domain %i", "").replace(" PALAVER_NODE__DOMAIN=%i", "") for line in directives(ONE_SERVER_UNIT)
+    }
+    removed, added = ({line.partition("=")[0] for line in lines} for lines in (expected - actual, actual - expected))
+    assert removed == {"Description", "Requires", "After", "CapabilityBoundingSet", "PrivateUsers"}
+    assert added == {"Description", "After", "ConfigurationDirectory", "ConfigurationDirectoryMode", "ExecStartPre"}
+    assert directives(UNITS / "low-ports.conf") <= actual
 
 
 def test_systemd_stop_timeout_exceeds_half_the_watchdog_interval() -> None:
