@@ -84,6 +84,7 @@ def pebble(
         "privateKey": str(api_certificate),
         "tlsPort": server.challenge_port,
         "certificateValidityPeriod": validity_seconds,
+        "profiles": {"default": {"validityPeriod": validity_seconds}},  # later releases read the validity here
     }
     (directory / "config.json").write_text(json.dumps({"pebble": config}))
     # Pebble would wait up to 15 s before a validation, and skip half of the repeated ones.

@@ -11,12 +11,16 @@ from email.utils import parsedate_to_datetime
 from io import BytesIO
 from typing import Any, Final
 
-import josepy
 import requests
 from acme import challenges, client, crypto_util, errors, messages
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from josepy.errors import Error as JoseError
+from josepy.interfaces import JSONDeSerializable
+from josepy.json_util import decode_b64jose, encode_b64jose, field
+from josepy.jwa import ES256
+from josepy.jwk import JWK, JWKEC
 
 from palaver.certificates.causes import AuthorityError
 from palaver.certificates.store import create_key, encode_key
@@ -48,14 +52,14 @@ class TlsAlpnChallenge(challenges.KeyAuthorizationChallenge):
     typ = "tls-alpn-01"
     response_cls = TlsAlpnResponse
 
-    def validation(self, account_key: josepy.JWK, **_: Any) -> bytes:
+    def validation(self, account_key: JWK, **_: Any) -> bytes:
         return hashlib.sha256(self.key_authorization(account_key).encode()).digest()
 
 
 class RenewalOrder(messages.NewOrder):
     """Order that names its predecessor (RFC 9773 § 5), which exempts it from Let's Encrypt's rate limits."""
 
-    replaces: str | None = josepy.field("replaces", omitempty=True)
+    replaces: str | None = field("replaces", omitempty=True)
 
 
 class NodeAdapter(requests.adapters.BaseAdapter):
@@ -108,7 +112,7 @@ class AuthoritySession:
     def __init__(self, settings: AcmeSettings, send: Send) -> None:
         self._settings = settings
         self._adapter = NodeAdapter(send)
-        self._network = PatientNetwork(alg=josepy.ES256, user_agent=f"palaver/{VERSION}")
+        self._network = PatientNetwork(alg=ES256, user_agent=f"palaver/{VERSION}")
         self._network.session.trust_env, self._network.session.max_redirects = False, 3
         self._network.session.adapters.clear()
         self._network.session.mount("https://", self._adapter)
@@ -126,7 +130,7 @@ class AuthoritySession:
 
     def register(self, key: ec.EllipticCurvePrivateKey) -> None:
         """Create the account of a key, or find it and update its contact address."""
-        self._network.key = self._account_key = josepy.JWKEC(key=key)
+        self._network.key = self._account_key = JWKEC(key=key)
         contact = (f"mailto:{self._settings.email}",) if self._settings.email else ()
         with self._translate_errors():
             try:
@@ -150,7 +154,7 @@ class AuthoritySession:
             if not offered:
                 raise AuthorityError("the authority does not offer the challenge TLS-ALPN-01")
             self._challenge_url = offered[0]["url"]
-            self._challenge = TlsAlpnChallenge(token=josepy.decode_b64jose(offered[0]["token"]))
+            self._challenge = TlsAlpnChallenge(token=decode_b64jose(offered[0]["token"]))
             digest = self._challenge.validation(self._account_key)
             return _create_challenge_certificate(self._settings.ascii_domain, digest)
 
@@ -192,7 +196,7 @@ class AuthoritySession:
                     raise
         return self._post(url, messages.NewOrder(identifiers=names))
 
-    def _post(self, url: str, body: josepy.JSONDeSerializable | None = None) -> requests.Response:
+    def _post(self, url: str, body: JSONDeSerializable | None = None) -> requests.Response:
         return self._network.post(url, body, new_nonce_url=self._client.directory["newNonce"])
 
     def _poll(self, url: str, transient_status: str) -> dict[str, Any]:
@@ -212,7 +216,7 @@ class AuthoritySession:
             yield
         except RequestFailed as error:
             raise AuthorityError(str(error)) from error
-        except (errors.Error, josepy.Error, OSError, ValueError, LookupError, TypeError, AttributeError) as error:
+        except (errors.Error, JoseError, OSError, ValueError, LookupError, TypeError, AttributeError) as error:
             response = self._adapter.last_response
             status = response.status_code or 0
             if isinstance(error, messages.Error):
@@ -247,7 +251,7 @@ def _certificate_id(pem: bytes) -> str | None:
     except x509.ExtensionNotFound:
         return None
     serial = certificate.serial_number.to_bytes(certificate.serial_number.bit_length() // 8 + 1)
-    return ".".join(josepy.encode_b64jose(part) for part in (issuer or b"", serial))
+    return ".".join(encode_b64jose(part) for part in (issuer or b"", serial))
 
 
 def _create_challenge_certificate(domain: str, digest: bytes) -> bytes:
