@@ -130,7 +130,7 @@ async def test_node_keeps_its_old_tls_certificate_until_the_new_certificate_and_
         fresh = pair(new)
         (secrets.directory / "tls.crt").write_bytes(fresh["tls__crt"])
         assert await node.node.reloader.needs_reload() is False
-        assert "KEY_VALUES_MISMATCH" in node.node.reloader.problem
+        assert "the key belongs to another certificate" in node.node.reloader.problem
         (secrets.directory / "tls.key").write_bytes(fresh["tls__key"])
         assert await node.node.reloader.needs_reload() is True
         assert node.node.reloader.problem == ""

@@ -36,7 +36,7 @@ from palaver.settings.groups import (
 )
 from palaver.settings.keys import MIN_SECRET_BYTES, is_other_key, is_pem, pem_of, public_key
 from palaver.settings.nats import broken_nats_rules
-from palaver.settings.tls import load_chain, mismatch_hint
+from palaver.settings.tls import load_or_explain
 from palaver.settings.workers import broken_worker_rules, gossip_port, side_port, worker_port
 
 MAX_ALTERNATIVES_BYTES = 110
@@ -271,18 +271,7 @@ def _broken_tls_rules(settings: Settings, group: str, files: bool) -> Iterator[I
         return
     import ssl
 
-    if unreadable := [*_check_readable(paths[0], certificate), *_check_readable(paths[1], key)]:
-        yield from unreadable
-        return
-    try:
-        load_chain(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), certificate, key)
-    except ssl.SSLError as error:
-        reason = error.reason or "not PEM"
-        advice = mismatch_hint(certificate, key) if reason == "KEY_VALUES_MISMATCH" else ""
-        message = f"{paths[0]} and {paths[1]} cannot be used together: {reason}{advice}"
-        yield InvalidSetting(paths, message)
-    except OSError as error:  # the file was removed after the previous check
-        yield InvalidSetting(paths, f"{paths[0]} or {paths[1]} cannot be read: {_reason(error)}")
+    yield from load_or_explain(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), group, certificate, key)
 
 
 _DOMAIN = re.compile(r"(?=.{1,253}\Z)((?!-)[a-z0-9-]{1,63}(?<!-)\.)+(?![0-9]+\Z)(?!-)[a-z0-9-]{1,63}(?<!-)")
@@ -321,18 +310,6 @@ def _broken_acme_rules(settings: Settings) -> Iterator[InvalidSetting]:
             "set gateway.tls_certificate and gateway.tls_key instead"
         )
         yield InvalidSetting(("acme.domain", "cluster.enabled"), message)
-
-
-def _check_readable(path: str, file: str) -> Iterator[InvalidSetting]:
-    """Yield an error if a TLS file cannot be opened. load_cert_chain would not say which of its two files is the problem."""
-    try:
-        open(file, "rb").close()
-    except (OSError, ValueError) as error:  # ValueError: a null character in the name
-        yield InvalidSetting((path,), f"{path} ({file!r}) cannot be read: {_reason(error)}")
-
-
-def _reason(error: Exception) -> str:
-    return getattr(error, "strerror", None) or str(error)
 
 
 def _broken_key_rules(auth: AuthSettings, dev: bool) -> Iterator[InvalidSetting]:

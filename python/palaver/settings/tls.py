@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 from palaver.errors import SettingsError
+from palaver.settings.addresses import InvalidSetting
 from palaver.storage.private_file import write_private
 
 if TYPE_CHECKING:
@@ -72,13 +73,27 @@ def server_tls(group: str, certificate: str, key: str) -> ssl.SSLContext | None:
     if not certificate:
         return None
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    if problems := load_or_explain(context, group, certificate, key):
+        raise SettingsError("; ".join(problem.message for problem in problems))
+    return context
+
+
+def load_or_explain(context: ssl.SSLContext, group: str, certificate: str, key: str) -> list[InvalidSetting]:
+    """Load the files `tls_certificate` and `tls_key` of a group of settings. Return their errors, or nothing on success."""
     try:
         load_chain(context, certificate, key)
-    except (OSError, ValueError) as error:
-        raise SettingsError(
-            f"{group}.tls_certificate, {group}.tls_key: cannot use {certificate} with {key or 'itself'}: {error}"
-        ) from error
-    return context
+    except (OSError, ValueError) as error:  # ValueError: a null character in a name
+        from palaver.settings.tls_diagnosis import TlsFile, explain_rejection, explain_unreadable
+
+        key = key or certificate
+        files, unreadable = [], []
+        for setting, name in ((f"{group}.tls_certificate", certificate), (f"{group}.tls_key", key)):
+            try:
+                files.append(TlsFile(setting, name, read_pem(name)))
+            except (OSError, ValueError) as read_error:
+                unreadable.append(explain_unreadable(setting, name, read_error))
+        return unreadable or explain_rejection(files[0], files[1], error, mismatch_hint(certificate, key))
+    return []
 
 
 def read_chain(file: str) -> list[bytes]:
@@ -115,12 +130,12 @@ def mismatch_hint(certificate: str, key: str) -> str:
     """Return advice to append to the error for a private key that does not match the first certificate of the chain."""
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
-    from cryptography.x509 import load_pem_x509_certificates
+    from cryptography.x509 import InvalidVersion, load_pem_x509_certificates
 
     try:
         public = load_pem_private_key(read_pem(key), None).public_key()
         chain_keys = [entry.public_key() for entry in load_pem_x509_certificates(read_pem(certificate))]
-    except (OSError, ValueError, TypeError, UnsupportedAlgorithm):
+    except (OSError, ValueError, TypeError, InvalidVersion, UnsupportedAlgorithm):
         return ""
     if public in chain_keys:
         position = 1 + [candidate == public for candidate in chain_keys].index(True)

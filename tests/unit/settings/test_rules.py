@@ -155,10 +155,10 @@ def test_tls_files_must_be_readable_and_belong_together(tmp_path: Path) -> None:
         return problems(("gateway.tls_certificate", certificate), ("gateway.tls_key", key))
 
     assert tls(key) == []
-    assert "cannot be used together: KEY_VALUES_MISMATCH" in tls(wrong)[0]
+    assert "does not match the first certificate" in tls(wrong)[0]
     absent = str(tmp_path / "absent.pem")
     assert tls(absent) == [f"gateway.tls_key ({absent!r}) cannot be read: No such file or directory"]
-    assert "cannot be used together" in tls(certificate)[0]
+    assert "holds a certificate, but must name the private key" in tls(certificate)[0]
     assert "cannot be read" in tls("a\0b")[0]
     names = [Override("--set", f"gateway.{name}", "/nowhere") for name in ("tls_certificate", "tls_key")]
     assert load(overrides=names, files=False).gateway.tls_key == "/nowhere"
