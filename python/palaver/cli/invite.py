@@ -14,6 +14,8 @@ from palaver.cli.options import Json, StateDir, Verbose, option_seconds, protoco
 from palaver.cli.output import print_error, print_json, print_text
 from palaver.cli.token import RoleName
 from palaver.cli.view import TableView, show
+from palaver.net.outgoing import is_loopback
+from palaver.settings.page_url import find_page_url
 
 NEVER: Final = "never"
 INVITATION_COLUMNS: Final = TableLayout(
@@ -89,6 +91,11 @@ def invite(
             "this node serves no meeting page: add the URL of your page with --page, or pass the code to a client "
             "in place of a token"
         )
+    elif _lacks_tls(page):
+        print_error(
+            "browsers offer neither camera nor microphone to a page without https://: give the gateway a certificate, or "
+            "terminate TLS in a proxy, and begin gateway.url with wss://"
+        )
     elif is_own_page:
         _report_missing_certificate(node.get("/v1/node"))
 
@@ -102,12 +109,24 @@ def _report_missing_certificate(report: dict[str, Any]) -> None:
 
 
 def find_meeting_page(node: LocalNodeClient) -> str | None:
-    """Return the URL of the meeting page, or None if the node does not serve one. Uses the gateway's URL if that has TLS."""
-    settings = node.get("/v1/node")["settings"]
-    if not settings["http"]["demo"]:
+    """Return the URL of the meeting page, or None if the node does not serve one."""
+    report = node.get("/v1/node")
+    gateway = report["settings"]["gateway"]
+    if not report["settings"]["http"]["demo"]:
         return None
-    gateway = urlsplit(settings["gateway"]["url"])
-    return f"https://{gateway.netloc}/" if gateway.scheme == "wss" else f"{node.url}/"
+    return find_page_url(
+        public_url=gateway["url"],
+        gateway_host=gateway["host"],
+        gateway_url=report["gateway"],
+        side_port_url=node.url,
+        domain=report["settings"].get("acme", {}).get("domain", ""),
+    )
+
+
+def _lacks_tls(page: str) -> bool:
+    """Return whether browsers treat a page as insecure (Secure Contexts § 3.1)."""
+    url = urlsplit(page)
+    return url.scheme == "http" and not is_loopback(url.hostname or "")
 
 
 def _with_link(invitation: dict[str, Any], page: str | None) -> dict[str, Any]:

@@ -15,10 +15,10 @@ class Told(LocalNodeClient):
 
     def __init__(self, demo: bool, gateway: str) -> None:
         super().__init__("http://127.0.0.1:7881", "token")
-        self._settings = {"http": {"demo": demo}, "gateway": {"url": gateway}}
+        self._settings = {"http": {"demo": demo}, "gateway": {"url": gateway, "host": "0.0.0.0"}}
 
     def get(self, path: str, **query: object) -> Any:
-        return {"settings": self._settings}
+        return {"settings": self._settings, "gateway": "ws://127.0.0.1:7880/v1"}
 
 
 @pytest.mark.parametrize(
@@ -27,6 +27,7 @@ class Told(LocalNodeClient):
         (True, "", "http://127.0.0.1:7881/"),
         (True, "wss://call.example.org/v1", "https://call.example.org/"),
         (True, "wss://192.0.2.7:7881/v1", "https://192.0.2.7:7881/"),
+        (True, "ws://localhost:8080/v1", "http://localhost:8080/"),
         (False, "wss://call.example.org/v1", None),
     ],
 )

@@ -1,0 +1,47 @@
+"""URL at which people open the meeting page of a running node, for `palaver invite` and `palaver doctor`."""
+
+from __future__ import annotations
+
+from typing import Final
+from urllib.parse import urlsplit
+
+from palaver.settings.addresses import ANY_ADDRESS, url_host
+
+CERTIFICATE_SECONDS: Final = 2.0
+"""Timeout for fetching the gateway's certificate, in seconds."""
+
+
+def find_page_url(*, public_url: str, gateway_host: str, gateway_url: str, side_port_url: str, domain: str) -> str:
+    """Return the URL of the meeting page. URLs with TLS come first, because browsers offer no camera without it. Blocks.
+
+    `public_url`, `gateway_host` and `domain` are the settings gateway.url, gateway.host and acme.domain. `gateway_url` is the URL
+    that the node reports for its gateway, and `side_port_url` the URL at which the caller reaches the node.
+    """
+    public, own = urlsplit(public_url), urlsplit(gateway_url)
+    if public.scheme == "wss":
+        return f"https://{public.netloc}/"
+    if own.scheme == "wss":
+        host = urlsplit(side_port_url).hostname if gateway_host in ANY_ADDRESS else own.hostname
+        port = own.port or 443
+        name = domain or url_host(_find_certified_host(host or "", port))
+        return f"https://{name}/" if port == 443 else f"https://{name}:{port}/"
+    if public.netloc and not side_port_url.startswith("https:"):
+        return f"http://{public.netloc}/"
+    return f"{side_port_url}/"
+
+
+def _find_certified_host(host: str, port: int) -> str:
+    """Return `host` if the certificate of the server there names it or is unavailable, and else the first name that it has."""
+    import ssl
+
+    from cryptography import x509
+
+    try:
+        pem = ssl.get_server_certificate((host, port), timeout=CERTIFICATE_SECONDS)
+        extensions = x509.load_pem_x509_certificate(pem.encode()).extensions
+        names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (OSError, ValueError, x509.ExtensionNotFound):
+        return host
+    hosts = [name for name in names.get_values_for_type(x509.DNSName) if "*" not in name]
+    hosts += map(str, names.get_values_for_type(x509.IPAddress))
+    return host if host in hosts or not hosts else hosts[0]
