@@ -15,6 +15,7 @@ import pytest
 import trustme
 
 from harness.node import running_node
+from harness.process import serving_process
 from harness.raw_client import connected_client
 from harness.tls import certificate, trusting
 from harness.waiting import wait_until
@@ -102,6 +103,20 @@ async def test_gateway_and_side_port_send_the_same_files_and_headers(tmp_path):
             url = (await response.json())["gateway"]
         async with connected_client(url, origin=site, ssl=trust) as anna:
             await anna.call("join", room="garden", token=node.token("anna"))
+
+
+@pytest.mark.release
+async def test_page_from_any_port_of_the_workers_may_connect_to_every_worker(tmp_path):
+    with serving_process(tmp_path, "", "--workers", "2", "--set", "http.demo=true") as node:
+        for url in (node.url, *(worker["ownGateway"] for worker in node.where["workers"])):
+            site = url.replace("ws", "http").removesuffix("/v1")
+            async with aiohttp.request("GET", f"{site}/config.json") as response:
+                config = await response.json()
+            assert config["gateway"] == url
+            assert len(config["alternatives"]) >= 2
+            for gateway in (url, *config["alternatives"]):
+                async with connected_client(gateway, origin=site) as anna:
+                    await anna.call("join", room="garden", token=node.token("anna"))
 
 
 async def test_gateway_serves_no_private_route_of_the_side_port():

@@ -153,10 +153,11 @@ def parse_request(head: bytes) -> Request | HttpRefusal:
         return HttpRefusal(HTTPStatus.NOT_FOUND, "this node has no WHIP and WHEP: doors.whip is off", advice=advice)
     if method != "GET":
         advice = (
-            f"the gateway received a {quote_untrusted(method)} request, but only serves WebSockets; use the side port for other "
-            "requests"
+            f"the gateway received a {quote_untrusted(method)} request, but only serves WebSockets and pages; use the side "
+            "port for other requests"
         )
-        return HttpRefusal(HTTPStatus.METHOD_NOT_ALLOWED, "only GET", (("Allow", "GET"),), advice)
+        is_for_api = target.startswith(("/v1", "/twirp"))  # scanners send such requests to every website
+        return HttpRefusal(HTTPStatus.METHOD_NOT_ALLOWED, "only GET", (("Allow", "GET"),), advice if is_for_api else "")
     if not _TARGET.fullmatch(target):
         return _bad_request("the request target must be a path")
     fields = _FIELD.findall(text, len(request_line))

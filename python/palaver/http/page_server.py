@@ -121,7 +121,7 @@ class GatewayPages:
             return self._respond_with_page(request, is_ready) if is_for_page else None
         if path in self._server.paths or (path == CONFIG_PATH and self._has_page):
             return self._server.respond(request)
-        if self._has_page and path != self._gateway.settings.path and "origin=" not in request.query:
+        if path != self._gateway.settings.path and "origin=" not in request.query:
             # Browsers and crawlers ask every website for icons and robots.txt, which is no refused handshake.
             headers = DEFAULT_HEADERS | {
                 "Content-Type": "text/plain; charset=utf-8",
