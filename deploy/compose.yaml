@@ -77,7 +77,6 @@ services:
     environment:
       SITE: ${SITE:-localhost}
       NODES: node-1:7880 node-2:7880 node-3:7880
-      SIDE_PORTS: node-1:7881 node-2:7881 node-3:7881
     ports: ["80:80", "443:443"]
     volumes: ["./proxies/Caddyfile:/etc/caddy/Caddyfile:ro", "certificates:/data"]
     restart: unless-stopped

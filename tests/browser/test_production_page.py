@@ -171,7 +171,7 @@ async def test_production_page_leads_from_empty_machines_to_a_call_a_stream_and_
     await first.run("systemctl kill --signal KILL palaver; systemctl stop palaver.socket palaver")
     for _ in NODES:
         page = await first.run(
-            "curl -sSf --resolve call.example.org:443:203.0.113.11 https://call.example.org/ | grep script"
+            "curl -sSf -H Accept:text/html --resolve call.example.org:443:203.0.113.11 https://call.example.org/ | grep script"
         )
         assert "demo-bundle.js" in page
     await first.run(

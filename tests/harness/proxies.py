@@ -101,7 +101,7 @@ def adapted_file(name: str, ours: dict[str, str]) -> str:
 
 def proxy_file(name: str, place: ProxyAddresses, ours: dict[str, str]) -> str:
     """Return the file of a proxy with these replacements, and with the number and the ports of the nodes in `place`."""
-    text = adapted_file(name, {":7880": f":{place.gateway}", ":7881": f":{place.http}", **ours})
+    text = adapted_file(name, {":7880": f":{place.gateway}", **ours})
     if place.nodes == len(HOSTS):
         return text
     third = re.escape(HOSTS["c"]) + r":\d+"
@@ -110,6 +110,7 @@ def proxy_file(name: str, place: ProxyAddresses, ours: dict[str, str]) -> str:
 
 def nginx(place: ProxyAddresses, directory: Path) -> list[str]:
     ours = {
+        ":7881": f":{place.http}",
         "listen 443": f"listen {place.port}",
         "[::]:443": f"[::]:{place.port}",
         "/etc/ssl/private/call.example.org.pem": str(place.certificate),

@@ -183,6 +183,13 @@ def test_helm_chart_exposes_media_on_a_host_port_and_advertises_the_host_address
         assert {"ports": [{"port": "media", "protocol": "UDP"}, {"port": "media-tcp"}]} in rules
 
 
+@needs_go
+@pytest.mark.parametrize("settings", ["", "[http]\ndemo = true\n"])
+def test_helm_chart_routes_the_whole_host_only_for_the_meeting_page(settings: str) -> None:
+    (rule,) = render(HOST | {"settings": settings})["Ingress", "calls"]["spec"]["rules"]
+    assert ("/" in [path["path"] for path in rule["http"]["paths"]]) == bool(settings)
+
+
 def container_of(made: Objects) -> dict[str, Any]:
     (container,) = made["StatefulSet", "calls"]["spec"]["template"]["spec"]["containers"]
     return container

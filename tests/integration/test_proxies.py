@@ -168,7 +168,7 @@ async def test_proxy_serves_the_meeting_page_but_no_other_route_of_the_side_port
     site = proxied.url.replace("wss", "https").removesuffix("/v1")
 
     async def get(path: str) -> tuple[int, bytes]:
-        async with http.get(URL(site + path, encoded=True)) as response:
+        async with http.get(URL(site + path, encoded=True), headers={"Accept": "text/html"}) as response:
             return response.status, await response.read()
 
     async def serves(path: str, content: bytes) -> bool:

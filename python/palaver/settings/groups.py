@@ -208,7 +208,7 @@ class HttpSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Address of the side port, which serves health, metrics, admin API and meeting page. Do not expose this port publicly.",
     ] = "127.0.0.1"
     port: Annotated[Port, "Number of the side port; 0 picks a free one."] = 7881
-    demo: Annotated[bool, "Serve the meeting page at / of the side port."] = False
+    demo: Annotated[bool, "Serve the meeting page at / of the gateway and of the side port."] = False
     admin_token: Annotated[
         Secret,
         "Bearer token of the admin API under /v1/: at least 32 bytes, for example from `openssl rand -base64 32`. Empty: the "

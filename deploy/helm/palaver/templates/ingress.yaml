@@ -27,4 +27,10 @@ spec:
             pathType: Prefix
             backend: {service: {name: {{ $.Release.Name }}, port: {name: clients}}}
           {{- end }}
+          {{- /* The meeting page. Without it, the other paths of the host stay free for an application. */}}
+          {{- if regexMatch `(?m)^\s*(http\.)?demo\s*=\s*true` .Values.settings }}
+          - path: /
+            pathType: Prefix
+            backend: {service: {name: {{ .Release.Name }}, port: {name: clients}}}
+          {{- end }}
 {{- end }}
