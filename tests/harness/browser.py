@@ -22,19 +22,25 @@ from palaver.protocol.errors import ProtocolError
 
 # The default of 5 s is too short on a busy machine.
 expect.set_options(timeout=TIMEOUT_SECONDS * 1000)
-FLAGS = (
+HEADLESS_FLAGS = (
     "--headless",
     "--no-sandbox",
     "--disable-gpu",
-    "--disable-quic",
     "--no-first-run",
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
     "--use-fake-device-for-media-stream=fps=5",
     "--use-fake-ui-for-media-stream",
+    # These features load slow, hidden pages in each window.
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
+)
+"""Flags for a machine without screen and devices. Networking, certificates and autoplay keep their defaults."""
+FLAGS = (
+    *HEADLESS_FLAGS,
+    "--disable-quic",
     "--autoplay-policy=no-user-gesture-required",
-    # Both ends of a connection are on 127.0.0.1. The disabled Omnibox features load slow, hidden pages in each window.
+    # Both ends of a connection are on 127.0.0.1. Only the last `--disable-features` counts.
     "--allow-loopback-in-peer-connection",
     "--disable-features=WebRtcHideLocalIpsWithMdns,WebUIOmniboxPopup,WebUIOmniboxAimPopup",
 )

@@ -7,7 +7,7 @@ import json
 import os
 import re
 import shutil
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from itertools import count
 from pathlib import Path
@@ -78,12 +78,15 @@ class Firefox:
 
 
 @asynccontextmanager
-async def firefox(directory: Path, preferences: Mapping[str, int] = MappingProxyType({})) -> AsyncIterator[Firefox]:
-    """Run a Firefox whose profile is `directory`. `preferences` replace those of all tests."""
+async def firefox(
+    directory: Path, preferences: Mapping[str, int] = MappingProxyType({}), before: Sequence[str] = ()
+) -> AsyncIterator[Firefox]:
+    """Run a Firefox whose profile is `directory`. `preferences` replace those of all tests, and `before` prefixes the command."""
     chosen = {**PREFERENCES, **preferences}
     lines = [f"user_pref({json.dumps(name)}, {json.dumps(value)});" for name, value in chosen.items()]
     (directory / "user.js").write_text("\n".join(lines))
     process = await asyncio.create_subprocess_exec(
+        *before,
         *("firefox-esr", "--headless", "--no-remote", "--profile", str(directory)),
         *("--remote-debugging-port", "0", "about:blank"),
         env={**os.environ, "HOME": str(directory)},

@@ -98,6 +98,11 @@ class HostNetwork:
         self._connect_to_bridge(host)
         return link
 
+    def add_behind(self, host: int, router: int, device: str) -> None:
+        """Connect a new or existing host only to another host. Both ends are named `device`, are down, and have no address."""
+        name = self._name(host) if host in self._hosts else self._add_namespace(host)
+        _ip("-n", name, "link", "add", device, "type", "veth", "peer", "name", device, "netns", self._name(router))
+
     def _add_namespace(self, host: int) -> str:
         name = self._name(host)
         self._hosts.add(host)
@@ -134,6 +139,10 @@ class HostNetwork:
     def command(self, host: int) -> tuple[str, ...]:
         """Return the prefix that runs a command on a host. The process becomes the command, so its pid stays valid."""
         return ("ip", "netns", "exec", self._name(host))
+
+    def run(self, host: int, program: str, *lines: str) -> None:
+        """Run a program on a host, such as `ip -batch -` or `nft -f -`, with these lines as its input."""
+        subprocess.run([*self.command(host), *program.split()], input="\n".join(lines) + "\n", text=True, check=True)
 
     def pids(self, host: int) -> set[int]:
         """Return the ids of the processes on a host."""

@@ -6,7 +6,6 @@ port, and has no hairpinning. Only signaling passes between the outside and the 
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Mapping
 
 from harness.host_network import HostNetwork
@@ -21,9 +20,7 @@ def public_address(host: int, version: int = 4) -> str:
 
 def build_nat(network: HostNetwork, outside_ports: Mapping[int, int]) -> None:
     """Add the router, the outside host and the private hosts. `outside_ports` has each private host's forwarded port."""
-
-    def run(host: int, program: str, *lines: str) -> None:
-        subprocess.run([*network.command(host), *program.split()], input="\n".join(lines) + "\n", text=True, check=True)
+    run = network.run
 
     def public(host: int) -> tuple[str, str]:
         return f"addr add {public_address(host)}/24 dev eth0", f"addr add {public_address(host, 6)}/64 dev eth0 nodad"

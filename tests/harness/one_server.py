@@ -73,7 +73,7 @@ class Server:
 
 @asynccontextmanager
 async def running_server(
-    on_host: Sequence[str], directory: Path, *addresses: str, settings: str = ""
+    on_host: Sequence[str], directory: Path, *addresses: str, settings: str = "", **pebble_options: Any
 ) -> AsyncIterator[Server]:
     """Run the commands of the page in the network namespace of the prefix `on_host`, and wait for the certificate.
 
@@ -81,7 +81,7 @@ async def running_server(
     """
     packages = directory / "packages"
     files = prepare_packages(packages)
-    with pebble(directory, challenge_port=443, before=tuple(on_host)) as authority:
+    with pebble(directory, challenge_port=443, before=tuple(on_host), **pebble_options) as authority:
         files |= {
             "/usr/local/bin/apt-get": "#!/bin/sh\n",
             "/etc/hosts": "127.0.0.1 localhost\n" + "".join(f"{address} {DOMAIN}\n" for address in addresses),
