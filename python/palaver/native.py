@@ -27,6 +27,7 @@ __all__ = [
     "SocketReader",
     "TlsServerConfig",
     "TlsStream",
+    "TurnServer",
     "broadcast_event",
     "first_bad_sdp_line",
     "hs256",

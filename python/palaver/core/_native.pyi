@@ -40,7 +40,7 @@ copies
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from os import PathLike
-from typing import Any, Final, Generic, Literal, Self, TypeVar, final, overload
+from typing import Any, Final, Generic, Literal, Self, TypedDict, TypeVar, final, overload, type_check_only
 
 from typing_extensions import disjoint_base
 
@@ -96,6 +96,7 @@ __all__ = [
     "StateStore",
     "TlsServerConfig",
     "TlsStream",
+    "TurnServer",
     "WriteAheadLog",
     "broadcast_event",
     "first_bad_sdp_line",
@@ -1736,6 +1737,135 @@ class TlsStream:
 
     def _close_notify(self) -> bytes:
         """Return all ciphertext that waits to be sent, followed by the alert close_notify."""
+
+@type_check_only
+class TurnStats(TypedDict):
+    """Counters of a TurnServer. The inner dicts always have all their keys."""
+
+    allocations: dict[str, int]
+    """Current allocations by transport: "udp", "tls" (any stream)."""
+    allocated: dict[str, int]
+    """Allocations ever made, by transport."""
+    half_open: int
+    bindings: int
+    """STUN Binding requests answered."""
+    packets: dict[str, int]
+    """Relayed packets by direction: "from_client", "to_client"."""
+    bytes: dict[str, int]
+    """Their payload, by direction."""
+    drops: dict[str, int]
+    """Dropped packets by reason: "malformed", "no_allocation", "no_permission", "unreachable" (not an engine or an allocation of
+    the room; normal during ICE), "bandwidth", "slow_reader", "socket", "reply_limit", "bad_signature" (from another server)."""
+    refusals: dict[str, int]
+    """Refused requests and streams by reason: "credentials", "expired", "revoked", "participant_limit", "address_limit",
+    "total_limit", "peer_limit", "draining", "bad_request", "half_open_limit", "half_open_timeout"."""
+    busy_seconds: float
+    """CPU time of the thread. Its rate is the load, from 0 to 1."""
+
+@final
+class TurnServer:
+    """Closed STUN and TURN server (RFC 8489, RFC 8656) on a native thread.
+
+    Packets of an allocation reach only the media engines of ``set_engines`` and allocations of the same room, at this server or
+    at one of ``set_servers``. Permissions for other peers are granted, and their packets are dropped.
+
+    A user name is ``expiry:key:room:participant``: the Unix time in whole seconds until which it can allocate, the id of a key,
+    and two opaque texts, such as a hash of the room's id and a participant's id. Only ``participant`` may contain a colon, and
+    the whole has at most 256 bytes. The password is ``base64(HMAC-SHA1(key, user name))``. An allocation outlives both its
+    expiry and its key.
+
+    Addresses are tuples of an IP address and a port. All methods return at once, and take effect before the next packet is
+    handled. Except for ``close``, they raise StoppedError after ``close``, in a forked child, and if the thread has failed.
+    """
+
+    def __new__(cls, id: str, sockets: Sequence[int]) -> Self:
+        """Start the thread. The server refuses all credentials until ``set_keys``.
+
+        ``id`` is unique among the processes of the cluster. ``sockets`` are the descriptors of up to 64 bound UDP sockets,
+        possibly none. They may have wildcard addresses and be dual-stack. The server duplicates them, so the caller closes its
+        own. Raise OSError, or CoreError in a build without TURN.
+        """
+
+    local_address: Final[tuple[str, int]]
+    """Loopback address at which other servers of this host reach exactly this one."""
+
+    def set_limits(
+        self,
+        *,
+        allocations: int,
+        allocations_per_address: int,
+        allocations_per_participant: int,
+        half_open: int,
+        half_open_per_address: int,
+        half_open_seconds: float,
+    ) -> None:
+        """Replace the limits for new allocations and connections. The defaults are 10000, 2000, 1000, 1000, 100 and 10.
+
+        An address is an IPv4 address or an IPv6 /64. A browser allocates once per connection, URL and network interface (and
+        keeps the old ones for a while after an ICE restart), so allow a participant about 8 times its number of transports. An
+        allocation needs one descriptor for its stream, if any, and one for each engine address in use. A server has at most
+        49152 allocations.
+
+        A stream is half-open until its Allocate request has succeeded. Beyond ``half_open``, a new stream replaces the oldest
+        one.
+        """
+
+    def set_keys(self, keys: Mapping[str, bytes], own: str) -> None:
+        """Replace the keys, by id, that credentials and the packets of other servers are verified with.
+
+        ``own`` is the id of the key that signs this server's packets for other servers. Raise ArgumentError if ``keys`` lacks
+        it.
+        """
+
+    def set_engines(self, engines: Mapping[tuple[str, int], tuple[str, int]]) -> None:
+        """Replace the media engines: the internal UDP address for each address that an engine announces as a candidate."""
+
+    def set_servers(self, servers: Mapping[str, tuple[str, int]]) -> None:
+        """Replace the other TURN servers, by id: the ``local_address`` of one on this host, or else a TURN socket of its host.
+
+        An entry for this server is ignored.
+        """
+
+    def accept(
+        self,
+        descriptor: int,
+        address: tuple[str, int],
+        received: bytes,
+        tls: TlsStream | None = None,
+        *,
+        is_proxy: bool = False,
+    ) -> None:
+        """Take over a connected stream socket, of which ``received`` is the plaintext that has been read so far.
+
+        The server duplicates the descriptor. The caller then closes its own without ``shutdown``, as ``transport.abort()``
+        does. ``address`` is the client's. With ``is_proxy``, the address is that of a proxy, and exempt from the limits per
+        address.
+
+        With ``tls``, the server takes the TLS session and the unread plaintext out of that stream, which neither reads nor
+        writes afterwards. This may be called from the protocol's ``buffer_updated``. The transport's write buffer must be
+        empty. Without ``tls``, the socket carries plaintext, like one end of a socket pair. The server closes the socket when
+        its allocation ends. Raise OSError, and ArgumentError if ``tls`` has no established session.
+        """
+
+    def revoke(self, room: str, participant: str | None, until: float) -> None:
+        """End the allocations of a participant, or with None of a room, and refuse their credentials that expire by ``until``.
+
+        ``room`` and ``participant`` are as in the user name. ``until`` is a Unix time: the expiry of the latest credentials
+        issued. Credentials with a later expiry can allocate. Of more than 65536 revocations, the one that ends first is
+        forgotten.
+        """
+
+    def set_accepting(self, is_accepting: bool) -> None:
+        """Allow or refuse new allocations (error 508). STUN and existing allocations continue."""
+
+    def close_allocations(self) -> None:
+        """End all allocations, and close all streams."""
+
+    def stats(self) -> TurnStats:
+        """Return the counters. Waits for the thread, usually well under a millisecond."""
+
+    def close(self) -> None:
+        """Close all sockets, and wait for the end of the thread. Does nothing the second time, or in a forked child."""
 
 @disjoint_base
 class EventLogTail:

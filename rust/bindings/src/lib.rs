@@ -21,6 +21,8 @@ mod tls;
 mod toolkit;
 #[cfg_attr(not(feature = "tools"), path = "without_tools.rs")]
 mod tools;
+#[cfg_attr(not(feature = "turn"), path = "without_turn.rs")]
+mod turn;
 
 /// Native core of Palaver: gossip membership, signatures, and the message path of clients. See palaver/core/_native.pyi.
 #[pyo3::pymodule(gil_used = false)]
@@ -80,6 +82,8 @@ mod _native {
     };
     #[pymodule_export]
     use crate::tools::{LoadRun, simulate, simulation_scenarios};
+    #[pymodule_export]
+    use crate::turn::TurnServer;
 
     #[pymodule_export]
     const IS_DEBUG_BUILD: bool = cfg!(debug_assertions);

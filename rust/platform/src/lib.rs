@@ -9,6 +9,7 @@
 //! | choice among the sockets of one port | a BPF program | the kernel's choice |
 //! | backlog and drops of a UDP socket | `SIOCGSTAMP`, `SO_MEMINFO` | none |
 //! | end of a silent TCP connection | `TCP_USER_TIMEOUT` | the kernel's own timeout |
+//! | short send queue of a TCP connection | `TCP_NOTSENT_LOWAT` | the socket's buffer |
 //! | writes to a closed socket | `MSG_NOSIGNAL` | none, because Python ignores SIGPIPE |
 //! | precise timers | `timerfd` | the timeout of the poll |
 
@@ -22,7 +23,7 @@ mod timer;
 pub use batch_sender::{BatchSender, MAX_BATCH, SocketWrite};
 pub use signal::Signal;
 pub use sockets::{
-    MessageHeader, UDP_SEGMENT, dropped_datagrams, last_arrival, receive_messages, send_flags, send_messages,
-    set_option, set_write_timeout, supports_segmentation,
+    MessageHeader, UDP_SEGMENT, dropped_datagrams, last_arrival, limit_unsent_bytes, receive_messages, send_flags,
+    send_messages, set_option, set_write_timeout, supports_segmentation,
 };
 pub use timer::{Timer, monotonic};

@@ -13,6 +13,8 @@ use crate::selection::is_linux;
 pub const UDP_SEGMENT: c_int = 103;
 /// Option of Linux for the time that sent data may stay unacknowledged (tcp(7)).
 const TCP_USER_TIMEOUT: c_int = 18;
+/// Option of Linux for the amount of data that may wait in a socket before its first transmission.
+const TCP_NOTSENT_LOWAT: c_int = 25;
 /// Option of Linux for a socket's memory counters, and the position of the drops among them (`linux/sock_diag.h`).
 const SO_MEMINFO: c_int = 55;
 const SK_MEMINFO_DROPS: usize = 8;
@@ -51,6 +53,11 @@ pub fn set_write_timeout(socket: RawFd, timeout: Duration) -> io::Result<()> {
     } else {
         Ok(())
     }
+}
+
+/// Make a TCP socket refuse further data while more than `bytes` wait to be sent for the first time.
+pub fn limit_unsent_bytes(socket: RawFd, bytes: c_int) -> io::Result<()> {
+    if is_linux() { set_option(socket, libc::IPPROTO_TCP, TCP_NOTSENT_LOWAT, bytes) } else { Ok(()) }
 }
 
 /// Return whether the kernel supports UDP GSO. Linux before 4.18 would ignore the segment size and send one large datagram.

@@ -1,5 +1,5 @@
 //! TLS of the gateway's client sockets, above a plain asyncio transport.
 
 #[cfg_attr(not(feature = "tls"), path = "without_rustls.rs")]
-mod session;
+pub(crate) mod session;
 pub(crate) mod stream;

@@ -28,7 +28,8 @@ impl TlsServerConfig {
 /// Base class for the TLS layer of one socket. Decrypts what a plain transport reads, and passes the plaintext to another protocol.
 #[pyclass(subclass, module = "palaver.core")]
 pub(crate) struct TlsStream {
-    session: Session,
+    /// None after the TURN server has taken the connection over.
+    session: Option<Session>,
     /// Buffer into which the transport reads. All streams of an event loop can share one.
     buffer: Py<PyAny>,
     /// Plaintext that the protocol has not taken yet, because it has paused reading.
@@ -53,17 +54,37 @@ impl TlsStream {
 
     /// Append the records for `plaintext` to `output`. The caller must write them, and pass what remains to `keep_unsent`.
     pub(crate) fn encrypt_into(&mut self, plaintext: &[u8], output: &mut Vec<u8>) {
-        self.session.encrypt(plaintext, output);
+        if let Some(session) = &mut self.session {
+            session.encrypt(plaintext, output);
+        }
     }
 
     pub(crate) fn keep_unsent(&mut self, ciphertext: &[u8]) {
         self.unsent.extend_from_slice(ciphertext);
     }
 
+    /// Return the established session, and append the unread plaintext to `plaintext`. The stream neither reads nor writes afterwards.
+    #[cfg(feature = "turn")]
+    pub(crate) fn take_session(&mut self, plaintext: &mut Vec<u8>) -> PyResult<Session> {
+        let is_ready = !self.is_closing && self.unsent.is_empty();
+        let Some(session) = self.session.take_if(|session| is_ready && !session.is_handshaking()) else {
+            return Err(crate::error::ArgumentError::new_err("the TLS stream has no established, idle session"));
+        };
+        plaintext.append(&mut self.unread);
+        self.is_closing = true;
+        Ok(session)
+    }
+
+    fn has_peer_closed(&self) -> bool {
+        self.session.as_ref().is_some_and(Session::has_peer_closed)
+    }
+
     /// Return the unsent ciphertext, followed by what `append` adds.
     fn output<'py>(&mut self, py: Python<'py>, append: impl FnOnce(&mut Session, &mut Vec<u8>)) -> Bound<'py, PyBytes> {
         let mut output = mem::take(&mut self.unsent);
-        append(&mut self.session, &mut output);
+        if let Some(session) = &mut self.session {
+            append(session, &mut output);
+        }
         PyBytes::new(py, &output)
     }
 
@@ -99,7 +120,7 @@ impl TlsStream {
     #[pyo3(signature = (config, buffer, /, *_arguments))]
     fn new(config: &TlsServerConfig, buffer: Py<PyAny>, _arguments: &Bound<'_, PyTuple>) -> PyResult<Self> {
         Ok(Self {
-            session: Session::new(&config.0).map_err(|error| CoreError::new_err(error.to_string()))?,
+            session: Some(Session::new(&config.0).map_err(|error| CoreError::new_err(error.to_string()))?),
             buffer,
             unread: Vec::new(),
             unsent: Vec::new(),
@@ -119,7 +140,7 @@ impl TlsStream {
     fn buffer_updated(slf: &Bound<'_, Self>, nbytes: usize) -> PyResult<()> {
         let py = slf.py();
         let (result, has_output) = {
-            let Self { session, buffer, unread, .. } = &mut *slf.borrow_mut();
+            let Self { session: Some(session), buffer, unread, .. } = &mut *slf.borrow_mut() else { return Ok(()) };
             let buffer = PyBuffer::get(buffer.bind(py))?;
             (session.decrypt(bytes_of(&buffer, nbytes)?, unread), session.has_output())
         };
@@ -144,7 +165,7 @@ impl TlsStream {
         }
         let has_ended = {
             let stream = slf.borrow();
-            stream.session.has_peer_closed() && (stream.is_closing || !stream.is_paused)
+            stream.has_peer_closed() && (stream.is_closing || !stream.is_paused)
         };
         if has_ended {
             slf.call_method0(intern!(py, "_close_notify_received"))?;
@@ -154,12 +175,12 @@ impl TlsStream {
 
     #[getter(_has_unread)]
     fn has_unread(&self) -> bool {
-        !self.unread.is_empty() || self.session.has_peer_closed()
+        !self.unread.is_empty() || self.has_peer_closed()
     }
 
     #[getter(_is_handshaking)]
     fn is_handshaking(&self) -> bool {
-        self.session.is_handshaking()
+        self.session.as_ref().is_some_and(Session::is_handshaking)
     }
 
     #[pyo3(name = "_encrypt", signature = (plaintext, /))]
