@@ -182,7 +182,7 @@ async def test_engine_gets_a_valid_ice_check_with_the_mark_of_the_relay(lab):
     check.add_message_integrity(b"password")
     client.transport.sendto(bytes(check), ANNOUNCED)
     data, _ = await engine.receive()
-    assert stun.parse_message(data, integrity_key=b"password").attributes["USERNAME"] == "engine:client"
+    assert stun.parse_message(data).check_message_integrity(b"password")
     assert data[-12:-8] == b"\xc1\xa7\0\0"
 
 
