@@ -11,12 +11,12 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from palaver.doctor.check_target import CheckTarget, RunningNode
-from palaver.doctor.daemon_thread import run_in_daemon_thread
 from palaver.doctor.finding import Finding, warning
 from palaver.net.outgoing import port_of, proxy_for
 from palaver.settings import Settings
 from palaver.settings.addresses import ANY_ADDRESS, host_addresses, is_address
 from palaver.settings.page_url import find_page_url
+from palaver.tasks import run_in_daemon_thread
 
 MAX_BODY_BYTES: Final = 64 * 1024
 """Size of the start of a response that is searched, in bytes."""
