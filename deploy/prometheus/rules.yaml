@@ -129,6 +129,14 @@ groups:
           summary: "Some clients of {{ $labels.instance }} cannot send or receive media properly"
           runbook: "`palaver doctor` shows the cause: another program uses media.port, the media engine is missing, or a firewall blocks UDP on that port."
 
+      - alert: PalaverMediaFail
+        expr: palaver_node_attention{kind="connectivity"} == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The recent media connections of {{ $labels.instance }} have all failed, or all needed the TURN relay"
+          runbook: "`palaver doctor` names the likely cause: a closed media port, a wrong media.advertise, or peer-to-peer calls without turn.enabled."
+
       - alert: PalaverBlind
         expr: palaver_source_up == 0
         for: 5m

@@ -13,6 +13,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="keys"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="name"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="media"}', values: "0x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="well", kind="connectivity"}', values: "0x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="well", setting="gateway.tls_certificate"}', values: "2592000x90"}
       - {series: 'palaver_agent_waiting_seconds{job="palaver", instance="well"}', values: "0x90"}
       - {series: 'palaver_node_overload{job="palaver", instance="well", cause="offers"}', values: "0x90"}
@@ -51,6 +52,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="name"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="joins"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="media"}', values: "1x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="connectivity"}', values: "1x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="gateway.tls_certificate"}', values: "604800x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="http.tls_certificate"}', values: "3600x90"}
       - {series: 'palaver_node_overload{job="palaver", instance="ill", cause="offers"}', values: "1x90"}
@@ -103,6 +105,7 @@ tests:
           - {labels: '{alertname="PalaverRefusesTokens"}', value: 1}
           - {labels: '{alertname="PalaverDrainForgotten"}', value: 1}
           - {labels: '{alertname="PalaverMediaHindered"}', value: 1}
+          - {labels: '{alertname="PalaverMediaFail"}', value: 1}
           - {labels: '{alertname="PalaverBlind"}', value: 1}
           - {labels: '{alertname="PalaverParted"}', value: 1}
           - {labels: '{alertname="PalaverAlone"}', value: 1}

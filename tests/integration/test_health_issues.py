@@ -68,6 +68,7 @@ ALERTS = {
     "release": "PalaverLinksMissing",
     "links": "PalaverLinksMissing",
     "media": "PalaverMediaHindered",
+    "connectivity": "PalaverMediaFail",
     "joins": "PalaverJoinsUndecided",
     "webhooks": "PalaverWebhooksWait",
     "nats": "PalaverBusAway",
@@ -378,6 +379,14 @@ async def refusals(directory: Path) -> AsyncIterator[RunningNode]:
             with pytest.raises(WSServerHandshakeError, match="403"):
                 async with connected_client(node.url, origin="https://app.example"):
                     pass
+        yield node
+
+
+@asynccontextmanager
+async def connectivity(directory: Path) -> AsyncIterator[RunningNode]:
+    async with watched() as node, joined_client(node, "alice") as alice, joined_client(node, "bob") as bob:
+        await alice.call("networkQuality", peer=bob.peer, connection="failed")
+        await bob.call("networkQuality", peer=alice.peer, connection="failed")
         yield node
 
 

@@ -21,6 +21,7 @@ __all__ = [
     "LayersChanged",
     "MessageReceived",
     "MessageTooLarge",
+    "PathChanged",
     "PipeClosed",
     "PipeSilent",
     "QualityChanged",
@@ -95,6 +96,14 @@ class StateChanged:
     state: Final[Literal["connecting", "connected", "failed", "closed"]]
 
 @final
+class PathChanged:
+    """Path of a peer: first that of its first authentic packet, then that of each selected candidate pair with another path."""
+
+    peer: Final[int]
+    path: Final[Literal["udp", "tcp", "relay"]]
+    """Transport protocol, or "relay" for the TURN server of a node."""
+
+@final
 class LayersChanged:
     """Layers that a section of a subscriber receives from now on."""
 
@@ -156,6 +165,7 @@ class MessageReceived:
 
 _PeerEvent = (
     StateChanged
+    | PathChanged
     | LayersChanged
     | QualityChanged
     | InvalidInput
@@ -202,10 +212,6 @@ class Engine:
     @property
     def forwarded(self) -> int:
         """Number of forwarded frames, counted once for each receiver."""
-
-    @property
-    def heard(self) -> tuple[int, int]:
-        """Number of datagrams received over UDP, and of packets received over TCP."""
 
     @property
     def bytes_sent(self) -> int:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
+from palaver.observe.connection_outcomes import GIVE_UP_SECONDS, Outcome, Path
 from palaver.rooms.participant import MAX_LAYER
 from palaver.sdp import Description, NegotiatedSections, Offer, SdpError, Section
 from palaver.signaling.ports import BadSdp, Candidate, Direction, TransportState
@@ -70,6 +72,13 @@ class MediaConnection(ABC):
         """Labels of the client's open data channels, oldest first."""
         self.hangs_on_close = False
         """Whether the client is FFmpeg, which hangs after a DTLS `close_notify`, but notices a closed or silent port."""
+        self.path: Path = "none"
+        self.negotiated_at: float | None = None
+        """Monotonic time of the first complete exchange of offer and answer, from which the client can connect."""
+        self.outcome: Outcome | None = None
+        """Result of the attempt to connect. None while it is open, and for a connection that was never negotiated."""
+        self.on_outcome: Callable[[Outcome | None, Path, float], None] = lambda outcome, path, started_at: None
+        """Function that gets the outcome, the path and `negotiated_at`. A later change of the path has the outcome None."""
         self._on_state = on_state
         self._negotiated = NegotiatedSections()
         self._receiving: set[str] = set()
@@ -148,7 +157,13 @@ class MediaConnection(ABC):
             self._deadline.cancel()
         if not self._closed and state != self.state:
             self.state = state
+            self._decide_outcome(state)
             self._on_state(self, state)
+
+    def report_path(self, path: Path) -> None:
+        self.path = path
+        if self.outcome == "connected" and self.negotiated_at is not None:
+            self.on_outcome(None, path, self.negotiated_at)
 
     def report_data_channel(self, label: str, is_open: bool) -> None:
         if is_open:
@@ -159,6 +174,7 @@ class MediaConnection(ABC):
     async def close(self) -> None:
         """Release all resources of the connection."""
         self._closed = True
+        self._decide_outcome("closed")
         self._deadline.cancel()
 
     # --- implemented by each engine ---
@@ -194,9 +210,21 @@ class MediaConnection(ABC):
         self._negotiated = negotiated
         self._receiving = {s.mid for s in remote.sections if s.direction in ("recvonly", "sendrecv")}
         self.identity = remote.identity
+        if self.negotiated_at is None:
+            self.negotiated_at = time.monotonic()
+            self._decide_outcome(self.state)  # the engine may have been faster than its reply
         for section in negotiated.engine:
             if not section.is_live:
                 self._release_section(section.mid)
+
+    def _decide_outcome(self, state: TransportState) -> None:
+        if self.outcome is not None or self.negotiated_at is None or state in ("new", "connecting"):
+            return
+        if state == "closed" and time.monotonic() - self.negotiated_at < GIVE_UP_SECONDS:
+            self.outcome = "abandoned"
+        else:
+            self.outcome = "connected" if state == "connected" else "failed"
+        self.on_outcome(self.outcome, self.path, self.negotiated_at)
 
     def _time_out(self) -> None:
         if self.state in ("new", "connecting"):

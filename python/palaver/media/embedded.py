@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
+from functools import partial
 from itertools import count
 from typing import Any, Final, NamedTuple
 from weakref import WeakValueDictionary
@@ -18,6 +20,7 @@ from weakref import WeakValueDictionary
 from palaver.media.connection import IncomingSection, LayerLimits, MediaConnection, OutgoingSection
 from palaver.media.transport import Consumer, Producer, Transport
 from palaver.net.turn_share import TurnShare
+from palaver.observe.connection_outcomes import Attempt, ConnectionOutcomes, Outcome, Path
 from palaver.rooms.participant import BACKUP_SUFFIX
 from palaver.sdp import Codec, Description, NoUsableMedia, Offer, SdpError, local_candidates, reject_all
 from palaver.sdp.text import MAX_SECTIONS
@@ -104,8 +107,9 @@ class EmbeddedMediaNode(ABC):
         self._turns = TurnShare(seconds=NEGOTIATION_SHARE_SECONDS)
         self._large_negotiations = WeakValueDictionary[str, asyncio.Semaphore]()
         self._forwarded = 0
+        self.outcomes = ConnectionOutcomes()
         self.failure_count = 0
-        """Number of connections that have failed, before or after they were established."""
+        """Number of failures of connections, before or after they were established."""
         self._closed = False
         self.limitations: list[MediaHealthIssue] = []
         """Fallbacks that were necessary at startup, such as another port or engine, for the health report."""
@@ -153,6 +157,11 @@ class EmbeddedMediaNode(ABC):
         return ()
 
     # negotiation
+
+    def describe_client(self, handle: SfuTransportId, identity: str, address: str) -> None:
+        if not self._closed:
+            transport = self._ensure_transport(handle)
+            transport.identity, transport.address = identity, address
 
     async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
         transport = self._ensure_transport(handle)
@@ -412,7 +421,7 @@ class EmbeddedMediaNode(ABC):
         def on_state(connection: MediaConnection, state: TransportState) -> None:
             if transport.connection is not connection:
                 return
-            self.failure_count += state == "failed"
+            self.failure_count += state == "failed" and connection.outcome == "connected"
             if state == "closed":  # the client has closed the connection
                 self._close_connection(transport, state)
             else:
@@ -430,7 +439,17 @@ class EmbeddedMediaNode(ABC):
                         transport.handle.room, consumer.id, spatial, temporal, reason, overloaded
                     )
 
-        return self._new_connection(transport.handle, on_state, on_layers)
+        created = self._new_connection(transport.handle, on_state, on_layers)
+        created.on_outcome = partial(self._record_outcome, transport)
+        return created
+
+    def _record_outcome(self, transport: Transport, outcome: Outcome | None, path: Path, started_at: float) -> None:
+        attempt = Attempt(transport.handle.room, transport.identity, transport.address, started_at, path)
+        self.failure_count += outcome == "failed"
+        if outcome is None:
+            self.outcomes.record_path(attempt, time.monotonic())
+        else:
+            self.outcomes.record(outcome, attempt, time.monotonic())
 
     @contextmanager
     def _use_connection(self, transport: Transport, connection: MediaConnection) -> Iterator[None]:

@@ -26,6 +26,7 @@ from palaver.media._engine import (
     LayersChanged,
     MessageReceived,
     MessageTooLarge,
+    PathChanged,
     PipeClosed,
     PipeSilent,
     QualityChanged,
@@ -91,8 +92,6 @@ support Opus and VP8. The others are for clients without a choice, such as telep
 
 FAILURE_REPORT_SECONDS: Final = 3600.0
 """Time for which a crash of the engine stays in the node's health report, in seconds."""
-MIN_TCP_PACKETS: Final = 100
-"""Number of media packets over TCP, with none over UDP, from which the node reports that UDP is blocked."""
 TURN_SECONDS: Final = 0.002
 """Time after which the remaining events of the engine wait for the next turn of the event loop, in seconds."""
 
@@ -245,14 +244,6 @@ class NativeMediaNode(EmbeddedMediaNode):
 
     def issues(self) -> Sequence[MediaHealthIssue]:
         issues = [*self.limitations]
-        datagrams, packets = self._engine.engine.heard
-        if not datagrams and packets >= MIN_TCP_PACKETS:
-            what = f"clients only reach the media engine over TCP: no datagram has arrived at port {self.port}"
-            cure = (
-                "allow that port over UDP, too, in the firewall, and forward it through NAT and containers: over TCP, "
-                "video freezes"
-            )
-            issues.append(MediaHealthIssue(what, cure))
         crashed_at = self._engine.crashed_at
         if crashed_at is not None and time.monotonic() - crashed_at < FAILURE_REPORT_SECONDS:
             what = "a thread of the media engine has crashed within the last hour, and its calls had to reconnect"
@@ -409,6 +400,8 @@ class AsyncEngineWrapper:
                 self._events.data(handle, event.label, event.data, event.is_text)
             case StateChanged():
                 connection.report_state(event.state)
+            case PathChanged():
+                connection.report_path(event.path)
             case LayersChanged(reason=reason):
                 # Clients and nodes of earlier releases know no reason for an overload, and treat "line" in the right way.
                 known_reason = "line" if reason == "overload" else reason

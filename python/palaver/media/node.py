@@ -73,6 +73,7 @@ class AiortcConnection(MediaConnection):
         self._trickled = 0
         self._pc = peer_connection(addresses=addresses)
         self._pc.on("connectionstatechange", lambda: self.report_state(cast(TransportState, self._pc.connectionState)))
+        self._pc.on("iceconnectionstatechange", self._on_ice_state)
 
     # negotiation
 
@@ -140,6 +141,10 @@ class AiortcConnection(MediaConnection):
         await close_connection(self._pc)
 
     # details
+
+    def _on_ice_state(self) -> None:
+        if self._pc.iceConnectionState == "completed":
+            self.report_path("udp")
 
     def _awaits_answer(self) -> bool:
         return bool(self._pc.signalingState == "have-local-offer")

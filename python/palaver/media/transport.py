@@ -61,6 +61,10 @@ class Transport:
         self.handle = handle
         self.lock = asyncio.Lock()
         self.connection: MediaConnection | None = None
+        self.identity = handle.peer
+        """Identity of the participant. The peer id stands in for it if the room's owner runs a release before 0.5."""
+        self.address = ""
+        """IP address of the participant's signaling connection, or an empty string."""
         self.closed = False
         self.was_answered = False
         """Whether an offer of the client has been answered."""

@@ -53,6 +53,7 @@ ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "links": HealthIssuePolicy(report_after_seconds=60),
     "members": HealthIssuePolicy(report_after_seconds=600),
     "media": HealthIssuePolicy(),
+    "connectivity": HealthIssuePolicy(log_after_seconds=0),
     "joins": HealthIssuePolicy(),
     "webhooks": HealthIssuePolicy(),
     "nats": HealthIssuePolicy(),

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from palaver.node.cluster_rooms import may_link
+from palaver.node.connection_checks import check_peer_connections, check_sfu_connections
 from palaver.node.expiry import WARNING_SECONDS, find_expiries
 from palaver.node.health import HealthIssue
 from palaver.observe.load import Resource
@@ -45,6 +46,7 @@ def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
     yield from check_expiries(node)
     yield from check_cluster(node)
     yield from check_media(node)
+    yield from check_connections(node)
     yield from check_pipes(node)
     yield from check_join_authorizer(node)
     yield from check_event_delivery(node)
@@ -202,6 +204,13 @@ def check_media(node: NodeParts) -> Iterator[HealthIssue]:
         yield HealthIssue("media", summary, advice, subject=summary, may_wait=True)
     for issue in node.media.issues():
         yield HealthIssue("media", issue.what, issue.cure, subject=issue.what, may_wait=True)
+
+
+def check_connections(node: NodeParts) -> Iterator[HealthIssue]:
+    settings, now = node.live.tree, time.monotonic()
+    if node.media is not None:
+        yield from check_sfu_connections(node.media, settings, now)
+    yield from check_peer_connections(node.plane.peer_outcomes, settings, now)
 
 
 def check_pipes(node: NodeParts) -> Iterator[HealthIssue]:

@@ -18,6 +18,7 @@ from palaver.node.expiry import find_expiries
 from palaver.node.membership import Membership
 from palaver.node.overload import CAUSES, OverloadMonitor
 from palaver.observe import LoopLag, Metric, MetricSource, counters, gauges
+from palaver.observe.connection_outcomes import Outcome, Path
 from palaver.observe.load import LoadMeter
 from palaver.protocol.errors import REASONS
 from palaver.settings import Settings
@@ -67,6 +68,7 @@ def metric_sources(node: NodeParts) -> dict[str, MetricSource]:
         "gateway": lambda: gateway_metrics(node.gateway),
         "signaling": lambda: signaling_metrics(node.plane),
         "media": lambda: media_metrics(node.media),
+        "connections": lambda: [connection_outcomes(node)],
         "http": lambda: node.side_port.metrics(),  # the side port is created after its sources
         "agents": lambda: agent_metrics(node.agents),
         "node": lambda: [*node_metrics(node.lag, node.drain.is_on), build_info()],
@@ -330,6 +332,19 @@ def media_metrics(media: EmbeddedMediaNode | None) -> list[Metric]:
         "pipe_received_bytes": (numbers.get("pipeBytesReceived", 0), "Bytes received from other media nodes."),
     }
     return [*gauges("media", levels), *counters("media", totals)]
+
+
+def connection_outcomes(node: NodeParts) -> Metric:
+    counts = node.plane.peer_outcomes.counts + (Counter() if node.media is None else node.media.outcomes.counts)
+    # Zeros, because alerts cannot detect the increase of a missing time series.
+    samples: dict[tuple[str, ...], float] = {
+        (outcome, path): counts[outcome, path]
+        for outcome in get_args(Outcome)
+        for path in get_args(Path)
+        if (outcome, path) not in (("connected", "none"), ("abandoned", "p2p"))
+    }
+    help = "Attempts to establish a media connection, with this node's engine or between peers, by outcome and path."
+    return Metric("media_connections", "counter", help, samples, ("outcome", "path"))
 
 
 def node_metrics(lag: LoopLag, draining: bool) -> list[Metric]:

@@ -397,6 +397,11 @@ def declare_consumer(room: Room, subscriber: Participant, consumer: Consumer, me
     return mid
 
 
+def client_address(session: SignalingSession) -> str:
+    """Return the IP address of a session's client, or an empty string while the session has no connection."""
+    return "" if session.sink is None else session.sink.address
+
+
 def check_sdp(sdp: str, max_bytes: int) -> None:
     """Raise ProtocolError too_large or bad_sdp for an invalid SDP.
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from palaver.observe.connection_outcomes import ConnectionOutcomes
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.merge import merge_rooms
 from palaver.rooms.observer import Observer
@@ -216,6 +217,7 @@ class SignalingPlane:
             check_bans=auth.check_bans,
             check_entry=joins.check_entry,
         )
+        self.peer_outcomes = ConnectionOutcomes()
         conversation = ConversationHandler(self.sessions, self.administration, wall, live)
         handlers = (
             auth,
@@ -223,7 +225,7 @@ class SignalingPlane:
             ProducerHandler(publishing),
             ConsumerHandler(self.sessions, self.streams, publishing, live),
             TransportHandler(self.streams, publishing, negotiation, live),
-            MediaControlHandler(self.sessions, self.streams, live),
+            MediaControlHandler(self.sessions, self.streams, live, self.peer_outcomes),
             conversation,
             LeaseHandler(self.sessions, lambda: forwarding is not None and forwarding.is_minority),
             AgentHandler(self.sessions),

@@ -214,6 +214,12 @@ class MediaNode(RoutedSfu, Protocol):
     data_channels: bool
     """Whether the media node supports data channels. If not, it rejects the data section of an offer."""
 
+    def describe_client(self, handle: SfuTransportId, identity: str, address: str) -> None:
+        """Name the client of a transport, for reports of failed connections. A negotiation follows.
+
+        `identity` is that of the token, so that several players with one token count once. `address` is an IP address.
+        """
+
     async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
         """Apply a client's offer, creating the transport if needed. Return the complete answer with all candidates."""
 

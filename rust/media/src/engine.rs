@@ -80,11 +80,6 @@ impl Engine {
     }
 
     #[getter]
-    fn heard(&self) -> (u64, u64) {
-        (self.shards.total(|counters| &counters.udp_packets), self.shards.total(|counters| &counters.tcp_packets))
-    }
-
-    #[getter]
     fn bytes_sent(&self) -> u64 {
         self.shards.total(|counters| &counters.bytes_sent)
     }

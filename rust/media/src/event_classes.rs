@@ -1,6 +1,6 @@
 //! The Python classes of the engine's events, and the conversion of each event to its class. `_engine.pyi` documents them.
 
-use palaver_sfu::{DataMessage, Event, LayerSelectionReason, LayerStatus, PeerId, PipeId, Section, State};
+use palaver_sfu::{DataMessage, Event, LayerSelectionReason, LayerStatus, NetworkPath, PeerId, PipeId, Section, State};
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 
@@ -30,6 +30,7 @@ event_classes! {
     PipeClosed { pipe: PipeId }
     RemoteBackpressure { remote_sender: Vec<u8>, penalty: u64 }
     StateChanged { peer: PeerId, state: &'static str }
+    PathChanged { peer: PeerId, path: &'static str }
     LayersChanged { peer: PeerId, mid: String, spatial: i8, temporal: u8, reason: &'static str }
     QualityChanged { peer: PeerId, loss_percent: u8, rtt_ms: u128 }
     InvalidInput { peer: PeerId, reason: String }
@@ -54,6 +55,7 @@ pub(crate) fn to_python(py: Python<'_>, event: EngineEvent) -> PyResult<Py<PyAny
 fn sfu_event_to_python(py: Python<'_>, shard: usize, event: Event) -> PyResult<Py<PyAny>> {
     match event {
         Event::State(peer, state) => StateChanged { peer, state: state_name(state) }.into_py_any(py),
+        Event::Path(peer, path) => PathChanged { peer, path: path_name(path) }.into_py_any(py),
         Event::Quality(peer, quality) => {
             QualityChanged { peer, loss_percent: quality.loss, rtt_ms: quality.round_trip.as_millis() }.into_py_any(py)
         }
@@ -79,6 +81,14 @@ fn state_name(state: State) -> &'static str {
         State::Connected => "connected",
         State::Failed => "failed",
         State::Closed => "closed",
+    }
+}
+
+fn path_name(path: NetworkPath) -> &'static str {
+    match path {
+        NetworkPath::Udp => "udp",
+        NetworkPath::Tcp => "tcp",
+        NetworkPath::Relay => "relay",
     }
 }
 

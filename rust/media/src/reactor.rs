@@ -43,12 +43,14 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a panic, so that a crash loop does not starve other threads of CPU time.
 const PAUSE_AFTER_PANIC: Duration = Duration::from_millis(100);
 
-/// Counters for metrics and for the node's load. Separate counts for UDP and TCP reveal a firewall that blocks one of the two.
+/// Counters for metrics and for the node's load.
 #[derive(Default)]
 pub(crate) struct ReactorCounters {
     pub(crate) forwarded: AtomicU64,
-    pub(crate) udp_packets: AtomicU64,
-    pub(crate) tcp_packets: AtomicU64,
+    #[cfg(test)]
+    udp_packets: AtomicU64,
+    #[cfg(test)]
+    tcp_packets: AtomicU64,
     /// Number of datagrams that were passed on to another shard.
     pub(crate) redirected: AtomicU64,
     /// Size of all outgoing datagrams in bytes, without the headers of IP, UDP and TCP.
@@ -287,6 +289,7 @@ impl Reactor {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
                 Err(_) => continue, // an ICMP error about an earlier datagram
             }
+            #[cfg(test)]
             self.counters.udp_packets.fetch_add(self.inbox.iter().len() as u64, Relaxed);
             let datagrams = || {
                 self.inbox.iter().map(|ReceivedDatagram { from, to, bytes }| Datagram {
@@ -318,7 +321,12 @@ impl Reactor {
 
     /// Read from the TCP connections, and close the ones that have timed out.
     fn serve_tcp(&mut self, now: Instant) {
-        let mut sink = TcpSink { sfu: &mut self.sfu, wakeups: &mut self.wakeups, counters: &self.counters };
+        let mut sink = TcpSink {
+            sfu: &mut self.sfu,
+            wakeups: &mut self.wakeups,
+            #[cfg(test)]
+            counters: &self.counters,
+        };
         for (shard, connection) in self.connections.receive(&mut sink, self.poll.registry(), now) {
             self.mailer.send(shard, Mail::Connection(Box::new(connection)));
         }
@@ -355,11 +363,13 @@ impl Reactor {
 struct TcpSink<'a> {
     sfu: &'a mut Sfu,
     wakeups: &'a mut WakeupCoalescer,
+    #[cfg(test)]
     counters: &'a ReactorCounters,
 }
 
 impl PacketSink for TcpSink<'_> {
     fn receive(&mut self, datagram: &Datagram<'_>) {
+        #[cfg(test)]
         self.counters.tcp_packets.fetch_add(1, Relaxed);
         self.wakeups.record(Input::of(datagram));
         self.sfu.receive(datagram, Instant::now());

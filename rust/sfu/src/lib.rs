@@ -77,7 +77,7 @@ pub use data::DataMessage;
 pub use downtrack::{LayerPreference, LayerSelectionReason, LayerStatus};
 pub use outbox::{Outbox, TransportTuple};
 pub use overload::{LOAD_SAMPLE_INTERVAL, LoadSample};
-pub use peer::{PeerId, State};
+pub use peer::{NetworkPath, PeerId, State};
 pub use pipe::{PipeTraffic, piped_source};
 pub use pipe_channel::PipeEnd;
 pub use pipe_format::{FIRST_BYTE as PIPE_FIRST_BYTE, PipeId};

@@ -31,7 +31,7 @@ use crate::leaky_bucket::LeakyBucket;
 use crate::packet::Packet;
 use crate::quality::QUALITY_INTERVAL;
 use crate::stream::{OutgoingRtpStream, Ssrcs};
-use crate::stun::{DEFAULT_PRIORITY, is_success_response};
+use crate::stun::{DEFAULT_PRIORITY, is_relayed, is_success_response};
 use crate::working_set::{Prefetcher, WorkingSet};
 
 /// Dummy SSRC for a PLI that is sent only to learn the nominated ICE address pair from the datagram that str0m produces.
@@ -47,6 +47,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(7);
 
 /// Maximum number of unadvertised local addresses that become candidates. The limit is needed because a host may own a whole IPv6 prefix.
 const MAX_TRANSLATED: usize = 8;
+
+/// Maximum number of path changes that are reported for one peer, which could otherwise cause an event with each connectivity check.
+const MAX_REPORTED_PATHS: u8 = 8;
+/// Maximum number of a peer's addresses that are remembered as those of a TURN relay.
+const MAX_RELAYED: usize = 16;
 
 /// Cost of a packet for a peer's rate limit: 20,000 packets a second, or 190 Mbit/s. All peers share a UDP socket, so a peer whose packets
 /// arrive faster than they are processed would delay everybody. Dropping a packet costs only a lookup.
@@ -77,6 +82,17 @@ pub enum State {
     Closed,
 }
 
+/// Way by which the packets of a peer reach the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NetworkPath {
+    /// UDP, directly or through a TURN server that is not part of a node.
+    Udp,
+    /// ICE-TCP.
+    Tcp,
+    /// The TURN server of a node.
+    Relay,
+}
+
 pub(crate) struct Peer {
     pub(crate) rtc: Rtc,
     /// Addresses of the candidates that the node offers to the peer.
@@ -94,6 +110,11 @@ pub(crate) struct Peer {
     /// Media sections of the peer's last offer or answer. Empty after a failure, which may have changed any of them.
     pub(crate) applied: AppliedSections,
     pub(crate) state: Option<State>,
+    /// Path in the latest `Event::Path`.
+    reported_path: Option<NetworkPath>,
+    reported_paths: u8,
+    /// Remote addresses that belong to the TURN server of a node.
+    relayed: Vec<SocketAddr>,
     /// Time of str0m's next timeout for this connection.
     pub(crate) due: Option<Instant>,
     /// Time of this connection's entry in the heap of timers, which is not later than `due`.
@@ -165,6 +186,9 @@ impl Peer {
             pending: None,
             applied: AppliedSections::default(),
             state: None,
+            reported_path: None,
+            reported_paths: 0,
+            relayed: Vec::new(),
             due: None,
             timer: None,
             needs_poll: false,
@@ -336,6 +360,29 @@ impl Peer {
     /// Learn the nominated ICE address pair, which outgoing media needs: make str0m send a dummy PLI, whose datagram has these addresses.
     pub(crate) fn discover_route(&mut self) {
         self.rtc.direct_api().send_pli_feedback(UNUSED_SSRC.into(), UNUSED_SSRC.into());
+    }
+
+    /// Note the first authentic packet from a remote address. Return the path to report, if the peer has had none so far.
+    pub(crate) fn note_source(&mut self, protocol: Protocol, from: SocketAddr, bytes: &[u8]) -> Option<NetworkPath> {
+        if is_relayed(bytes) && self.relayed.len() < MAX_RELAYED {
+            self.relayed.push(from);
+        }
+        if self.reported_path.is_none() { self.note_route(protocol, from) } else { None }
+    }
+
+    /// Note the remote address of the selected candidate pair. Return the path to report, if the path has changed.
+    pub(crate) fn note_route(&mut self, protocol: Protocol, remote: SocketAddr) -> Option<NetworkPath> {
+        let path = match protocol {
+            Protocol::Udp if self.relayed.contains(&remote) => NetworkPath::Relay,
+            Protocol::Udp => NetworkPath::Udp,
+            _ => NetworkPath::Tcp,
+        };
+        if self.reported_path == Some(path) || self.reported_paths == MAX_REPORTED_PATHS {
+            return None;
+        }
+        self.reported_paths += 1;
+        self.reported_path = Some(path);
+        self.reported_path
     }
 
     /// Remember the address of a connectivity check that the peer has sent.

@@ -20,7 +20,7 @@ use crate::downtrack::{LayerPreference, LayerStatus};
 use crate::outbox::{Outbox, TransportTuple};
 use crate::overload::{LoadSample, OverloadController};
 use crate::packet::{AudioLevel, Packet};
-use crate::peer::{CHECK_COST, Peer, PeerId, REPORT_COST, State, guarded};
+use crate::peer::{CHECK_COST, NetworkPath, Peer, PeerId, REPORT_COST, State, guarded};
 use crate::peer_demux::PeerDemux;
 use crate::peers::Peers;
 use crate::pipe::{PipeTraffic, Pipes, piped_source};
@@ -67,6 +67,8 @@ impl Datagram<'_> {
 pub enum Event {
     /// New state of a connection. `Failed` and `Closed` remove the peer.
     State(PeerId, State),
+    /// Path of a peer: first that of its first authentic packet, then that of each selected candidate pair with another path.
+    Path(PeerId, NetworkPath),
     /// Error message about invalid input of a peer. `State::Failed` follows.
     Broken(PeerId, String),
     /// A room and its active speakers, loudest first: the name passed to `add_microphone`, and the audio level in dBov. Repeated while
@@ -533,6 +535,7 @@ impl Sfu {
                 return;
             }
             self.demux.admit(protocol, from, id);
+            self.events.extend(peer.note_source(protocol, from, datagram.bytes).map(|path| Event::Path(id, path)));
         }
         if is_stun(bytes) {
             if peer.egress.route.is_some_and(|route| route.to != from) {
@@ -655,6 +658,7 @@ impl Sfu {
                     if !is_stun(&transmit.contents) {
                         let (from, to) = (transmit.source, transmit.destination);
                         peer.egress.route = Some(TransportTuple { protocol: transmit.proto, from, to });
+                        self.events.extend(peer.note_route(transmit.proto, to).map(|path| Event::Path(id, path)));
                     } else {
                         peer.packet_rate.add(CHECK_COST, now);
                         if peer.is_full_agent {

@@ -15,6 +15,8 @@ const BINDING_SUCCESS: [u8; 2] = [1, 1];
 const USERNAME: [u8; 2] = [0, 6];
 const MESSAGE_INTEGRITY: [u8; 2] = [0, 8];
 const PRIORITY: [u8; 2] = [0, 0x24];
+/// Type of the empty attribute with which a node's TURN server marks the connectivity checks that it relays to an engine.
+const RELAYED: [u8; 2] = [0xc1, 0xa7];
 /// Size of the attribute MESSAGE-INTEGRITY with its type and length, in bytes.
 const INTEGRITY_SIZE: usize = 24;
 /// Priority of a peer-reflexive candidate with the highest local preference (RFC 8445 § 5.1.2.1).
@@ -41,6 +43,10 @@ fn find_attribute(message: &[u8], wanted: [u8; 2]) -> Option<(usize, &[u8])> {
 /// Anybody can send these messages, so they are not parsed or verified further until they name a peer.
 pub(crate) fn local_ufrag(message: &[u8]) -> Option<&[u8]> {
     find_attribute(message, USERNAME)?.1.split(|&byte| byte == b':').next()
+}
+
+pub(crate) fn is_relayed(check: &[u8]) -> bool {
+    find_attribute(check, RELAYED).is_some()
 }
 
 pub(crate) fn is_success_response(message: &[u8]) -> bool {

@@ -45,6 +45,10 @@ class NetworkQualityParams(Params):
     jitter_ms: Millis | None = None
     bitrate_up: Count | None = None
     bitrate_down: Count | None = None
+    connection: Annotated[
+        Literal["connected", "failed"] | None,
+        Meta(description="Outcome of your attempt to connect with `peer` directly, for the node's metrics and health."),
+    ] = None
 
 
 class NetworkQualityResult(Result):

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, Literal
 
+from palaver.observe.connection_outcomes import PEER_REPORT_SECONDS, Attempt, ConnectionOutcomes
 from palaver.observe.logs import remove_secrets
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.media_control import (
@@ -21,12 +22,13 @@ from palaver.protocol.methods.media_control import (
 )
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.rooms.participant import Consumer, Participant, Producer, StatsSubject, mean_opinion_score
+from palaver.rooms.rights import token_identity
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.administration import mute, unmute
 from palaver.signaling.admission import require_publishing
-from palaver.signaling.media import StreamRouter
+from palaver.signaling.media import StreamRouter, client_address
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
 
@@ -59,6 +61,7 @@ class MediaControlHandler:
     sessions: SessionManager
     streams: StreamRouter
     settings: LiveSettings
+    peer_outcomes: ConnectionOutcomes
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
@@ -75,13 +78,25 @@ class MediaControlHandler:
     # --- quality and statistics ---
 
     def report_quality(self, message: Message, params: NetworkQualityParams) -> NetworkQualityResult:
-        """Record the caller's connection quality, or (with `peer`) return that of another participant."""
+        """Record the caller's connection quality, or (with `peer`) return that of another participant.
+
+        `connection` is the outcome of the caller's peer-to-peer connection with that participant.
+        """
         room, participant = message.room_and_participant
         if params.peer is not None and params.peer != participant.peer:
             other = room.participants.get(params.peer)
             if other is None or other.hidden:
                 raise ProtocolError("not_found", "there is no such peer in this room", path="$.peer")
+            if params.connection is not None:
+                address, started_at = client_address(message.session), message.now - PEER_REPORT_SECONDS
+                own, others = token_identity(participant.identity), token_identity(other.identity)
+                attempt = Attempt(room.id, own, address, started_at, "p2p", others)
+                self.peer_outcomes.record_report(
+                    params.connection, attempt, (participant.peer, other.peer), message.now
+                )
             return NetworkQualityResult(other.quality.score, other.quality.trend)
+        if params.connection is not None:
+            raise ProtocolError("invalid_params", "connection needs the id of another participant", path="$.peer")
         losses = [loss for loss in (params.loss_up, params.loss_down) if loss is not None]
         quality = participant.quality
         if losses or params.rtt_ms is not None or params.jitter_ms is not None:

@@ -38,7 +38,14 @@ from palaver.protocol.methods.session import (
 from palaver.rooms.capacity import NodeFullError
 from palaver.rooms.jobs import REGISTRY, Job, find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
-from palaver.rooms.rights import ClaimOverrides, Claims, check_kind_unchanged, combine_grants, is_moderator
+from palaver.rooms.rights import (
+    ClaimOverrides,
+    Claims,
+    check_kind_unchanged,
+    combine_grants,
+    is_moderator,
+    token_identity,
+)
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock, is_node_recorder
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import JoinRequest, SessionManager
@@ -54,7 +61,7 @@ from palaver.signaling.admission import (
 )
 from palaver.signaling.invitations import Invitations
 from palaver.signaling.join_queue import JoinMustWait
-from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, retry_at_media_nodes
+from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, client_address, retry_at_media_nodes
 from palaver.signaling.message import NO_NODES, ClientConnectionState, Message
 from palaver.signaling.ports import (
     ClientForwarder,
@@ -514,6 +521,7 @@ class SessionHandler:
 
         async def attempt(media: MediaNode) -> JoinResult | None:
             handle = SfuTransportId(media.node, request.room, request.peer, offer.transport)
+            media.describe_client(handle, token_identity(request.claims.identity), client_address(message.session))
             try:
                 with ProtocolError.prefix_path("offer"):
                     answer = await self.negotiation.ask(

@@ -26,7 +26,7 @@ from palaver.protocol.methods.transport import (
 from palaver.protocol.types import Candidate, DtlsFingerprint
 from palaver.rooms.participant import MAX_EARLY_CANDIDATES, Participant, WebRtcTransport
 from palaver.rooms.peer_to_peer import PeerConnection
-from palaver.rooms.rights import NO_MEDIA
+from palaver.rooms.rights import NO_MEDIA, token_identity
 from palaver.rooms.room import Room
 from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
@@ -34,6 +34,7 @@ from palaver.signaling.media import (
     MediaNegotiator,
     ProducerManager,
     StreamRouter,
+    client_address,
     declare_media,
     require_media,
     retry_at_media_nodes,
@@ -207,6 +208,8 @@ class TransportHandler:
                 raise ProtocolError("wrong_state", "the session has ended in the meantime")
             media = self.streams.assign_node(room, participant)
             if transport.negotiated_with is not media or transport.state != "connected":
+                handle = room.media.handle(participant, transport.id)
+                media.describe_client(handle, token_identity(participant.identity), client_address(participant.session))
                 declare_media(room, participant, transport.id, media)
             return media
 
