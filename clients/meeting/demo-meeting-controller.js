@@ -71,6 +71,7 @@ export class MeetingController extends CallController {
     setUpRecording(call, records);
     setUpActivityNotices(call);
     call.on("state", dropStaleNotices);
+    call.on("state", () => client.state === "joined" && this.#showState(client.state));
     call.on("problem", ({ error }) => showProblem(call, error));
     setUpInvitations(client);
     const onlyWatches = () => client.you?.grants.canPublish === false || client.you?.role === "observer";
@@ -92,9 +93,10 @@ export class MeetingController extends CallController {
 
   /** @param {string} state */
   #showState(state) {
-    const key = `state.${state}`;
-    if (isTextKey(key)) withText($("state"), key);
-    $("state").dataset.state = state;
+    const shown = state === "joined" && this.call ? mediaState(this.call) : state;
+    const key = `state.${shown}`;
+    if (isTextKey(key) && $("state").dataset.shown !== shown) withText($("state"), key);
+    Object.assign($("state").dataset, { state, shown });
     if (state !== "closed") return;
     removeEventListener("languagechosen", this.#redraw);
     this.#tearDown();
@@ -104,6 +106,15 @@ export class MeetingController extends CallController {
   #tearDown() {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
   }
+}
+
+/** Return the state to show while signaling works. The page must not say "Connected" while nothing can be heard.
+ * @param {Call} call */
+function mediaState(call) {
+  if (call.isBlocked) return "blocked";
+  // A peer that never answers, such as a chat bot, has no media to wait for.
+  const expected = call.connections.filter((pc) => call.kind === "node" || pc.currentRemoteDescription);
+  return expected.length > 0 && expected.every(({ connectionState }) => connectionState !== "connected") ? "connecting" : "joined";
 }
 
 /** @param {Call} call @param {any} error */

@@ -54,6 +54,7 @@ export default {
 
   "state.connecting": "Verbinden …",
   "state.joined": "Verbunden",
+  "state.blocked": "Kein Ton, kein Bild",
   "state.reconnecting": "Neu verbinden …",
   "state.closed": "Beendet",
   "notice.close": "Meldung schließen",
@@ -235,7 +236,7 @@ export default {
   "reason.internal": "Der Server hatte selbst ein Problem. Versuchen Sie es gleich noch einmal.",
   "reason.kicked": "Die Moderation hat Sie aus dem Raum entfernt.",
   "reason.limit": "Sie haben eine Grenze dieses Servers erreicht.",
-  "reason.media_blocked": "Ihr Netzwerk lässt weder Ton noch Bild durch: Sie hören und sehen die anderen nicht, aber der Chat geht. Versuchen Sie ein anderes Netz, etwa das Ihres Telefons.",
+  "reason.media_blocked": "Weder Ton noch Bild kommen an: Sie hören und sehen die anderen nicht, aber der Chat geht. Das kann am Server oder an Ihrem Netzwerk liegen. Versuchen Sie ein anderes Netz, etwa das Ihres Telefons, oder sagen Sie dem Gastgeber Bescheid.",
   "reason.media_unavailable": "Der Server hat gerade keinen Platz für Ton und Bild. Die Seite versucht es von selbst wieder.",
   "reason.node_draining": "Dieser Server startet gleich neu.",
   "reason.not_found": "Diesen Raum gibt es nicht, oder Ihr Teilnahmelink öffnet ihn nicht.",

@@ -59,6 +59,7 @@ export default {
   // The bar above the tiles, and the buttons below them
   "state.connecting": "Connecting…",
   "state.joined": "Connected",
+  "state.blocked": "No sound or video",
   "state.reconnecting": "Reconnecting…",
   "state.closed": "Closed",
   "notice.close": "Dismiss this message",
@@ -250,7 +251,7 @@ export default {
   "reason.internal": "The server had a problem of its own. Try again in a moment.",
   "reason.kicked": "A moderator removed you from the room.",
   "reason.limit": "You have reached a limit of this server.",
-  "reason.media_blocked": "Your network lets neither sound nor pictures through: you cannot hear or see the others, but the chat works. Try another network, such as that of your phone.",
+  "reason.media_blocked": "No sound or video gets through: you cannot hear or see the others, but the chat works. The server or your network may be at fault. Try another network, such as that of your phone, or tell the host.",
   "reason.media_unavailable": "The server has no room for sound and pictures just now. The page tries again by itself.",
   "reason.node_draining": "This server is about to restart.",
   "reason.not_found": "This room does not exist, or your join link does not open it.",

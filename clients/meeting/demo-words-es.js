@@ -54,6 +54,7 @@ export default {
 
   "state.connecting": "Conectando…",
   "state.joined": "Conectado",
+  "state.blocked": "Sin sonido ni imagen",
   "state.reconnecting": "Reconectando…",
   "state.closed": "Terminado",
   "notice.close": "Cerrar este mensaje",
@@ -235,7 +236,7 @@ export default {
   "reason.internal": "El servidor ha tenido un problema. Inténtelo de nuevo en un momento.",
   "reason.kicked": "La moderación le ha expulsado de la sala.",
   "reason.limit": "Ha alcanzado un límite de este servidor.",
-  "reason.media_blocked": "Su red no deja pasar ni sonido ni imagen: no oye ni ve a los demás, pero el chat funciona. Pruebe con otra red, como la de su teléfono.",
+  "reason.media_blocked": "No llegan ni el sonido ni la imagen: no oye ni ve a los demás, pero el chat funciona. La causa puede estar en el servidor o en su red. Pruebe con otra red, como la de su teléfono, o avise al anfitrión.",
   "reason.media_unavailable": "El servidor no tiene ahora capacidad para sonido e imagen. La página lo intenta de nuevo por sí sola.",
   "reason.node_draining": "Este servidor está a punto de reiniciarse.",
   "reason.not_found": "Esta sala no existe, o su enlace de acceso no la abre.",

@@ -54,6 +54,7 @@ export default {
 
   "state.connecting": "Connexion…",
   "state.joined": "Connecté",
+  "state.blocked": "Ni son ni image",
   "state.reconnecting": "Reconnexion…",
   "state.closed": "Terminé",
   "notice.close": "Fermer ce message",
@@ -235,7 +236,7 @@ export default {
   "reason.internal": "Le serveur a eu un problème. Réessayez dans un instant.",
   "reason.kicked": "La modération vous a exclu de la salle.",
   "reason.limit": "Vous avez atteint une limite de ce serveur.",
-  "reason.media_blocked": "Votre réseau ne laisse passer ni le son ni l’image : vous n’entendez et ne voyez pas les autres, mais le chat fonctionne. Essayez un autre réseau, comme celui de votre téléphone.",
+  "reason.media_blocked": "Ni le son ni l’image ne passent : vous n’entendez et ne voyez pas les autres, mais le chat fonctionne. Le serveur ou votre réseau peut être en cause. Essayez un autre réseau, comme celui de votre téléphone, ou prévenez l’hôte.",
   "reason.media_unavailable": "Le serveur n’a pas de place pour le son et l’image en ce moment. La page réessaie d’elle-même.",
   "reason.node_draining": "Ce serveur va redémarrer.",
   "reason.not_found": "Cette salle n’existe pas, ou votre lien de participation ne l’ouvre pas.",

@@ -54,6 +54,7 @@ export default {
 
   "state.connecting": "Conectando…",
   "state.joined": "Conectado",
+  "state.blocked": "Sem som nem imagem",
   "state.reconnecting": "Reconectando…",
   "state.closed": "Encerrado",
   "notice.close": "Fechar esta mensagem",
@@ -235,7 +236,7 @@ export default {
   "reason.internal": "O servidor teve um problema. Tente de novo em um instante.",
   "reason.kicked": "A moderação removeu você da sala.",
   "reason.limit": "Você atingiu um limite deste servidor.",
-  "reason.media_blocked": "A sua rede não deixa passar som nem imagem: você não ouve nem vê os outros, mas o chat funciona. Tente outra rede, como a do seu telefone.",
+  "reason.media_blocked": "Nem o som nem a imagem estão chegando: você não ouve nem vê os outros, mas o chat funciona. A causa pode estar no servidor ou na sua rede. Tente outra rede, como a do seu telefone, ou avise o anfitrião.",
   "reason.media_unavailable": "O servidor está sem capacidade para som e imagem. A página tenta de novo sozinha.",
   "reason.node_draining": "Este servidor está prestes a reiniciar.",
   "reason.not_found": "Esta sala não existe, ou o seu link de acesso não a abre.",

@@ -174,8 +174,9 @@ async def test_a_guest_whose_network_blocks_media_sees_a_notice_and_can_chat(mee
     anna = await meeting.join("anna", scripts=[SILENT])
     ben = await meeting.join("ben", scripts=[SILENT, line.script, hasty])
     await ben.wait_until_connected(2)
-    notice = ben.page.locator(".notice", has_text="Your network lets neither sound nor pictures through")
+    notice = ben.page.locator(".notice", has_text="The server or your network may be at fault")
     await expect(notice).to_be_visible()
+    await expect(ben.page.locator("#state")).to_have_text("No sound or video")
     await ben.click("chat-button")
     await ben.page.type("#line", "Can you read this?")
     await ben.page.press("#line", "Enter")
@@ -183,3 +184,4 @@ async def test_a_guest_whose_network_blocks_media_sees_a_notice_and_can_chat(mee
     line.rate = 1e9
     await ben.wait_for_video("anna")
     await expect(notice).to_have_count(0)
+    await expect(ben.page.locator("#state")).to_have_text("Connected")

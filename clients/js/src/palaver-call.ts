@@ -95,6 +95,9 @@ const IDLE_CHECKS = 2;
 /** Minimum interval of heartbeats triggered by missing RTP, in ms. Static screens and muted participants send no RTP either. */
 const PROBE_INTERVAL_MS = 5000;
 
+/** Time after an SDP answer, or after the loss of the last working connection, within which a connection must succeed, in ms. */
+export const BLOCKED_MS = 12_000;
+
 let isPrepared = false;
 
 /** Warm up the browser's WebRTC stack with a throwaway connection, because the first RTCPeerConnection takes up to half a second. */
@@ -285,12 +288,13 @@ export class Call extends Emitter<CallEvents> {
   readonly state: CallState;
   local = new Map<Source, Local>();
   closed = false;
-  /** Whether no connection to the SFU has succeeded since the problem `media_blocked` was emitted. */
+  /** Whether no connection has worked since the problem `media_blocked` was emitted. */
   isBlocked = false;
   /** Remote tracks that do not fit within the limits. The call receives each of them as soon as there is room. */
   missing: readonly MissingTrack[] = [];
   #cleanups: (() => void)[] = [];
   #meter = new StatsMeter();
+  #blockedTimer: ReturnType<typeof setTimeout> | undefined;
   /** State for detecting that incoming RTP has stopped: newest packet timestamp, checks since then, and time of the last heartbeat probe. */
   #received = { newest: 0, idleChecks: 0, probedAt: 0 };
 
@@ -300,8 +304,12 @@ export class Call extends Emitter<CallEvents> {
     this.listen({
       youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
       producerResumed: ({ id }) => this.#setModeratorMute([id], false),
-      state: ({ state, resumed }) => state === "joined" && resumed && void this.restoreMedia(),
+      state: ({ state, resumed }) => {
+        this.checkBlocked();
+        if (state === "joined" && resumed) void this.restoreMedia();
+      },
     });
+    this.#cleanups.push(() => clearTimeout(this.#blockedTimer));
     const restore = () => this.client.state === "joined" && void this.restoreMedia();
     for (const [network, change] of [[globalThis, "online"], [(globalThis.navigator as any)?.connection, "change"]]) {
       network?.addEventListener?.(change, restore);
@@ -330,6 +338,34 @@ export class Call extends Emitter<CallEvents> {
     if (!this.isSilent || Date.now() - probedAt < PROBE_INTERVAL_MS) return;
     this.#received.probedAt = Date.now();
     this.client.checkSocket();
+  }
+
+  /** Whether the call needs a connection, and none works. */
+  protected get isCutOff(): boolean {
+    return this.connections.length > 0 && this.connections.every(({ connectionState }) => connectionState !== "connected");
+  }
+
+  /** Start or stop the timer of the problem `media_blocked`. Must be called after each negotiation and each change of a connection. */
+  protected checkBlocked(): void {
+    if (this.isBlocked && !this.isCutOff) {
+      this.isBlocked = false;
+      this.state.changed();
+    }
+    // Without a socket the whole network is down, and not only media.
+    if (this.closed || !this.isCutOff || this.client.state !== "joined") {
+      clearTimeout(this.#blockedTimer);
+      this.#blockedTimer = undefined;
+    } else if (this.connections.some((pc) => pc.currentRemoteDescription))
+      this.#blockedTimer ??= setTimeout(() => this.#reportBlocked(), BLOCKED_MS);
+  }
+
+  #reportBlocked(): void {
+    this.#blockedTimer = undefined;
+    if (this.isBlocked || !this.isCutOff) return;
+    this.isBlocked = true;
+    this.state.changed();
+    const target = this.kind === P2P ? "any peer: the node may offer no TURN server" : "the media node: its port may be closed";
+    this.problem(new PalaverError(`nothing gets through to ${target}, or a firewall may be in the way`, "media_blocked"));
   }
 
   /** Restart ICE for each connection that has lost its path. Runs after a session resume and after a network change. */

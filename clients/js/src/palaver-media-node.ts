@@ -16,8 +16,6 @@ import type { CreateConsumerResult } from "./protocol.js";
 /** Number of calls that each client has created. The count makes transport names unique, since the node identifies transports by name. */
 const callCounts = new WeakMap<Palaver, number>();
 
-/** Time after the first SDP answer within which a connection must succeed, in ms. Otherwise the call emits `media_blocked`. */
-const BLOCKED_MS = 12_000;
 /** Time for which new producers are gathered, so that they share one offer, in ms. */
 const GATHER_MS = 50;
 /** Name of each limit by the word with which a refusal of the node counts. */
@@ -119,7 +117,6 @@ export class MediaNodeCall extends Call {
   #consumeTimer: ReturnType<typeof setTimeout> | undefined;
   #publishing: Promise<void> = Promise.resolve();
   readonly #simulcast = new SimulcastState(this.client);
-  #blockedTimer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(client: Palaver) {
     super(client);
@@ -224,7 +221,6 @@ export class MediaNodeCall extends Call {
 
   override close(): void {
     super.close();
-    clearTimeout(this.#blockedTimer);
     this.#reset(false);
   }
 
@@ -251,7 +247,7 @@ export class MediaNodeCall extends Call {
     const { sdp } = await send.offer({ direction: "send" });
     if (epoch !== this.#epoch) return;
     await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
-    this.#startBlockedTimer();
+    this.checkBlocked();
     this.#simulcast.readAnswer(sdp);
     if (epoch !== this.#epoch) return;
     // All tracks are announced at once, so that each other participant needs only one offer for them.
@@ -317,26 +313,13 @@ export class MediaNodeCall extends Call {
         .map(({ pc }) => pc.connectionState);
       const worst = (["failed", "disconnected", "new", "connecting", "connected"] as const).find((state) =>
         states.includes(state));
-      if (worst === "connected") this.#onConnected();
+      if (worst === "connected") [this.#failures, this.#wasConnected] = [0, true];
+      this.checkBlocked();
       this.#emitState(worst);
       if (worst === "failed") this.#restartLater();
       else if (transport.pc.connectionState === "disconnected" && this.client.state === "joined") this.#restartIce(transport);
     };
     return transport;
-  }
-
-  #onConnected(): void {
-    [this.#failures, this.#wasConnected, this.isBlocked] = [0, true, false];
-    clearTimeout(this.#blockedTimer);
-  }
-
-  /** Start the timer that emits the problem `media_blocked` if no connection succeeds within `BLOCKED_MS`. */
-  #startBlockedTimer(): void {
-    this.#blockedTimer ??= setTimeout(() => {
-      if (this.#wasConnected || this.closed) return;
-      this.isBlocked = true;
-      this.problem(new PalaverError("nothing gets through to the media node, over UDP or TCP: a firewall may be in the way", "media_blocked"));
-    }, BLOCKED_MS);
   }
 
   /** Add the data channel for lossy messages to a connection, unless another connection of the call has the channel. */
@@ -579,7 +562,7 @@ export class MediaNodeCall extends Call {
     const { sdp, consumers } = await recv.offer({ direction: "recv" });
     if (epoch !== this.#epoch) return {};
     await recv.accept({ type: "answer", sdp });
-    this.#startBlockedTimer();
+    this.checkBlocked();
     return consumers ?? {};
   }
 

@@ -1,7 +1,7 @@
 /** A full-mesh call with one RTCPeerConnection per participant, including glare resolution and the recovery of failed connections. */
 
 import { preferRedundancy } from "./palaver-audio.js";
-import { Call, assignTrack, P2P, retryMs, Transport, type Source, type Tracks, type ReceiveOptions } from "./palaver-call.js";
+import { BLOCKED_MS, Call, assignTrack, P2P, retryMs, Transport, type Source, type Tracks, type ReceiveOptions } from "./palaver-call.js";
 import { RequestRefused } from "./palaver-errors.js";
 import type { Palaver } from "./palaver.js";
 import type { TransportOffer } from "./protocol.js";
@@ -63,6 +63,9 @@ class PeerConnection extends Transport {
   /** Sequence number (generation) of the last local offer that the node delivered to the peer. Used to resolve glare. */
   deliveredGeneration = 0;
   #fingerprint = "";
+  /** Outcome that was reported to the node last. */
+  #reported: "connected" | "failed" | undefined;
+  #failureTimer: ReturnType<typeof setTimeout> | undefined;
 
   /** Create the connection to `peer`. `isOfferer` is whether this side sends, or has sent, the latest SDP offer. */
   constructor(client: Palaver, peer: string, public isOfferer: boolean) {
@@ -76,7 +79,21 @@ class PeerConnection extends Transport {
   override accept(description: RTCSessionDescriptionInit): Promise<void> {
     this.supportsScreens = /^a=content:main/m.test(description.sdp ?? "");
     this.#fingerprint = fingerprintOf(description.sdp ?? "");
+    this.#failureTimer ??= setTimeout(() => this.report("failed"), BLOCKED_MS);
     return super.accept(description);
+  }
+
+  /** Send the outcome of the attempt to connect to the node, for its metrics and health. A success is final. */
+  report(outcome: "connected" | "failed"): void {
+    if (this.#reported === outcome || this.#reported === "connected") return;
+    this.#reported = outcome;
+    if (outcome === "connected") clearTimeout(this.#failureTimer);
+    this.client.call("networkQuality", { peer: this.address.to ?? "", connection: outcome }).catch(() => {}); // the peer may have left
+  }
+
+  override close(): void {
+    clearTimeout(this.#failureTimer);
+    super.close();
   }
 
   /** Create the answer to the current remote offer and set it as local description. Reject if the connection closes. */
@@ -107,6 +124,12 @@ export class PeerToPeerCall extends Call {
     return [...this.#connections.values()].map(({ pc }) => pc);
   }
 
+  /** A peer that never answers, such as a chat bot, or that has lost its own socket says nothing about this side's network. */
+  protected override get isCutOff(): boolean {
+    const isExpected = ([peer, { isAnswered }]: [string, PeerConnection]) => isAnswered && !this.client.peers.get(peer)?.suspended;
+    return super.isCutOff && [...this.#connections].some(isExpected);
+  }
+
   /** Connect to all other participants, current and future. */
   start(_options?: ReceiveOptions): void {
     this.watchMedia();
@@ -117,8 +140,12 @@ export class PeerToPeerCall extends Call {
       peerLeft: ({ peer }) => {
         this.#disconnect(peer);
         for (const byPeer of [this.#offers, this.#queues, this.#announced]) byPeer.delete(peer);
+        this.checkBlocked();
       },
-      changed: () => [...this.#connections.keys()].forEach((peer) => this.#emitTracks(peer)),
+      changed: () => {
+        for (const peer of [...this.#connections.keys()]) this.#emitTracks(peer);
+        this.checkBlocked();
+      },
       producerClosed: ({ id }) => this.closedByOther(id),
       transportOffer: (offer) => {
         if (offer.transport === P2P) this.#offers.set(offer.from, offer);
@@ -198,6 +225,7 @@ export class PeerToPeerCall extends Call {
       await step(connection).catch((error) => {
         if (error.reason !== "closed") this.problem(error); // closed by another step or by the page
       });
+      this.checkBlocked();
     });
     this.#queues.set(peer, done);
     await done;
@@ -223,7 +251,9 @@ export class PeerToPeerCall extends Call {
     };
     connection.pc.onconnectionstatechange = () => {
       const state = connection.pc.connectionState;
+      this.checkBlocked();
       this.emit("connection", { peer, state });
+      if (state === "connected" || state === "failed") connection.report(state);
       if (state === "connected") connection.failures = 0;
       if (state === "disconnected" && connection.isOfferer && this.client.state === "joined") void this.restoreMedia();
       if (state !== "failed") return;

@@ -932,6 +932,8 @@ export interface NetworkQuality {
   jitterMs?: number | null | undefined;
   bitrateUp?: number | null | undefined;
   bitrateDown?: number | null | undefined;
+  /** Outcome of your attempt to connect with `peer` directly, for the node's metrics and health. */
+  connection?: "connected" | "failed" | null | undefined;
 }
 
 export interface NetworkQualityParams {
@@ -942,6 +944,8 @@ export interface NetworkQualityParams {
   jitterMs?: number | null | undefined;
   bitrateUp?: number | null | undefined;
   bitrateDown?: number | null | undefined;
+  /** Outcome of your attempt to connect with `peer` directly, for the node's metrics and health. */
+  connection?: "connected" | "failed" | null | undefined;
 }
 
 export interface NetworkQualityResult {

@@ -192,6 +192,10 @@ class Bot:
                 self._spawn(self._start_peer_calls(), "bot: calling everybody again")
             elif event.name == "tracksMissing":
                 self._report_missing(event["tracks"])
+            elif event.name == "mediaBlocked":
+                self._report_event(
+                    "problem", message="no media get through: a firewall may be in the way, here or at the node"
+                )
             elif event.name in ("peerJoined", "peerLeft", "reconnecting", "resumed", "rejoined"):
                 self._report_event(event.name, **event.params)
 

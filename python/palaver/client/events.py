@@ -44,6 +44,7 @@ LOCAL = {
     "resumed": "the session continues; the missed events came before this one; {}",
     "rejoined": "the session was lost with its producers and consumers, and the client has joined again; {}",
     "tracksMissing": "the subscribed tracks that do not fit within the node's limits have changed; {tracks}",
+    "mediaBlocked": "signaling works, but no media connection has worked for 12 s; see `media.is_blocked`; {}",
     "eventsDropped": "the reader was too slow; {count}",
 }
 """Events that the client generates itself, with descriptions."""

@@ -13,9 +13,10 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any
 
-from aiortc import MediaStreamTrack
+from aiortc import MediaStreamTrack, RTCPeerConnection
 from msgspec import convert
 
+from palaver.client.blocked_watch import BlockedWatch
 from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, MediaEnded, RequestRefused
 from palaver.client.events import Event
@@ -80,7 +81,10 @@ class MediaController:
         """Lock that applies `youSubscriptions` events in their order."""
         self._closed = False
         self._tasks: set[asyncio.Task[None]] = set()
+        self._blocked_watch = BlockedWatch(client, self._connections)
         self._remove_listeners = [
+            client.on("reconnecting", lambda event: self._blocked_watch.set_online(False)),
+            *(client.on(name, lambda event: self._blocked_watch.set_online(True)) for name in ("resumed", "rejoined")),
             client.on("rejoined", lambda event: self._restart(fresh=True)),
             client.on(
                 "resumed", lambda event: self.spawn(self._restart_unreachable(), "check of media after a resume")
@@ -98,6 +102,18 @@ class MediaController:
     def states(self) -> dict[str, str]:
         """States of the connections by name (send, recv): new, connecting, connected, failed or closed."""
         return {transport.name: transport.state for transport in self._transports}
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether no connection has worked since the event `mediaBlocked`."""
+        return self._blocked_watch.is_blocked
+
+    def check_blocked(self) -> None:
+        """Update `is_blocked` and its timer, after a negotiation or a change of a connection's state."""
+        self._blocked_watch.check()
+
+    def _connections(self) -> list[RTCPeerConnection]:
+        return [*(transport.pc for transport in self._transports), *(call.pc for call in self.calls.open.values())]
 
     @property
     def missing(self) -> dict[str, MissingReason]:
@@ -411,6 +427,7 @@ class MediaController:
         self._place_soon()
 
     def _on_connection_state(self, state: str) -> None:
+        self.check_blocked()
         if state == "connected":
             self._failures = 0
         if state in ("failed", "closed"):  # "closed" by the other side
@@ -521,7 +538,9 @@ class MediaController:
         if self.client.room.has_data_channels and self._data_transport is None and needs_offer:
             self._data_transport = transport
             self.client.open_data_channel(transport.pc)
-        return await transport.negotiate(consumer)
+        is_open = await transport.negotiate(consumer)
+        self.check_blocked()
+        return is_open
 
     async def _create_at_node(self, method: str, entity: Publication | Subscription, **params: Any) -> dict[str, Any]:
         entity.is_at_node = True
@@ -585,6 +604,7 @@ class MediaController:
             publication.drop()
         self.publications.clear()
         await asyncio.gather(self.calls.close(), *(transport.close() for transport in transports))
+        self.check_blocked()  # ends the timer
         self.local_tracks.close()
         if tasks:
             await asyncio.wait(tasks)

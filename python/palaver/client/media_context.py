@@ -47,6 +47,8 @@ class MediaContext(Protocol):
 
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> None: ...
 
+    def check_blocked(self) -> None: ...
+
 
 class LocalTracks:
     """Fan-out from each local track to its RTP senders ("outlets"). `on_end` is called with a track that ends or fails."""

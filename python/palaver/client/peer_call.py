@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from aiortc import MediaStreamTrack, RTCPeerConnection, RTCRtpTransceiver
 from msgspec import Struct
 
-from palaver.client.errors import MediaEnded
+from palaver.client.blocked_watch import BLOCKED_SECONDS
+from palaver.client.errors import ClientError, MediaEnded
 from palaver.client.media_context import MediaContext
 from palaver.client.subscription import BACKLOG
 from palaver.client.transport import is_alive, new_connection
@@ -76,6 +78,9 @@ class PeerCall:
         self._candidate_sections = frozenset({0})
         self._early_candidates: list[_Candidate] = []
         self._state_changed = asyncio.Event()
+        self._reported = ""
+        """Outcome that the node has been told last: "connected", "failed" or an empty string."""
+        self._failure_timer: asyncio.TimerHandle | None = None
         self._open_connection()
 
     @property
@@ -116,6 +121,10 @@ class PeerCall:
         await self._on_close(self)
 
     # --- for PeerCalls, which holds the lock ---
+
+    @property
+    def pc(self) -> RTCPeerConnection:
+        return self._pc
 
     async def is_alive(self) -> bool:
         """Return False if the call is open but its connection fails an ICE connectivity check."""
@@ -186,6 +195,9 @@ class PeerCall:
     async def end(self) -> None:
         if not self.ended.is_set():
             self.ended.set()
+            if self._failure_timer is not None:
+                self._failure_timer.cancel()
+            self._media.check_blocked()
             self._stop_tracks()
             await close_connection(self._pc)
             self._state_changed.set()
@@ -202,6 +214,9 @@ class PeerCall:
         def on_state() -> None:
             if pc is self._pc and not self.ended.is_set():
                 self._state_changed.set()
+                self._media.check_blocked()
+                if self.state in ("connected", "failed"):
+                    self._report(self.state)
                 self.on_state(self.state)
                 if pc.connectionState == "closed":
                     self._media.spawn(self._on_peer_closed(pc), f"end of the call with {self.peer}")
@@ -220,6 +235,17 @@ class PeerCall:
 
         pc.on("connectionstatechange", on_state)
         pc.on("track", on_track)
+
+    def _report(self, outcome: str) -> None:
+        """Send the outcome of the attempt to connect to the node, for its metrics and health. A success is final."""
+
+        async def send() -> None:
+            with suppress(ClientError):  # the peer has left, or the node is busy
+                await self._media.client.call("networkQuality", peer=self.peer, connection=outcome)
+
+        if self._reported not in (outcome, "connected"):
+            self._reported = outcome
+            self._media.spawn(send(), f"report of the call with {self.peer}")
 
     def _may_send(self, source: str) -> bool:
         room = self._media.client.room
@@ -249,6 +275,9 @@ class PeerCall:
 
     async def _store_negotiation(self, negotiated: NegotiatedSections, remote: Description) -> None:
         self._negotiated, self._peer_identity = negotiated, remote.identity
+        if self._failure_timer is None and not self.ended.is_set():
+            self._failure_timer = asyncio.get_running_loop().call_later(BLOCKED_SECONDS, self._report, "failed")
+        self._media.check_blocked()
         await self.trickle([])
 
     def _active_transceivers(self) -> list[RTCRtpTransceiver]:

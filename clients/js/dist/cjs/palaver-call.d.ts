@@ -83,6 +83,8 @@ export declare const P2P = "p2p";
 export declare const assignedTrack: (sender: RTCRtpSender) => MediaStreamTrack | null;
 /** Replace the track of a sender, and record the new track for `assignedTrack`. */
 export declare function assignTrack(sender: RTCRtpSender, track: MediaStreamTrack | null): Promise<void>;
+/** Time after an SDP answer, or after the loss of the last working connection, within which a connection must succeed, in ms. */
+export declare const BLOCKED_MS = 12000;
 /** Warm up the browser's WebRTC stack with a throwaway connection, because the first RTCPeerConnection takes up to half a second. */
 export declare function prepareConnections(): void;
 /** Return the delay before a failed connection is replaced, in ms: 1 s, 2 s, 4 s … 15 s. */
@@ -141,7 +143,7 @@ export declare class Call extends Emitter<CallEvents> {
     readonly state: CallState;
     local: Map<Source, Local>;
     closed: boolean;
-    /** Whether no connection to the SFU has succeeded since the problem `media_blocked` was emitted. */
+    /** Whether no connection has worked since the problem `media_blocked` was emitted. */
     isBlocked: boolean;
     /** Remote tracks that do not fit within the limits. The call receives each of them as soon as there is room. */
     missing: readonly MissingTrack[];
@@ -150,6 +152,10 @@ export declare class Call extends Emitter<CallEvents> {
     protected watchMedia(): void;
     /** Whether incoming RTP has stopped after flowing earlier. */
     protected get isSilent(): boolean;
+    /** Whether the call needs a connection, and none works. */
+    protected get isCutOff(): boolean;
+    /** Start or stop the timer of the problem `media_blocked`. Must be called after each negotiation and each change of a connection. */
+    protected checkBlocked(): void;
     /** Restart ICE for each connection that has lost its path. Runs after a session resume and after a network change. */
     restoreMedia(): Promise<void>;
     get connections(): RTCPeerConnection[];

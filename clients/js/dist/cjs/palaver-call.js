@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Call = exports.Transport = exports.retryMs = exports.assignedTrack = exports.P2P = exports.newId = void 0;
+exports.Call = exports.Transport = exports.retryMs = exports.BLOCKED_MS = exports.assignedTrack = exports.P2P = exports.newId = void 0;
 exports.assignTrack = assignTrack;
 exports.prepareConnections = prepareConnections;
 const palaver_audio_js_1 = require("./palaver-audio.js");
@@ -24,6 +24,7 @@ const SILENT_MS = 200;
 const MEDIA_CHECK_MS = 200;
 const IDLE_CHECKS = 2;
 const PROBE_INTERVAL_MS = 5000;
+exports.BLOCKED_MS = 12_000;
 let isPrepared = false;
 function prepareConnections() {
     if (isPrepared || !globalThis.RTCPeerConnection)
@@ -192,6 +193,7 @@ class Call extends palaver_emitter_js_1.Emitter {
     missing = [];
     #cleanups = [];
     #meter = new palaver_stats_js_1.StatsMeter();
+    #blockedTimer;
     #received = { newest: 0, idleChecks: 0, probedAt: 0 };
     constructor(client) {
         super();
@@ -200,8 +202,13 @@ class Call extends palaver_emitter_js_1.Emitter {
         this.listen({
             youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
             producerResumed: ({ id }) => this.#setModeratorMute([id], false),
-            state: ({ state, resumed }) => state === "joined" && resumed && void this.restoreMedia(),
+            state: ({ state, resumed }) => {
+                this.checkBlocked();
+                if (state === "joined" && resumed)
+                    void this.restoreMedia();
+            },
         });
+        this.#cleanups.push(() => clearTimeout(this.#blockedTimer));
         const restore = () => this.client.state === "joined" && void this.restoreMedia();
         for (const [network, change] of [[globalThis, "online"], [globalThis.navigator?.connection, "change"]]) {
             network?.addEventListener?.(change, restore);
@@ -225,6 +232,30 @@ class Call extends palaver_emitter_js_1.Emitter {
             return;
         this.#received.probedAt = Date.now();
         this.client.checkSocket();
+    }
+    get isCutOff() {
+        return this.connections.length > 0 && this.connections.every(({ connectionState }) => connectionState !== "connected");
+    }
+    checkBlocked() {
+        if (this.isBlocked && !this.isCutOff) {
+            this.isBlocked = false;
+            this.state.changed();
+        }
+        if (this.closed || !this.isCutOff || this.client.state !== "joined") {
+            clearTimeout(this.#blockedTimer);
+            this.#blockedTimer = undefined;
+        }
+        else if (this.connections.some((pc) => pc.currentRemoteDescription))
+            this.#blockedTimer ??= setTimeout(() => this.#reportBlocked(), exports.BLOCKED_MS);
+    }
+    #reportBlocked() {
+        this.#blockedTimer = undefined;
+        if (this.isBlocked || !this.isCutOff)
+            return;
+        this.isBlocked = true;
+        this.state.changed();
+        const target = this.kind === exports.P2P ? "any peer: the node may offer no TURN server" : "the media node: its port may be closed";
+        this.problem(new palaver_errors_js_1.PalaverError(`nothing gets through to ${target}, or a firewall may be in the way`, "media_blocked"));
     }
     async restoreMedia() { }
     get connections() {

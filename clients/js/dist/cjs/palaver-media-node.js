@@ -8,7 +8,6 @@ const palaver_simulcast_js_1 = require("./palaver-simulcast.js");
 const palaver_subscriptions_js_1 = require("./palaver-subscriptions.js");
 const palaver_viewer_js_1 = require("./palaver-viewer.js");
 const callCounts = new WeakMap();
-const BLOCKED_MS = 12_000;
 const GATHER_MS = 50;
 const LIMITS_BY_UNIT = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
 const SHARPNESS = { screen: 1.5 };
@@ -66,7 +65,6 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     #consumeTimer;
     #publishing = Promise.resolve();
     #simulcast = new palaver_simulcast_js_1.SimulcastState(this.client);
-    #blockedTimer;
     constructor(client) {
         super(client);
         const earlier = callCounts.get(client) ?? 0;
@@ -160,7 +158,6 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     }
     close() {
         super.close();
-        clearTimeout(this.#blockedTimer);
         this.#reset(false);
     }
     async restoreMedia() {
@@ -189,7 +186,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         if (epoch !== this.#epoch)
             return;
         await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
-        this.#startBlockedTimer();
+        this.checkBlocked();
         this.#simulcast.readAnswer(sdp);
         if (epoch !== this.#epoch)
             return;
@@ -249,7 +246,8 @@ class MediaNodeCall extends palaver_call_js_1.Call {
                 .map(({ pc }) => pc.connectionState);
             const worst = ["failed", "disconnected", "new", "connecting", "connected"].find((state) => states.includes(state));
             if (worst === "connected")
-                this.#onConnected();
+                [this.#failures, this.#wasConnected] = [0, true];
+            this.checkBlocked();
             this.#emitState(worst);
             if (worst === "failed")
                 this.#restartLater();
@@ -257,18 +255,6 @@ class MediaNodeCall extends palaver_call_js_1.Call {
                 this.#restartIce(transport);
         };
         return transport;
-    }
-    #onConnected() {
-        [this.#failures, this.#wasConnected, this.isBlocked] = [0, true, false];
-        clearTimeout(this.#blockedTimer);
-    }
-    #startBlockedTimer() {
-        this.#blockedTimer ??= setTimeout(() => {
-            if (this.#wasConnected || this.closed)
-                return;
-            this.isBlocked = true;
-            this.problem(new palaver_errors_js_1.PalaverError("nothing gets through to the media node, over UDP or TCP: a firewall may be in the way", "media_blocked"));
-        }, BLOCKED_MS);
     }
     #carryLossy(transport) {
         if (!this.#lossyCarrier)
@@ -510,7 +496,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         if (epoch !== this.#epoch)
             return {};
         await recv.accept({ type: "answer", sdp });
-        this.#startBlockedTimer();
+        this.checkBlocked();
         return consumers ?? {};
     }
     #onRefused(producer, error) {

@@ -5,6 +5,8 @@ export declare class PeerToPeerCall extends Call {
     #private;
     readonly kind = "p2p";
     get connections(): RTCPeerConnection[];
+    /** A peer that never answers, such as a chat bot, or that has lost its own socket says nothing about this side's network. */
+    protected get isCutOff(): boolean;
     /** Connect to all other participants, current and future. */
     start(_options?: ReceiveOptions): void;
     /** Send tracks in addition to those already published. Never rejects: failures are emitted as `problem`. */

@@ -39,6 +39,8 @@ class PeerConnection extends palaver_call_js_1.Transport {
     supportsScreens = false;
     deliveredGeneration = 0;
     #fingerprint = "";
+    #reported;
+    #failureTimer;
     constructor(client, peer, isOfferer) {
         super(client, palaver_call_js_1.P2P, peer, (section) => section === SCREEN_AUDIO);
         this.isOfferer = isOfferer;
@@ -49,7 +51,20 @@ class PeerConnection extends palaver_call_js_1.Transport {
     accept(description) {
         this.supportsScreens = /^a=content:main/m.test(description.sdp ?? "");
         this.#fingerprint = fingerprintOf(description.sdp ?? "");
+        this.#failureTimer ??= setTimeout(() => this.report("failed"), palaver_call_js_1.BLOCKED_MS);
         return super.accept(description);
+    }
+    report(outcome) {
+        if (this.#reported === outcome || this.#reported === "connected")
+            return;
+        this.#reported = outcome;
+        if (outcome === "connected")
+            clearTimeout(this.#failureTimer);
+        this.client.call("networkQuality", { peer: this.address.to ?? "", connection: outcome }).catch(() => { });
+    }
+    close() {
+        clearTimeout(this.#failureTimer);
+        super.close();
     }
     answer() {
         return this.whileOpen(this.pc.createAnswer().then((answer) => this.setLocalDescription(answer)));
@@ -68,6 +83,10 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     get connections() {
         return [...this.#connections.values()].map(({ pc }) => pc);
     }
+    get isCutOff() {
+        const isExpected = ([peer, { isAnswered }]) => isAnswered && !this.client.peers.get(peer)?.suspended;
+        return super.isCutOff && [...this.#connections].some(isExpected);
+    }
     start(_options) {
         this.watchMedia();
         this.listen({
@@ -77,8 +96,13 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
                 this.#disconnect(peer);
                 for (const byPeer of [this.#offers, this.#queues, this.#announced])
                     byPeer.delete(peer);
+                this.checkBlocked();
             },
-            changed: () => [...this.#connections.keys()].forEach((peer) => this.#emitTracks(peer)),
+            changed: () => {
+                for (const peer of [...this.#connections.keys()])
+                    this.#emitTracks(peer);
+                this.checkBlocked();
+            },
             producerClosed: ({ id }) => this.closedByOther(id),
             transportOffer: (offer) => {
                 if (offer.transport === palaver_call_js_1.P2P)
@@ -166,6 +190,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
                 if (error.reason !== "closed")
                     this.problem(error);
             });
+            this.checkBlocked();
         });
         this.#queues.set(peer, done);
         await done;
@@ -189,7 +214,10 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         };
         connection.pc.onconnectionstatechange = () => {
             const state = connection.pc.connectionState;
+            this.checkBlocked();
             this.emit("connection", { peer, state });
+            if (state === "connected" || state === "failed")
+                connection.report(state);
             if (state === "connected")
                 connection.failures = 0;
             if (state === "disconnected" && connection.isOfferer && this.client.state === "joined")

@@ -827,6 +827,8 @@ export interface NetworkQuality {
     jitterMs?: number | null | undefined;
     bitrateUp?: number | null | undefined;
     bitrateDown?: number | null | undefined;
+    /** Outcome of your attempt to connect with `peer` directly, for the node's metrics and health. */
+    connection?: "connected" | "failed" | null | undefined;
 }
 export interface NetworkQualityParams {
     peer?: string | null | undefined;
@@ -836,6 +838,8 @@ export interface NetworkQualityParams {
     jitterMs?: number | null | undefined;
     bitrateUp?: number | null | undefined;
     bitrateDown?: number | null | undefined;
+    /** Outcome of your attempt to connect with `peer` directly, for the node's metrics and health. */
+    connection?: "connected" | "failed" | null | undefined;
 }
 export interface NetworkQualityResult {
     /** From 0 (unusable) to 5 (excellent); null before a report. */

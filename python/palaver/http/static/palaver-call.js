@@ -31,6 +31,8 @@ const MEDIA_CHECK_MS = 200;
 const IDLE_CHECKS = 2;
 /** Minimum interval of heartbeats triggered by missing RTP, in ms. Static screens and muted participants send no RTP either. */
 const PROBE_INTERVAL_MS = 5000;
+/** Time after an SDP answer, or after the loss of the last working connection, within which a connection must succeed, in ms. */
+export const BLOCKED_MS = 12_000;
 let isPrepared = false;
 /** Warm up the browser's WebRTC stack with a throwaway connection, because the first RTCPeerConnection takes up to half a second. */
 export function prepareConnections() {
@@ -224,12 +226,13 @@ export class Call extends Emitter {
     state;
     local = new Map();
     closed = false;
-    /** Whether no connection to the SFU has succeeded since the problem `media_blocked` was emitted. */
+    /** Whether no connection has worked since the problem `media_blocked` was emitted. */
     isBlocked = false;
     /** Remote tracks that do not fit within the limits. The call receives each of them as soon as there is room. */
     missing = [];
     #cleanups = [];
     #meter = new StatsMeter();
+    #blockedTimer;
     /** State for detecting that incoming RTP has stopped: newest packet timestamp, checks since then, and time of the last heartbeat probe. */
     #received = { newest: 0, idleChecks: 0, probedAt: 0 };
     constructor(client) {
@@ -239,8 +242,13 @@ export class Call extends Emitter {
         this.listen({
             youMuted: ({ producers }) => this.#setModeratorMute(producers, true),
             producerResumed: ({ id }) => this.#setModeratorMute([id], false),
-            state: ({ state, resumed }) => state === "joined" && resumed && void this.restoreMedia(),
+            state: ({ state, resumed }) => {
+                this.checkBlocked();
+                if (state === "joined" && resumed)
+                    void this.restoreMedia();
+            },
         });
+        this.#cleanups.push(() => clearTimeout(this.#blockedTimer));
         const restore = () => this.client.state === "joined" && void this.restoreMedia();
         for (const [network, change] of [[globalThis, "online"], [globalThis.navigator?.connection, "change"]]) {
             network?.addEventListener?.(change, restore);
@@ -267,6 +275,33 @@ export class Call extends Emitter {
             return;
         this.#received.probedAt = Date.now();
         this.client.checkSocket();
+    }
+    /** Whether the call needs a connection, and none works. */
+    get isCutOff() {
+        return this.connections.length > 0 && this.connections.every(({ connectionState }) => connectionState !== "connected");
+    }
+    /** Start or stop the timer of the problem `media_blocked`. Must be called after each negotiation and each change of a connection. */
+    checkBlocked() {
+        if (this.isBlocked && !this.isCutOff) {
+            this.isBlocked = false;
+            this.state.changed();
+        }
+        // Without a socket the whole network is down, and not only media.
+        if (this.closed || !this.isCutOff || this.client.state !== "joined") {
+            clearTimeout(this.#blockedTimer);
+            this.#blockedTimer = undefined;
+        }
+        else if (this.connections.some((pc) => pc.currentRemoteDescription))
+            this.#blockedTimer ??= setTimeout(() => this.#reportBlocked(), BLOCKED_MS);
+    }
+    #reportBlocked() {
+        this.#blockedTimer = undefined;
+        if (this.isBlocked || !this.isCutOff)
+            return;
+        this.isBlocked = true;
+        this.state.changed();
+        const target = this.kind === P2P ? "any peer: the node may offer no TURN server" : "the media node: its port may be closed";
+        this.problem(new PalaverError(`nothing gets through to ${target}, or a firewall may be in the way`, "media_blocked"));
     }
     /** Restart ICE for each connection that has lost its path. Runs after a session resume and after a network change. */
     async restoreMedia() { }

@@ -130,7 +130,7 @@ const WORDS = {
     audience: "Audience: {count}",
     banned: "You may not come into this room.",
     invitation_over: "This invitation lets nobody in any more.",
-    media_blocked: "Your network lets neither sound nor pictures through. Try another one, such as that of your phone.",
+    media_blocked: "No sound or video gets through. The server or your network may be at fault: try another network, or tell the host.",
     kicked: "A moderator removed you from the call.",
     replaced: "You joined again in another window.",
     room_closed: "The call is over.",

@@ -7,8 +7,6 @@ import { DEFAULT_LIMITS, fitsInOffer, MAX_PER_KIND, nextStep, spareSections, Sub
 import { unwatchSize, watchSize } from "./palaver-viewer.js";
 /** Number of calls that each client has created. The count makes transport names unique, since the node identifies transports by name. */
 const callCounts = new WeakMap();
-/** Time after the first SDP answer within which a connection must succeed, in ms. Otherwise the call emits `media_blocked`. */
-const BLOCKED_MS = 12_000;
 /** Time for which new producers are gathered, so that they share one offer, in ms. */
 const GATHER_MS = 50;
 /** Name of each limit by the word with which a refusal of the node counts. */
@@ -86,7 +84,6 @@ export class MediaNodeCall extends Call {
     #consumeTimer;
     #publishing = Promise.resolve();
     #simulcast = new SimulcastState(this.client);
-    #blockedTimer;
     constructor(client) {
         super(client);
         const earlier = callCounts.get(client) ?? 0;
@@ -185,7 +182,6 @@ export class MediaNodeCall extends Call {
     }
     close() {
         super.close();
-        clearTimeout(this.#blockedTimer);
         this.#reset(false);
     }
     async restoreMedia() {
@@ -215,7 +211,7 @@ export class MediaNodeCall extends Call {
         if (epoch !== this.#epoch)
             return;
         await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
-        this.#startBlockedTimer();
+        this.checkBlocked();
         this.#simulcast.readAnswer(sdp);
         if (epoch !== this.#epoch)
             return;
@@ -285,7 +281,8 @@ export class MediaNodeCall extends Call {
                 .map(({ pc }) => pc.connectionState);
             const worst = ["failed", "disconnected", "new", "connecting", "connected"].find((state) => states.includes(state));
             if (worst === "connected")
-                this.#onConnected();
+                [this.#failures, this.#wasConnected] = [0, true];
+            this.checkBlocked();
             this.#emitState(worst);
             if (worst === "failed")
                 this.#restartLater();
@@ -293,19 +290,6 @@ export class MediaNodeCall extends Call {
                 this.#restartIce(transport);
         };
         return transport;
-    }
-    #onConnected() {
-        [this.#failures, this.#wasConnected, this.isBlocked] = [0, true, false];
-        clearTimeout(this.#blockedTimer);
-    }
-    /** Start the timer that emits the problem `media_blocked` if no connection succeeds within `BLOCKED_MS`. */
-    #startBlockedTimer() {
-        this.#blockedTimer ??= setTimeout(() => {
-            if (this.#wasConnected || this.closed)
-                return;
-            this.isBlocked = true;
-            this.problem(new PalaverError("nothing gets through to the media node, over UDP or TCP: a firewall may be in the way", "media_blocked"));
-        }, BLOCKED_MS);
     }
     /** Add the data channel for lossy messages to a connection, unless another connection of the call has the channel. */
     #carryLossy(transport) {
@@ -572,7 +556,7 @@ export class MediaNodeCall extends Call {
         if (epoch !== this.#epoch)
             return {};
         await recv.accept({ type: "answer", sdp });
-        this.#startBlockedTimer();
+        this.checkBlocked();
         return consumers ?? {};
     }
     /** Record a refused subscription. Emit `problem` unless the producer no longer exists, in which case `producerClosed` follows. */
