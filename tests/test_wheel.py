@@ -26,6 +26,7 @@ from harness.command import clean_environ
 from harness.media import LOOPBACK, Sink
 from harness.media_room import wait_for_producer
 from harness.process import NodeProcess, serving_process
+from harness.service import ONE_SERVER_UNIT
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture
@@ -107,8 +108,7 @@ async def test_a_node_runs_from_the_wheel_alone(python: Path, tmp_path: Path) ->
 
 
 def test_the_wheel_installs_the_systemd_unit_for_one_server(python: Path) -> None:
-    unit = "share/palaver/palaver@.service"
-    assert (python.parents[1] / unit).read_text() == (ROOT / "deploy/wheel/data" / unit).read_text()
+    assert (python.parents[1] / "share/palaver/palaver@.service").read_text() == ONE_SERVER_UNIT.read_text()
 
 
 def run_installed(python: Path, *arguments: str, **variables: str) -> str:
