@@ -3,7 +3,8 @@
 #     mkdir secrets && openssl rand -base64 32 > secrets/auth.keys.prod
 #     SITE=call.example.org docker compose up --detach        # in this directory; podman-compose works, too
 #
-# Clients connect to wss://SITE/v1. The default of SITE is localhost, with a certificate that Caddy signs itself.
+# Clients connect to wss://SITE/v1. The default of SITE is localhost, with a certificate that Caddy signs itself. A firewall must allow
+# UDP on ports 3478 to 3480, for STUN and TURN.
 #
 # With ADDRESS=203.0.113.7, an address of this machine that clients reach, the nodes also forward audio and video. A firewall must allow
 # UDP and TCP on ports 7883 to 7885.
@@ -40,20 +41,20 @@ services:
     <<: *node
     hostname: node-1
     volumes: ["node-1:/var/lib/palaver"]
-    environment: {<<: *environment, PALAVER_MEDIA__PORT: "7883"}
-    ports: ["7883:7883", "7883:7883/udp"]
+    environment: {<<: *environment, PALAVER_MEDIA__PORT: "7883", PALAVER_TURN__PORT: "3478"}
+    ports: ["7883:7883", "7883:7883/udp", "3478:3478/udp"]
   node-2:
     <<: *node
     hostname: node-2
     volumes: ["node-2:/var/lib/palaver"]
-    environment: {<<: *environment, PALAVER_MEDIA__PORT: "7884"}
-    ports: ["7884:7884", "7884:7884/udp"]
+    environment: {<<: *environment, PALAVER_MEDIA__PORT: "7884", PALAVER_TURN__PORT: "3479"}
+    ports: ["7884:7884", "7884:7884/udp", "3479:3479/udp"]
   node-3:
     <<: *node
     hostname: node-3
     volumes: ["node-3:/var/lib/palaver"]
-    environment: {<<: *environment, PALAVER_MEDIA__PORT: "7885"}
-    ports: ["7885:7885", "7885:7885/udp"]
+    environment: {<<: *environment, PALAVER_MEDIA__PORT: "7885", PALAVER_TURN__PORT: "3480"}
+    ports: ["7885:7885", "7885:7885/udp", "3480:3480/udp"]
 
   # Invites the three nodes to one cluster at the first start. The invitations do not expire, so later starts do nothing.
   invitations:

@@ -85,7 +85,7 @@ async def prepared_site(ffmpeg: Path, tmp_path: Path) -> AsyncIterator[Site]:
         for host in (COMPUTER, APPLICATION, *NODES.values()):
             network.add(host)
         public = {name: network.add_secondary_address(host, is_public=True) for name, host in NODES.items()}
-        network.allow_only(COMPUTER, *public.values(), tcp=(443, 7883), udp=(7883,))
+        network.allow_only(COMPUTER, *public.values(), tcp=(443, 7883), udp=(3478, 7883))
         authority = trustme.CA()
         records = "".join(f"{address} call.example.org\n" for address in public.values())
         files = {path: f"#!/bin/sh\n{script}\n" for path, script in SUBSTITUTES.items()} | {

@@ -178,7 +178,7 @@ def test_helm_chart_exposes_media_on_a_host_port_and_advertises_the_host_address
         open_ports = {
             (each["hostPort"], each.get("protocol", "TCP")) for each in container["ports"] if "hostPort" in each
         }
-        assert open_ports == {(settings.media.port, "UDP"), (settings.media.port, "TCP")}
+        assert open_ports == {(settings.media.port, "UDP"), (settings.media.port, "TCP"), (settings.turn.port, "UDP")}
         rules = made["NetworkPolicy", "calls"]["spec"]["ingress"]
         assert {"ports": [{"port": "media", "protocol": "UDP"}, {"port": "media-tcp"}]} in rules
 
@@ -279,6 +279,31 @@ def test_helm_chart_can_expose_media_on_a_node_port_instead_of_a_host_port() -> 
     }
     names = {each["name"]: each["containerPort"] for each in container["ports"]}
     assert {names[each["targetPort"]] for each in service["ports"]} == {31_883}
+
+
+@needs_go
+@pytest.mark.parametrize(
+    ("values", "service_type", "port", "host"),
+    [
+        ({"media": {"enabled": True, "nodePort": 31_883}}, "NodePort", 31_884, ""),
+        ({"turn": {"host": "turn.example.org"}}, "LoadBalancer", 3478, "turn.example.org"),
+    ],
+)
+def test_helm_chart_publishes_the_turn_port_that_clients_are_told(values, service_type, port, host) -> None:
+    made = render(HOST | values)
+    settings, _ = read(environ=environ_of(container_of(made)))
+    assert (settings.turn.enabled, settings.turn.port, settings.turn.advertise) == (True, port, host)
+    service = made["Service", "calls-turn"]["spec"]
+    (published,) = service["ports"]
+    assert (service["type"], published.get("nodePort", published["port"])) == (service_type, port)
+    assert {"name": published["targetPort"], "containerPort": port, "protocol": "UDP"} in container_of(made)["ports"]
+    assert {"ports": [{"port": "turn", "protocol": "UDP"}]} in made["NetworkPolicy", "calls"]["spec"]["ingress"]
+
+
+@pytest.mark.skipif(GO is None, reason="go is not installed (Debian: golang)")
+def test_helm_install_notes_warn_if_peer_to_peer_calls_have_no_stun_server() -> None:
+    assert "need a STUN server" in installation_notes(HOST)
+    assert "need a STUN server" not in installation_notes(HOST | {"turn": {"host": "turn.example.org"}})
 
 
 @pytest.mark.skipif(GO is None, reason="go is not installed (Debian: golang)")

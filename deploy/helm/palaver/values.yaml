@@ -94,6 +94,16 @@ media:
   # Kubernetes. Nodes announce this address after the one from stunServer.
   advertise: ""
 
+# Built-in STUN and TURN server, which peer-to-peer calls between two networks need. It uses UDP only, and needs either media.enabled or
+# turn.host.
+turn:
+  # Whether nodes run the server. With media.enabled, each node uses UDP port 3478 of its machine, or the node port after media.nodePort.
+  enabled: true
+  # Host name or IP address of a UDP load balancer at port 3478, which the chart then creates instead of ports of the machines.
+  host: ""
+  # Annotations for that load balancer.
+  annotations: {}
+
 # Autoscaling by the number of sessions. Requires an adapter for Prometheus that provides the metric palaver_signaling_sessions.
 autoscaling:
   # Whether autoscaling replaces the fixed number of nodes (replicas).

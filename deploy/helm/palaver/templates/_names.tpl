@@ -25,6 +25,18 @@ labels:
 {{- end }}
 
 {{/*
+The port for STUN and TURN, or nothing if clients would have no address for it. `helm upgrade --reuse-values` passes no values that an
+earlier chart lacked.
+*/}}
+{{- define "palaver.turnPort" -}}
+{{- with .Values.turn }}
+{{- if and .enabled (or .host $.Values.media.enabled) }}
+{{- if and $.Values.media.nodePort (not .host) }}{{ add1 $.Values.media.nodePort }}{{ else }}3478{{ end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
 A client-side patch, such as that of Helm 3, merges ports by their number alone, and so loses either UDP or TCP (Kubernetes issue
 39188). The name of the container therefore changes with its media ports, which makes a patch replace the whole container.
 */}}

@@ -24,6 +24,13 @@
   valueFrom: {fieldRef: {fieldPath: status.hostIP}}
   {{- end }}
 {{- end }}
+{{- with include "palaver.turnPort" . }}
+- {name: PALAVER_TURN__ENABLED, value: "true"}
+- {name: PALAVER_TURN__PORT, value: {{ quote . }}}
+{{- with $.Values.turn.host }}
+- {name: PALAVER_TURN__ADVERTISE, value: {{ quote . }}}
+{{- end }}
+{{- end }}
 - {name: PALAVER_CLUSTER__ENABLED, value: "true"}
 - {name: PALAVER_CLUSTER__INVITATION, value: "file:/var/lib/palaver/invitation"}
 - {name: PALAVER_CLUSTER__SEEDS, value: "{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc:7882{{ range .Values.seeds }},{{ . }}{{ end }}"}

@@ -16,6 +16,10 @@ spec:
     # Open to all, because both clients and other nodes send media here.
     - ports: [{port: media, protocol: UDP}, {port: media-tcp}]
     {{- end }}
+    {{- if include "palaver.turnPort" . }}
+    # Open to all, because both clients and the TURN servers of other nodes send here.
+    - ports: [{port: turn, protocol: UDP}]
+    {{- end }}
     - ports: [{port: http}]
       from: {{ toJson (concat (.Values.networkPolicy.operators | default (list (dict "podSelector" dict))) .Values.networkPolicy.prometheus) }}
     - ports: [{port: gossip, protocol: UDP}, {port: links}]

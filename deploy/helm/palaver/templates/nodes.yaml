@@ -104,6 +104,9 @@ spec:
             - {name: media, containerPort: {{ include "palaver.mediaPort" . }}{{ $hostPort }}, protocol: UDP}
             - {name: media-tcp, containerPort: {{ include "palaver.mediaPort" . }}{{ $hostPort }}}
             {{- end }}
+            {{- with include "palaver.turnPort" . }}
+            - {name: turn, containerPort: {{ . }}{{ if not (or $.Values.turn.host $.Values.media.nodePort) }}, hostPort: {{ . }}{{ end }}, protocol: UDP}
+            {{- end }}
           startupProbe: {httpGet: {path: /livez, port: http, scheme: {{ include "palaver.scheme" . }}}, periodSeconds: 1, failureThreshold: 60}
           livenessProbe: {httpGet: {path: /livez, port: http, scheme: {{ include "palaver.scheme" . }}}, timeoutSeconds: 5}
           # A frozen node still accepts TCP connections, so it must leave the service before LiveKit's SDKs give up, after 5 s.

@@ -60,3 +60,21 @@ spec:
     - {name: media, port: 7883, nodePort: {{ .Values.media.nodePort }}, protocol: UDP, targetPort: media}
     - {name: media-tcp, port: 7883, nodePort: {{ .Values.media.nodePort }}, targetPort: media-tcp}
 {{- end }}
+{{- $turnPort := include "palaver.turnPort" . }}
+{{- if and $turnPort (or .Values.turn.host .Values.media.nodePort) }}
+---
+# Service for STUN and TURN. STUN must see the addresses of clients, so packets stay on the machine at which they arrive.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-turn
+  {{- include "palaver.metadata" . | nindent 2 }}
+  annotations: {{ toJson .Values.turn.annotations }}
+spec:
+  type: {{ if .Values.turn.host }}LoadBalancer{{ else }}NodePort{{ end }}
+  externalTrafficPolicy: Local
+  selector:
+    {{- include "palaver.selector" . | nindent 4 }}
+  ports:
+    - {name: turn, port: 3478{{ if not .Values.turn.host }}, nodePort: {{ $turnPort }}{{ end }}, protocol: UDP, targetPort: turn}
+{{- end }}
