@@ -20,6 +20,7 @@ from palaver.client.blocked_watch import BlockedWatch
 from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, MediaEnded, RequestRefused
 from palaver.client.events import Event
+from palaver.client.ice_servers import Route, is_built_in
 from palaver.client.media_context import LocalTracks, SignalingClient
 from palaver.client.peer_calls import PeerCalls
 from palaver.client.placement import MAX_TRACKS_PER_CONNECTION as MAX_TRACKS_PER_CONNECTION
@@ -33,6 +34,8 @@ RETRY_SECONDS = (1.0, 2.0, 4.0, 8.0, 15.0)
 """Backoff before a failed peer connection is replaced, in seconds, indexed by the number of earlier failures."""
 GATHER_SECONDS = 0.05
 """Time after a new producer for which subscriptions wait for others to share their offer, in seconds."""
+DIRECT_SECONDS = 4.0
+"""Time that ICE has to reach the media node directly before the built-in TURN server is used, in seconds."""
 KEEP_ENDED_SECONDS = 0.5
 """Time for which a track stays published after its end, in seconds, so that receivers get its last frames."""
 DEFAULT_SOURCES = {"audio": "microphone", "video": "camera"}
@@ -77,6 +80,7 @@ class MediaController:
         self._restart_count = 0
         """Number of times that all connections were replaced. A task that sees it change across an `await` is obsolete."""
         self._failures = 0
+        self._route: Route = "direct"
         self._assignments = asyncio.Lock()
         """Lock that applies `youSubscriptions` events in their order."""
         self._closed = False
@@ -171,7 +175,9 @@ class MediaController:
 
     async def _produce(self, publication: Publication) -> None:
         restarts = self._restart_count
-        transport = self._send = self._send or NodeTransport(self.client, "send", "send", self._on_connection_state)
+        transport = self._send = self._send or NodeTransport(
+            self.client, "send", "send", self._on_connection_state, route=self._route
+        )
         if transport.has_ended:  # the restart will publish the track
             return
         outlet = self._assign_outlet(publication, transport)
@@ -432,6 +438,18 @@ class MediaController:
             self._failures = 0
         if state in ("failed", "closed"):  # "closed" by the other side
             self._restart_soon()
+        may_fall_back = state == "connecting" and self._route == "direct" and self.client.uses_ice_servers
+        if may_fall_back and any(map(is_built_in, self.client.room.ice_servers)):
+            self.spawn(self._fall_back_to_turn(self._restart_count), "fallback to TURN")
+
+    async def _fall_back_to_turn(self, restarts: int) -> None:
+        """Replace all connections by ones with a TURN allocation if the media node cannot be reached directly."""
+        await asyncio.sleep(DIRECT_SECONDS)
+        if restarts == self._restart_count and any(
+            each.pc.iceConnectionState == "checking" for each in self._transports
+        ):
+            self._route = "relayed"
+            self._restart(fresh=False)
 
     async def _restart_unreachable(self) -> None:
         """Replace all connections if one fails its connectivity check after a resume, as after a change of networks."""
@@ -485,7 +503,9 @@ class MediaController:
 
     def _replace_send_transport(self, old: NodeTransport, outlets: dict[SenderTrack, str | None]) -> None:
         """Create a send transport with the same name and order of media sections as `old`, so that producers keep their mids."""
-        self._send = NodeTransport(self.client, old.name, "send", self._on_connection_state, old.generation)
+        self._send = NodeTransport(
+            self.client, old.name, "send", self._on_connection_state, old.generation, route=self._route
+        )
         sections = [(outlet.kind, owner) for outlet, owner in outlets.items()]
         if (position := old.data_section) is not None and position < len(sections):
             sections.insert(position, ("audio", None))  # placeholder; the new data section comes last
@@ -530,7 +550,7 @@ class MediaController:
     def _new_receiver(self, index: int) -> NodeTransport:
         """Create a receiving connection with the name of the previous one, which would otherwise count towards the limit."""
         name = f"recv+{index}" if index else "recv"
-        return NodeTransport(self.client, name, "recv", self._on_connection_state, self._generation)
+        return NodeTransport(self.client, name, "recv", self._on_connection_state, self._generation, route=self._route)
 
     async def _negotiate(self, transport: NodeTransport, consumer: str | None = None) -> bool:
         """Run `NodeTransport.negotiate`, and return False if the transport has ended. Add a data channel if none exists."""

@@ -206,7 +206,7 @@ class PeerCall:
     # --- internals ---
 
     def _open_connection(self) -> None:
-        self._pc = pc = new_connection(self._media.client)
+        self._pc = pc = new_connection(self._media.client, "peer")
         self._peer_identity: tuple[str, ...] = ()
         self._negotiated = NegotiatedSections()
         self._incoming: dict[MediaStreamTrack, FanOut] = {}

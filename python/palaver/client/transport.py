@@ -12,10 +12,10 @@ from urllib.parse import urlsplit
 from aiortc import InvalidStateError, RTCPeerConnection, RTCRtpTransceiver
 
 from palaver.client.errors import ClientError, MediaEnded, RequestRefused
+from palaver.client.ice_servers import Route, choose_ice_servers
 from palaver.client.media_context import SignalingClient
 from palaver.rtc import (
     FanOut,
-    IceServer,
     MediaTimeline,
     SenderTrack,
     addresses_with_loopback,
@@ -30,12 +30,12 @@ CHECK_SECONDS = 0.75
 """Minimum timeout of an ICE connectivity check, in seconds. Allows for one STUN retransmission, which is sent after 0.5 s."""
 
 
-def new_connection(client: SignalingClient) -> RTCPeerConnection:
+def new_connection(client: SignalingClient, route: Route = "direct") -> RTCPeerConnection:
     """Create a peer connection with the room's ICE servers and the client's addresses.
 
     By default, all addresses of the host are used, and loopback if the node's URL is a loopback address.
     """
-    servers = [IceServer(s["urls"], s.get("username"), s.get("credential")) for s in client.room.ice_servers]
+    servers = choose_ice_servers(client.room.ice_servers, route)
     addresses = client.addresses or (addresses_with_loopback() if _is_loopback_url(client.url) else ())
     return peer_connection(servers if client.uses_ice_servers else (), addresses, decode=client.decode)
 
@@ -63,13 +63,15 @@ class NodeTransport:
         direction: Literal["send", "recv"],
         on_state: Callable[[str], None],
         generation: int = 0,
+        *,
+        route: Route = "direct",
     ) -> None:
         """Create a peer connection that is not negotiated yet.
 
         `generation` is the sequence number of the last SDP offer of an earlier connection with the same `name`.
         """
         self.name = name
-        self.pc = new_connection(client)
+        self.pc = new_connection(client, route)
         self.mids_by_consumer: dict[str, str] = {}
         """Mid of the media section that carries each consumer, by consumer id, as in the node's last SDP answer."""
         self._fanouts: dict[str, FanOut] = {}
