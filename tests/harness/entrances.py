@@ -175,6 +175,16 @@ JSON_API_CALLER = Client(
 )
 CLIENTS = (PARTICIPANT, LIVEKIT, VALIDATION, WHIP, WHEP, WORKER, API_CALLER, JSON_API_CALLER)
 
+TURN_GREETING = struct.pack("!HH4s12sHH4s", 0x0003, 8, b"\x21\x12\xa4\x42", bytes(range(12)), 0x0019, 4, b"\x11\0\0\0")
+"""First message of a TURN client: an Allocate request without credentials. This client sends no HTTP, so its row is apart."""
+
+
+def turn_url(url: str) -> str:
+    """Return the URL of the TURN server at the port of a gateway's URL."""
+    address = urlsplit(url)
+    return f"{'turns' if address.scheme == 'wss' else 'turn'}:{address.netloc}?transport=tcp"
+
+
 WITHOUT_TOKEN = (
     *(
         (method, f"{path}/{ROOM}/-unknown")

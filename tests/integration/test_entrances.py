@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 import gzip
 import json
 import logging
@@ -31,6 +32,7 @@ from harness.entrances import (
     PARTICIPANT,
     PING,
     ROOM,
+    TURN_GREETING,
     UPGRADE,
     VALIDATION,
     WITHOUT_TOKEN,
@@ -42,10 +44,12 @@ from harness.entrances import (
     http_request,
     is_admitted,
     raw_connection,
+    turn_url,
 )
 from harness.node import RunningNode, running_node
 from harness.settings import SECRET
 from harness.tls import certificate
+from harness.turn_allocation import TURN, allocated, can_allocate
 from harness.waiting import wait_until
 from harness.whip import FRAGMENT
 from palaver.doors.entrance import SocketEntrance
@@ -421,3 +425,41 @@ async def test_node_frees_the_abandoned_connections_and_sessions_of_every_client
         await wait_until(lambda: not (table.sockets or table.half_open or table.followers[0].sockets))
         await wait_until(lambda: not table.followers[0].half_open)
         await wait_until(lambda: not node.node._parts.doors._server._guard._tasks)
+
+
+# --- TURN ---
+
+
+@pytest.mark.parametrize("ruling", ["ban", "revocation"])
+async def test_turn_client_needs_the_credentials_of_a_participant_until_a_ban_or_revocation(ruling: str) -> None:
+    async with node_with(turn=TURN) as node, raw_connection(node.url, PARTICIPANT.request(PARTICIPANT.token())) as own:
+        await own.read_response()
+        own.writer.write(frame(PARTICIPANT.greeting, PARTICIPANT.opcode))
+        (server,) = json.loads(await own.receive())["result"]["iceServers"]
+        url, plane = turn_url(node.url), node.node.plane
+        assert not await can_allocate(server | {"credential": "guessed"}, url)
+        async with allocated(server, url) as allocation:
+            if ruling == "ban":
+                plane.administration.ban("mallory", "", None, "", OPERATOR)
+            else:
+                kick = KickUser(identity="mallory", revoke_before=time.time())
+                plane.administration.kick(plane.sessions.rooms[ROOM], kick, OPERATOR)
+            await wait_until(lambda: allocation.is_closed)
+        assert not await can_allocate(server, url)
+
+
+async def test_turn_client_that_does_not_authenticate_is_disconnected() -> None:
+    async with node_with(turn=TURN, gateway={"handshake_seconds": 0.5}) as node, raw_connection(node.url) as connection:
+        for byte in TURN_GREETING:
+            connection.writer.write(bytes([byte]))
+            await asyncio.sleep(0)
+        assert await connection.reader.readexactly(2) == b"\x01\x13", "Allocate is refused"
+        with contextlib.suppress(ConnectionError):
+            async with asyncio.timeout(END_SECONDS):
+                await connection.reader.read()
+
+
+async def test_turn_client_at_a_node_without_a_turn_server_causes_advice() -> None:
+    async with node_with() as node, raw_connection(node.url, TURN_GREETING):
+        (warning,) = await wait_until(node.node.gateway.table.refusal_log.recent_warnings)
+        assert "set turn.enabled" in warning

@@ -33,6 +33,7 @@ async def numbers(tmp_path: Path) -> str:
         "events": {"nats": f"nats://{UNUSED_ADDRESS}"},
         "tracing": {"endpoint": f"http://{UNUSED_ADDRESS}/v1/traces"},
         "cluster": {"enabled": True},
+        "turn": {"enabled": True, "port": 0},
     }
     async with running_node(state_dir=str(tmp_path), **parts) as node:
         return (await node.ask("/metrics")).text

@@ -34,7 +34,7 @@ class NodeSetupReport(Result):
     remarks: Annotated[list[str], Meta(description="Warnings about settings that are probably mistakes.")]
     not_ready: Annotated[str | None, Meta(description="Why the node is not ready for clients; null if it is.")]
     refused: Annotated[list[str], Meta(description="Causes of recently refused handshakes, with solutions.")]
-    ice_servers: Annotated[list[IceServer], Meta(description="ICE servers as clients receive them.")]
+    ice_servers: Annotated[list[IceServer], Meta(description="External ICE servers as clients receive them.")]
     away: Annotated[dict[str, str], Meta(description="Settings with an unavailable server, and why.")] = {}
     attention: Annotated[
         list[HealthIssueView] | None,
@@ -45,6 +45,9 @@ class NodeSetupReport(Result):
     ] = {}
     discovered_addresses: Annotated[
         list[str], Meta(description="Public IP addresses that media.stun_server has reported last.")
+    ] = []
+    turn_servers: Annotated[
+        list[IceServer], Meta(description="The built-in TURN server, with credentials for no room. Empty without one.")
     ] = []
 
 

@@ -6,16 +6,21 @@ The checks send the same requests as clients: a binding (RFC 8489), and an alloc
 from __future__ import annotations
 
 import asyncio
+import ssl
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.daemon_thread import resolve_host
-from palaver.doctor.finding import Finding
+from palaver.doctor.finding import Finding, warning
+from palaver.doctor.system_processes import locker_of
+from palaver.net.listening import explain_datagram_error, open_datagram_sockets
 from palaver.net.stun import StunServer, parse_server, request_binding
+from palaver.node.state_lock import LOCK_FILE
 from palaver.protocol.types import IceServer
+from palaver.settings import Settings
 from palaver.signaling.media import ice_servers
 from palaver.tasks import run_in_daemon_thread
 
@@ -40,11 +45,47 @@ async def check(target: CheckTarget) -> list[Finding]:
         for server in servers
         for url in server.urls
     ]
-    return [finding for finding in await asyncio.gather(*checks) if finding is not None]
+    checks += [
+        _check_server(parse_server(url), server.username, server.credential, target.timeout, "", is_built_in=True)
+        for server in (() if target.running is None else target.running.report.turn_servers)
+        for url in server.urls
+    ]
+    findings = [finding for finding in await asyncio.gather(*checks) if finding is not None]
+    return [*findings, *_check_port(target), *check_proxy(target.settings)]
+
+
+def _check_port(target: CheckTarget) -> Iterator[Finding]:
+    """Try to bind turn.port, unless a node runs."""
+    settings = target.settings
+    if settings.turn.enabled and target.running is None and locker_of(target.state_dir / LOCK_FILE) is None:
+        try:
+            for udp in open_datagram_sockets(settings.media.addresses, settings.turn.port):
+                udp.close()
+        except OSError as error:
+            yield Finding(explain_datagram_error(settings.turn.port, error))
+
+
+def check_proxy(settings: Settings) -> Iterator[Finding]:
+    """Report a proxy in front of the gateway, unless another TURN server has TLS."""
+    gateway = settings.gateway
+    has_proxy = gateway.trusted_proxies or (gateway.url.startswith("wss://") and not settings.has_gateway_tls)
+    has_other = any(url.lower().startswith("turns:") for url in settings.media.turn_servers)
+    if settings.turn.enabled and has_proxy and not has_other:
+        yield warning(
+            "the TURN server is offered only over UDP, because an HTTP proxy cannot pass turns:, so clients that only have "
+            "TCP port 443 get no media: serve TLS at the gateway without such a proxy, or add a turns: server to "
+            "media.turn_servers"
+        )
 
 
 async def _check_server(
-    server: StunServer, username: str | None, credential: str | None, seconds: float, fixed_user: str
+    server: StunServer,
+    username: str | None,
+    credential: str | None,
+    seconds: float,
+    fixed_user: str,
+    *,
+    is_built_in: bool = False,
 ) -> Finding | None:
     from aioice.stun import TransactionError, TransactionFailed
 
@@ -57,14 +98,34 @@ async def _check_server(
             if not server.is_tcp:
                 with suppress(TimeoutError):  # the server may support only TURN
                     await run_in_daemon_thread(request_binding, address, REFUSAL_SECONDS)
-            await _allocate(server, address, username, credential)
+            await _allocate(server, address, username, credential, verifies=not is_built_in)
     except TransactionFailed as error:
         code, reason = error.response.attributes.get("ERROR-CODE", (0, "no reason"))
+        if is_built_in:
+            return Finding(built_in_refusal_message(server.url, code, reason))
         return Finding(refusal_message(server.url, code, reason, is_fixed_user=username == fixed_user))
     except (OSError, TransactionError) as error:  # includes TimeoutError
         reason = getattr(error, "strerror", None) or str(error) or "nothing comes back"
-        return Finding(no_answer_message(server, reason))
+        return Finding((built_in_no_answer_message if is_built_in else no_answer_message)(server, reason))
     return None
+
+
+def built_in_no_answer_message(server: StunServer, reason: str) -> str:
+    cure = (
+        "a load balancer in front of the gateway must pass TCP unchanged, and an HTTP proxy belongs into gateway.trusted_proxies"
+        if server.is_tcp
+        else f"allow UDP port {server.port} in the firewall and publish it from a container, or set turn.advertise"
+    )
+    return f"the built-in TURN server does not answer at {server.url} ({reason}), so calls that need it fail: {cure}"
+
+
+def built_in_refusal_message(url: str, code: int, reason: str) -> str:
+    cure = (
+        "another TURN server answers there, so correct turn.advertise or gateway.url"
+        if code in REFUSAL_CODES
+        else "see the node's log and the metric palaver_turn_refusals_total"
+    )
+    return f"{url} refuses the credentials of the built-in TURN server ({f'{code} {reason}'.rstrip()}): {cure}"
 
 
 def no_answer_message(server: StunServer, reason: str) -> str:
@@ -90,14 +151,21 @@ def refusal_message(url: str, code: int, reason: str, *, is_fixed_user: bool = F
     return f"{url} does not allocate a relay for clients ({answer}): check the log and the limits of that server"
 
 
-async def _allocate(server: StunServer, address: tuple[str, int], username: str | None, credential: str | None) -> None:
+async def _allocate(
+    server: StunServer, address: tuple[str, int], username: str | None, credential: str | None, *, verifies: bool
+) -> None:
+    """Allocate and release a relayed address. Another check judges the gateway's certificate, and so `verifies` can be off."""
     from aioice.turn import create_turn_endpoint
+
+    tls = ssl.create_default_context() if server.is_tls else None
+    if tls is not None and not verifies:
+        tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
 
     # Certificate verification needs the host name.
     at = (server.host, server.port) if server.is_tls else address
     transport_name = "tcp" if server.is_tcp else "udp"
     transport, protocol = await create_turn_endpoint(
-        _TurnAllocationProtocol, at, username, credential, ssl=server.is_tls or None, transport=transport_name
+        _TurnAllocationProtocol, at, username, credential, ssl=tls, transport=transport_name
     )
     transport.close()
     await protocol.ended.wait()

@@ -50,6 +50,10 @@ DRAIN_NOTICE_SECONDS = 60.0
 RefusalReporter = Callable[[str, str, str], None]
 """Callback (address, reason, message) for each refused client whose problem an operator or developer can fix."""
 
+TurnEntrance = Callable[[asyncio.Transport, str, bytes, bool], None]
+"""Function (transport, peer address, received bytes, whether the peer is a proxy) that takes over the connection of a TURN
+client. Raises OSError."""
+
 
 class TimerEntry(Protocol):
     wheel_slot: int
@@ -171,6 +175,7 @@ class ConnectionTable:
         self.half_open: set[TimerEntry] = set()
         self.door: HttpRequestHandler | None = None
         self.pages: PageSource | None = None
+        self.turn: TurnEntrance | None = None
         self.followers: list[ConnectionTable] = []
         """Other tables that get the same settings at a reload."""
         self.closing = False

@@ -16,6 +16,9 @@ from palaver.gateway.refusal import HttpRefusal, quote_untrusted
 from palaver.native import upgrade_request
 from palaver.protocol.close_codes import RESET_SUBPROTOCOL
 
+STUN_COOKIE: Final = b"\x21\x12\xa4\x42"
+STUN_PREFIX_BYTES: Final = 8
+"""Number of bytes of a STUN message up to the end of its cookie."""
 MAX_HEAD_BYTES = 16 * 1024
 """Maximum size of request line and headers, in bytes. Most servers allow 8 KiB; here the headers can also contain a token
 (`bearer.<jwt>`), beside cookies and the headers of proxies."""
@@ -104,6 +107,11 @@ def _bad_request(reason: str, advice: str = "") -> HttpRefusal:
 def cannot_be_http(head: bytes | bytearray) -> bool:
     """Return whether the first byte rules out an HTTP request, as in a TLS handshake. Such a client gets no HTTP response."""
     return not head[:1].isalpha()
+
+
+def may_be_stun(head: bytes | bytearray) -> bool:
+    """Return whether the first bytes agree with a STUN request, as far as they have arrived (RFC 8489 § 5)."""
+    return head[:1] == b"\0" and STUN_COOKIE.startswith(head[4:STUN_PREFIX_BYTES])
 
 
 def is_websocket_request(head: bytes) -> bool:

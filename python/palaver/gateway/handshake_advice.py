@@ -37,6 +37,9 @@ LONG_TOKEN: Final = (
     "the message contains the token and has more than %d bytes (gateway.max_message_bytes_before_auth); raise the "
     "setting if your issuer creates large tokens, for example with many roles"
 )
+TURN_DISABLED: Final = (
+    "a client speaks STUN or TURN at the gateway's port, but this node has no TURN server: set turn.enabled"
+)
 SLOW_REQUEST: Final = "a request was not complete within gateway.handshake_seconds"
 
 _PROXY_SIGNATURE: Final = b"\r\n\r\n\0\r\nQUIT\n"

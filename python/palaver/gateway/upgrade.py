@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import socket
 import ssl
 from collections.abc import Callable
@@ -20,12 +21,14 @@ from palaver.gateway.handshake import (
     CONNECTION_ALLOWED,
     MAX_HEAD_BYTES,
     MAX_HINT_BYTES,
+    STUN_PREFIX_BYTES,
     AcceptedUpgrade,
     HealthProbe,
     answer_request,
     cannot_be_http,
     client_address,
     head_too_large,
+    may_be_stun,
     room_hint,
 )
 from palaver.gateway.page_transfer import PIECE_BYTES, PageTransfer, encode_head, limit_buffers, parse_page_request
@@ -208,7 +211,10 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         searched = max(0, len(self._head) - 3)
         self._head += self._table.scratch[:nbytes]
         if cannot_be_http(self._head):
-            self._abort_refused("no HTTP", handshake_advice.advice_for_first_bytes(self._head))
+            if not may_be_stun(self._head):
+                self._abort_refused("no HTTP", handshake_advice.advice_for_first_bytes(self._head))
+            elif len(self._head) >= STUN_PREFIX_BYTES:
+                self._hand_to_turn()
             return
         end = self._head.find(b"\r\n\r\n", searched)
         if end > MAX_HEAD_BYTES or (end < 0 and len(self._head) > MAX_HEAD_BYTES):
@@ -219,6 +225,19 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             else:
                 self._open_transport().pause_reading()
                 self._table.defer_head(end, partial(self._answer_deferred, end))
+
+    def _hand_to_turn(self) -> None:
+        """Pass the connection to the TURN server, which counts it as half-open until an Allocate request has authenticated."""
+        if self._table.turn is None:
+            self._abort_refused("TURN", handshake_advice.TURN_DISABLED)
+            return
+        self._is_answered = True
+        self.clean_up()
+        try:
+            self._table.turn(self._open_transport(), self._peer, bytes(self._head), self._policy.is_proxy(self._peer))
+        except OSError as error:
+            is_exhausted = error.errno in (errno.EMFILE, errno.ENFILE)
+            self._abort_refused("descriptors", handshake_advice.NO_FILE_DESCRIPTORS if is_exhausted else "")
 
     def _answer_deferred(self, end: int) -> None:
         transport = self._open_transport()

@@ -156,6 +156,11 @@ class EmbeddedMediaNode(ABC):
         """Replace the advertised IP addresses, and return those that need a restart. Does nothing without a fixed port."""
         return ()
 
+    @property
+    def all_addresses(self) -> tuple[str, ...]:
+        """Announced and then bound addresses of the media port, as `host:port`. Empty for an engine without a fixed port."""
+        return self._own_addresses
+
     # negotiation
 
     def describe_client(self, handle: SfuTransportId, identity: str, address: str) -> None:

@@ -9,6 +9,7 @@ import asyncio
 import errno
 import os
 import socket
+from collections.abc import Sequence
 from typing import Any, Final
 
 BACKLOG: Final = 128
@@ -22,6 +23,8 @@ LOW_PORT_ADVICE: Final = (
     "(systemd: install the drop-in deploy/systemd/low-ports.conf)"
 )
 """Advice for a port below 1024. The shipped service runs in a user namespace, so the capability alone does not help."""
+
+ANY_IPV4: Final = "0.0.0.0"  # noqa: S104 - the media and TURN ports are public
 
 Address = tuple[Any, ...]
 
@@ -53,6 +56,39 @@ def open_listener(family: int, address: Address, *, backlog: int = BACKLOG, shar
 def is_dual_stack(family: int, address: Address) -> bool:
     """Return whether a socket at this address accepts both IPv6 and IPv4."""
     return family == socket.AF_INET6 and address[0] == "::" and socket.has_dualstack_ipv6()
+
+
+def open_datagram_sockets(hosts: Sequence[str], port: int) -> list[socket.socket]:
+    """Bind UDP sockets at one port of these IP addresses, by default of all. Port 0 picks a free one. Raises OSError."""
+    if not hosts or "::" in hosts:
+        hosts = ["::" if socket.has_dualstack_ipv6() else ANY_IPV4]
+    elif ANY_IPV4 in hosts:
+        hosts = [ANY_IPV4, *(host for host in hosts if ":" in host)]
+    opened: list[socket.socket] = []
+    try:
+        for host in dict.fromkeys(hosts):
+            udp = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM)
+            opened.append(udp)
+            if host == "::":
+                udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+            udp.bind((host, port))
+            port = udp.getsockname()[1]
+    except BaseException:
+        for udp in opened:
+            udp.close()
+        raise
+    return opened
+
+
+def explain_datagram_error(port: int, error: OSError) -> str:
+    """Return an error message with advice for a turn.port that cannot be bound."""
+    where = f"cannot open UDP port {port} for STUN and TURN"
+    if error.errno == errno.EADDRINUSE:
+        holders = "a proxy with HTTP/3" if port == 443 else "coturn or another node"
+        return f"{where}: the port is taken; stop the program that has it, such as {holders}, or set another turn.port"
+    if error.errno in (errno.EACCES, errno.EPERM):
+        return f"{where}: not permitted; choose a turn.port above 1023, or {LOW_PORT_ADVICE}"
+    return f"{where}: {error.strerror or error}; media.addresses must be addresses of this machine"
 
 
 def explain_bind_error(group: str, host: str, port: int, error: OSError, holder: str = "") -> str:

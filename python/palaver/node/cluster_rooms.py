@@ -102,7 +102,7 @@ class RoomRouterDriver:
             write=gateway.table.flush,
             answer=handler,
             hand_off=None if self._worker_handoff is None else self._worker_handoff.hand_over,
-            is_sibling=lambda member: self._worker_handoff is not None and self._worker_handoff.is_sibling(member),
+            is_sibling=self.is_sibling,
             is_running=self.links.is_running,
             client_url=client_url(self._settings, gateway.address[1], cluster.advertised),
             name=cluster.name,
@@ -130,6 +130,10 @@ class RoomRouterDriver:
     def router(self) -> RoomRouter:
         assert self.forwarding.router is not None, "the router exists only after `start`"
         return self.forwarding.router
+
+    def is_sibling(self, member: NodeIncarnation) -> bool:
+        """Return whether a member is another worker of the same supervisor."""
+        return self._worker_handoff is not None and self._worker_handoff.is_sibling(member)
 
     def statuses(self) -> dict[str, NodeStatus]:
         """Return the latest statuses of this node and of the linked members, by node id. Empty before `start`."""

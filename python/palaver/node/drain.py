@@ -28,6 +28,8 @@ class NodeDrain:
     ) -> None:
         self.is_on = False
         """Whether the node refuses new clients because of a drain. Remains true after the drain until `undrain`."""
+        self.end_allocations: Callable[[], None] = lambda: None
+        """Function that ends the allocations of this node's TURN server."""
         self._settings = settings
         self._sessions = sessions
         self._gateway = gateway
@@ -83,6 +85,8 @@ class NodeDrain:
         if self._rooms is not None and await self._rooms.hand_over(seconds / 2):
             seconds /= 2
         await self._gateway.drain(seconds)
+        # Only now have all clients received the TURN servers of another node, which their ICE restarts need.
+        self.end_allocations()
 
     def undrain(self) -> None:
         """Abort the drain and accept clients again. Raises ProtocolError wrong_state during a shutdown."""

@@ -47,6 +47,8 @@ class Totals(NamedTuple):
     overloaded_threads: int = 0
     shed_packets: int = 0
     socket_drops: int = 0
+    turn_busy: float = 0.0
+    turn_bytes_sent: int = 0
 
 
 def stalled_seconds(elapsed: float, interval: float) -> float:
@@ -64,10 +66,11 @@ def used_shares(before: Totals, after: Totals, cores: int, max_bits_per_second: 
     # The scheduler's times miss a process that is stopped, blocked or on a starved virtual machine. Timers miss short turns.
     loop_busy = max(after.loop_runnable - before.loop_runnable, after.loop_stalled - before.loop_stalled)
     quotas = [usage.share_since(before.quotas.get(cgroup, usage), seconds) for cgroup, usage in after.quotas.items()]
-    bits_per_second = 8 * (after.media_bytes_sent - before.media_bytes_sent) / seconds
+    turn_bytes = max(0, after.turn_bytes_sent - before.turn_bytes_sent)  # a restarted thread counts from 0
+    bits_per_second = 8 * (after.media_bytes_sent - before.media_bytes_sent + turn_bytes) / seconds
     return {
         "event_loop": loop_busy / seconds,
-        "media_thread": (after.media_busy - before.media_busy) / seconds,
+        "media_thread": max(after.media_busy - before.media_busy, after.turn_busy - before.turn_busy) / seconds,
         "cpu": max([(after.process_cpu - before.process_cpu) / seconds / cores, *quotas]),
         "bandwidth": bits_per_second / max_bits_per_second if max_bits_per_second else 0.0,
     }
@@ -177,6 +180,7 @@ class LoadSampler:
 
     def _read_totals(self) -> Totals:
         media = {} if self._node.media is None else self._node.media.stats()
+        turn = self._node.turn.stats
         return Totals(
             wall=time.monotonic(),
             loop_runnable=thread_runnable_seconds(),
@@ -189,4 +193,6 @@ class LoadSampler:
             overloaded_threads=media.get("overloadedShards", 0),
             shed_packets=media.get("videoPacketsShed", 0),
             socket_drops=media.get("socketDrops", 0),
+            turn_busy=0.0 if turn is None else turn["busy_seconds"],
+            turn_bytes_sent=0 if turn is None else turn["bytes"]["to_client"],
         )

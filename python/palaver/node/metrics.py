@@ -27,6 +27,7 @@ from palaver.signaling.plane import SignalingPlane
 from palaver.version import VERSION, build
 
 if TYPE_CHECKING:
+    from palaver.core._native import TurnStats
     from palaver.media import EmbeddedMediaNode
     from palaver.node.parts import NodeParts
 
@@ -76,6 +77,8 @@ def metric_sources(node: NodeParts) -> dict[str, MetricSource]:
         "overload": lambda: overload_metrics(node.overload, node.plane),
         "attention": lambda: [*node.health.metrics(), certificate_expiries(node)],
     }
+    if node.live.turn.enabled:
+        sources["turn"] = lambda: turn_metrics(node.turn.stats)
     if node.spans is not None:
         sources["tracing"] = node.spans.metrics
     if isinstance(cluster, ClusterMember):
@@ -124,6 +127,34 @@ def gateway_metrics(gateway: ClientGateway) -> list[Metric]:
         *counters("gateway", totals),
         _labelled_counter("gateway_closes", "Closed connections by close code.", counts.closes, "code"),
         _labelled_counter("gateway_refused_handshakes", "Refused upgrades by HTTP status.", counts.refused, "status"),
+    ]
+
+
+def turn_metrics(stats: TurnStats | None) -> list[Metric]:
+    if stats is None:
+        return []
+    allocations = {(transport,): float(number) for transport, number in stats["allocations"].items()}
+    totals = {
+        "bindings": (stats["bindings"], "STUN Binding requests answered."),
+        "cpu_seconds": (stats["busy_seconds"], "CPU time of the TURN server's thread, in seconds."),
+    }
+    return [
+        Metric("turn_allocations", "gauge", "Number of TURN allocations by transport.", allocations, ("protocol",)),
+        *gauges("turn", {"half_open": (stats["half_open"], "Number of TURN connections without an allocation.")}),
+        *counters("turn", totals),
+        _labelled_counter("turn_allocated", "TURN allocations made since the start.", stats["allocated"], "protocol"),
+        _labelled_counter(
+            "turn_relayed_packets", "Packets relayed from and to clients.", stats["packets"], "direction"
+        ),
+        _labelled_counter(
+            "turn_relayed_bytes", "Payload bytes relayed from and to clients.", stats["bytes"], "direction"
+        ),
+        _labelled_counter(
+            "turn_dropped_packets", "Packets that were not relayed, by reason.", stats["drops"], "reason"
+        ),
+        _labelled_counter(
+            "turn_refusals", "Refused TURN requests and connections, by reason.", stats["refusals"], "reason"
+        ),
     ]
 
 

@@ -130,6 +130,7 @@ class SignalingNode:
             own_port = worker.own_ports[worker.number - 1] if worker else None
             await parts.doors.start()
             await self.gateway.start(own_port=own_port, listeners=listeners)
+            await parts.turn.start(has_port=worker is None or worker.number == 1)
             await self.side_port.start(shared=worker is not None)
             self._http_address = self.side_port.address
             if self.settings.http.demo:
@@ -139,6 +140,7 @@ class SignalingNode:
                 await self.cluster.start()
                 if self.rooms is not None:
                     self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request)
+                    parts.turn.join_cluster()
             if self.webhooks is not None:
                 await start_event_delivery(self.webhooks, parts.admin.events, self.rooms)
         except BaseException:
@@ -252,6 +254,7 @@ class SignalingNode:
         parts = self._parts
         self._drain.close()
         await self.recorders.close()
+        await parts.turn.close()
         replicated = frozenset[str]() if self.rooms is None else self.rooms.replicated
         if self.rooms is not None:
             self.has_left_others |= self.rooms.has_other_nodes
@@ -319,6 +322,7 @@ class SignalingNode:
                 if self.rooms is not None:
                     self.rooms.router.tick()
                     self.rooms.set_load(self.load.announced)
+                self._parts.turn.tick()
                 if self._parts.worker is not None:
                     self.plane.catch_up()
                     self.plane.sessions.deliver_all()

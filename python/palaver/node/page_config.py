@@ -17,16 +17,20 @@ def page_config(
     worker: Worker | None,
     nodes: Callable[[str], Iterable[str]],
     requested_host: str | None,
+    stun_urls: Callable[[str], Iterable[str]] = lambda host: (),
 ) -> dict[str, Any]:
     """Return the configuration for a page that was requested from the host `requested_host`.
 
-    `address` is that of the gateway, and `nodes` returns the gateway URLs of all nodes for clients of a host.
+    `address` is that of the gateway, and `nodes` returns the gateway URLs of all nodes for clients of a host. `stun_urls`
+    returns those of the built-in STUN server.
     """
     host = _public_host(address[0], requested_host)
     return {
         "gateway": gateway_url(settings, address, requested_host),
         "records": bool(settings.recording.folder),
-        "iceServers": [open_server(server) for server in settings.media.ice_servers],
+        "iceServers": [
+            open_server(server) for server in (*settings.media.ice_servers, *stun_urls(requested_host or host))
+        ],
         "alternatives": [
             *settings.gateway.alternatives,
             *([] if worker is None else worker_urls(settings, worker, host)),

@@ -14,6 +14,7 @@ from palaver.node.machine_drain import MachineDrain
 from palaver.node.overload import OverloadMonitor
 from palaver.node.recorders import RecorderManager
 from palaver.node.reload import ReloadableParts, SettingsReloader
+from palaver.node.turn import TurnDriver
 from palaver.observe import BackgroundSpanExporter, LoopLag
 from palaver.observe.load import LoadMeter
 from palaver.webhooks import WebhookService
@@ -45,4 +46,5 @@ class NodeParts(ReloadableParts, Protocol):
     machine_drain: MachineDrain | None
     recorders: RecorderManager
     agents: AgentDispatcher
+    turn: TurnDriver
     reloader: SettingsReloader

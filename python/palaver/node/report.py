@@ -15,7 +15,7 @@ from palaver.net.outgoing import public_proxy_variables
 from palaver.node.health import HealthReport
 from palaver.node.page_config import gateway_url
 from palaver.settings import Settings, remarks
-from palaver.settings.addresses import redacted_source, redacted_url
+from palaver.settings.addresses import local_address, redacted_source, redacted_url
 from palaver.settings.describe import all_settings
 from palaver.settings.nats import redacted_servers
 from palaver.signaling.media import ice_servers
@@ -49,6 +49,7 @@ def node_report(node: NodeParts) -> NodeSetupReport:
         not_ready=node.health.why_not_ready(),
         refused=gateway.table.refusal_log.recent_warnings(),
         ice_servers=ice_servers(settings.media, OPERATOR, time.time()),
+        turn_servers=node.turn.own_ice_servers(local_address(gateway.address).rpartition(":")[0], OPERATOR),
         away=_failing_services(node),
         attention=_health_issues(node.health),
         proxies=public_proxy_variables(),

@@ -49,6 +49,7 @@ from palaver.node.recorders import RecorderManager, missing_packages
 from palaver.node.reload import SettingsReloader
 from palaver.node.report import node_vitals
 from palaver.node.state_lock import StateLock
+from palaver.node.turn import TurnDriver
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
 from palaver.observe.load import LoadMeter
@@ -313,6 +314,8 @@ class NodeComponents(NodeParts):
             ask_owner=lambda room, request: self.admin.ask_owner(room, request),
         )
         self.drain = NodeDrain(live, plane.sessions, gateway, rooms, tasks.spawn)
+        self.turn = TurnDriver(self, rooms, lambda: self.media)
+        self.drain.end_allocations = self.turn.drain
         self.machine_drain = None
         if handoff is not None:
             self.machine_drain = MachineDrain(live, self.drain, handoff, lambda: len(plane.sessions.sessions))
@@ -347,7 +350,7 @@ class NodeComponents(NodeParts):
         self.admin: NodeAdminService = create_admin(self)
 
         def config_for(host: str | None) -> dict[str, Any]:
-            return page_config(live.tree, gateway.address, worker, directory.nodes, host)
+            return page_config(live.tree, gateway.address, worker, directory.nodes, host, self.turn.stun_urls)
 
         gateway.table.pages = GatewayPages(settings.http, config_for, gateway).respond
         self.side_port = SidePortHttpServer(

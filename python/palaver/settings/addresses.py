@@ -285,6 +285,16 @@ def is_ice_url(text: str) -> bool:
     return match is not None and 0 < _port_of(match) < 65_536
 
 
+def split_host_and_port(text: str) -> tuple[str, int] | None:
+    """Parse host, host:port, :port or an IPv6 address. A missing host is empty, a missing port 0. Return None if invalid."""
+    if is_address(text):
+        return text, 0
+    match = re.fullmatch(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9._-]*))(?::([0-9]{1,5}))?", text)
+    if match is None or (match[1] and not is_address(match[1])) or not 0 < int(match[3] or 1) < 65_536:
+        return None
+    return match[1] or match[2], int(match[3] or 0)
+
+
 def is_blocked_by_firefox(url: str) -> bool:
     """Return whether the port of this URL makes every call fail in Firefox."""
     match = _ICE_URL.fullmatch(url)

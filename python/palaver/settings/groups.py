@@ -538,8 +538,8 @@ class TurnSettings(Struct, frozen=True, forbid_unknown_fields=True):
     port: Annotated[Port, "UDP port for STUN and TURN, at media.addresses. 0 picks a free port."] = 3478
     advertise: Annotated[
         str,
-        "Where clients reach turn.port, as host, host:port or :port. Needed if a load balancer in front of the gateway passes "
-        "no UDP, or a NAT changes the port. Empty: the gateway's public host and turn.port.",
+        "Where clients reach turn.port, as host, host:port or :port. Empty: at media.advertise behind a proxy and in a cluster, "
+        "else at the host of gateway.url, else at the host that a client has connected to.",
     ] = ""
 
 
@@ -852,6 +852,12 @@ class Settings(Struct, frozen=True, forbid_unknown_fields=True):
     def has_gateway_tls(self) -> bool:
         """Whether the gateway serves TLS, with certificate files or with a certificate from ACME."""
         return bool(self.gateway.tls_certificate or self.acme.domain)
+
+    @property
+    def serves_turn_over_tls(self) -> bool:
+        """Whether clients can reach the TURN server at the gateway's port, which needs TLS there and no HTTP proxy in front."""
+        is_direct = not self.gateway.trusted_proxies and not self.gateway.url.startswith("ws://")
+        return self.turn.enabled and self.has_gateway_tls and is_direct
 
     def gateway_url_at(self, place: str) -> str:
         """Return the URL of the gateway at `host:port`."""

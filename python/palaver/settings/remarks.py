@@ -39,6 +39,7 @@ def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iter
     yield from _webhook_remarks("auth.ask", [settings.auth.ask] if settings.auth.ask else ())
     yield from proxy_warnings(environ)
     yield from _ice_remarks(settings.media)
+    yield from _turn_remarks(settings)
     yield from _media_port_remarks(settings.media)
     if settings.media.max_bits_per_second and settings.media.engine == "aiortc":
         yield "media.max_bits_per_second has no effect, because only the native engine counts the bytes that it sends"
@@ -114,6 +115,21 @@ def _ice_remarks(media: MediaSettings) -> Iterator[str]:
                 f"media.{name} has a port that Firefox blocks ({', '.join(blocked)}), so Firefox users cannot send "
                 "or receive media. Use another port for the server, such as 443 or 3478"
             )
+
+
+def _turn_remarks(settings: Settings) -> Iterator[str]:
+    media, turn, gateway = settings.media, settings.turn, settings.gateway
+    if turn.advertise and not turn.enabled:
+        yield "turn.advertise has no effect while turn.enabled is false"
+    if turn.enabled and media.embedded and media.engine == "aiortc":
+        yield 'the TURN server relays only peer-to-peer calls, because media.engine = "aiortc" has no fixed port'
+    is_peer_to_peer = settings.rooms.call == "p2p" or not (media.embedded or settings.cluster.enabled)
+    has_remote_clients = gateway.url or gateway.trusted_proxies or not is_loopback(gateway.host)
+    if is_peer_to_peer and has_remote_clients and not (turn.enabled or media.ice_servers or media.turn_servers):
+        yield (
+            "calls are peer to peer, but clients get no STUN server, so calls between two networks fail: set turn.enabled = "
+            f"true and allow UDP port {turn.port}, or name a server in media.ice_servers"
+        )
 
 
 def _media_port_remarks(media: MediaSettings) -> Iterator[str]:

@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from palaver.settings.addresses import (
     ANY_ADDRESS,
+    BLOCKED_PORTS,
     ICE_URL_RULE,
     ORIGIN_RULE,
     InvalidSetting,
@@ -21,6 +22,7 @@ from palaver.settings.addresses import (
     is_address,
     is_ice_url,
     is_origin_entry,
+    split_host_and_port,
     suggest_ice_url,
 )
 from palaver.settings.cluster_rules import broken_cluster_rules, broken_record_rules
@@ -51,6 +53,7 @@ def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -
     yield from _broken_order_rules(settings)
     yield from _broken_text_rules(settings)
     yield from _broken_ice_rules(settings.media)
+    yield from _broken_turn_rules(settings)
     yield from _broken_media_engine_rules(settings.media)
     for group in ("gateway", "http"):
         yield from _broken_tls_rules(settings, group, files)
@@ -243,6 +246,27 @@ def _broken_turn_user_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
             yield InvalidSetting((present,), f"{present} also requires {path}", missing=path)
         elif not _TURN_CREDENTIAL.fullmatch(value):
             yield InvalidSetting((path,), f"{path} must be at most 508 printable ASCII characters")
+
+
+def _broken_turn_rules(settings: Settings) -> Iterator[InvalidSetting]:
+    turn, media = settings.turn, settings.media
+    if (advertised := split_host_and_port(turn.advertise)) is None:
+        yield invalid_value("turn.advertise", "host, host:port or :port", turn.advertise)
+        return
+    if not turn.enabled:
+        return
+    path, port = ("turn.advertise", advertised[1]) if advertised[1] else ("turn.port", turn.port)
+    # Firefox then creates no connection at all, and Chromium ignores the server.
+    if port in BLOCKED_PORTS or (0 < port < 1024 and port not in (53, 80, 443)):
+        yield InvalidSetting((path,), f"{path} has port {port}, which browsers refuse for TURN: use 3478 or 443")
+    if advertised[1] and not turn.port:
+        message = "a port in turn.advertise requires a fixed turn.port, to which the outside port is forwarded"
+        yield InvalidSetting(("turn.advertise", "turn.port"), message)
+    others = {"media.port": media.port} if media.embedded and media.engine != "aiortc" else {}
+    others |= {address.name: address.port for address in listen_addresses(settings) if address.is_gossip}
+    for name, other in others.items():
+        if turn.port and turn.port == other:
+            yield InvalidSetting(("turn.port", name.split()[0]), f"turn.port must differ from {name} ({other})")
 
 
 def _broken_media_engine_rules(media: MediaSettings) -> Iterator[InvalidSetting]:

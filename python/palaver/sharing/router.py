@@ -110,6 +110,8 @@ class RoomRouter:
         self._pieces: dict[NodeIncarnation, bytearray] = {}
         """Received parts of messages that are too long for a link, by sender."""
 
+        self.on_turn_revocations: Callable[[list[wire.TurnRevocation]], None] = lambda revocations: None
+
         links = self.links = IndirectLinks(links, later, clock)
         self.replicas = ReplicaStore(links, lambda: plane.sessions.settings.limits, clock)
         self.roster = NodeRoster(
@@ -389,6 +391,7 @@ class RoomRouter:
             ),
             wire.ReplicationAck: self._handle_confirmation,
             wire.NodeStatus: self._update_status,
+            wire.TurnRevocations: lambda member, message: self.on_turn_revocations(message.revocations),
             wire.MediaRpcRequest: self.hosted_media.handle_call,
             wire.MediaRpcReply: self.media.handle_result,
             wire.MediaEvent: self.media.handle_event,

@@ -129,6 +129,43 @@ class ClientRedirected(Message, frozen=True, tag="SentOn"):
     client: int
 
 
+class TurnKey(Struct, frozen=True, array_like=True, order=True):
+    """Key that signs TURN credentials and the packets between TURN servers. The oldest key sorts first."""
+
+    created_at: float
+    """Unix time in seconds."""
+    secret: bytes
+
+    def __repr__(self) -> str:
+        return f"TurnKey({self.created_at}, …)"
+
+
+class TurnStatus(Struct, frozen=True, array_like=True):
+    """Description of a node's built-in TURN server."""
+
+    id: str
+    key: TurnKey
+    urls: tuple[str, ...]
+    """URLs for clients, in which `{host}` stands for the host by which a client knows the node."""
+    addresses: tuple[str, ...]
+    """Public and then bound addresses of the machine's UDP port, as `host:port`."""
+    local_address: tuple[str, int]
+    """Loopback address at which the TURN servers of the same host reach this one."""
+    has_port: bool
+    """Whether this process has the UDP port. Otherwise another worker passes packets on."""
+    is_draining: bool
+
+
+class TurnRevocation(Struct, frozen=True, array_like=True):
+    """Revocation of TURN credentials. Room and participant are the digests in the user name."""
+
+    room: str
+    participant: str
+    """Empty for all participants of the room."""
+    until: int
+    """Latest expiry of the revoked credentials, as Unix time in seconds."""
+
+
 class NodeStatus(Message, frozen=True, tag="Standing"):
     """Capacity, name and client URL of the sender."""
 
@@ -165,6 +202,16 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     """Whether the sender is so far behind that clients may not get through to resume. All owners then keep their seats."""
     is_media_overloaded: bool = False
     """Whether all threads of the sender's media engine are overloaded."""
+    engine_addresses: tuple[str, ...] = ()
+    """Announced and then bound addresses of the sender's media engine, as `host:port`, also without pipes."""
+    turn: TurnStatus | None = None
+
+
+class TurnRevocations(Message, frozen=True):
+    """TURN credentials that may allocate no more, because their participants were removed."""
+
+    route = "member", "member"
+    revocations: list[TurnRevocation]
 
 
 class MediaRpcRequest(Message, frozen=True, tag="MediaOrder"):

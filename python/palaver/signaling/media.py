@@ -130,6 +130,8 @@ class StreamRouter:
         self._expected_until = -math.inf
         self.is_stalled: Callable[[str], bool] = lambda node: False
         """Function that returns whether a media node forwards, but takes no commands right now."""
+        self.turn_server: Callable[[str, str, object], IceServer | None] | None = None
+        """Function (room, identity, connection) that returns a built-in TURN server with fresh credentials, if there is one."""
 
     @property
     def _awaits_media(self) -> bool:
@@ -145,9 +147,16 @@ class StreamRouter:
             if room.call == "p2p" and not room.participants and plan is not None and plan.wait_seconds is not None:
                 room.set_call(self.kind_of_call(plan.call))
 
-    def ice_servers(self, identity: str) -> list[IceServer]:
-        """Return the STUN and TURN servers for a client, with fresh credentials."""
-        return ice_servers(self.settings.media, identity, self.wall())
+    def ice_servers(self, identity: str, session: SignalingSession | None = None) -> list[IceServer]:
+        """Return the STUN and TURN servers for a client, with fresh credentials.
+
+        A built-in TURN server needs a `session` in a room. That server comes last, because aiortc uses only the first one.
+        """
+        servers = ice_servers(self.settings.media, identity, self.wall())
+        if self.turn_server is None or session is None or session.room is None:
+            return servers
+        built_in = self.turn_server(session.room.id, identity, session.sink)
+        return servers if built_in is None else [*servers, built_in]
 
     def kind_of_call(self, requested: CallKind | None) -> CallKind:
         """Return whether a new room uses the SFU ("node") or peer-to-peer media. Without a media node, only "p2p" is possible."""
@@ -504,7 +513,7 @@ class MediaNegotiator:
         for consumer in participant.consumers.values():
             if consumer.media_id in answer.consumers:
                 consumer.mid = mids[consumer.id] = answer.consumers[consumer.media_id]
-        servers = self.streams.ice_servers(participant.identity)
+        servers = self.streams.ice_servers(participant.identity, participant.session)
         result = SdpOfferResult(answer.sdp, generation, servers, mids, answer.max_sections)
         transport.generation, transport.answer, transport.fingerprints = generation, result, None
         transport.awaits_answer = False

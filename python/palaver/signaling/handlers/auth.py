@@ -311,7 +311,7 @@ class AuthHandler:
                 self.token_expiry.apply_claims(session, self.verifier.verify(renewed))
         claims = session.claims
         assert claims is not None, "the claims were just assigned"
-        servers = self.streams.ice_servers(claims.identity)
+        servers = self.streams.ice_servers(claims.identity, session)
         grants = None if session.participant is None else session.participant.effective_grants
         return RefreshTokenResult(int(claims.expires_at), servers, renewed, grants)
 

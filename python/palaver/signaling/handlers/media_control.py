@@ -182,7 +182,7 @@ class MediaControlHandler:
         del failures[:-MAX_LOGGED_ERRORS]  # more errors do not change the advice
         has_turn = any(
             url.startswith(("turn:", "turns:"))
-            for server in self.streams.ice_servers(participant.identity)
+            for server in self.streams.ice_servers(participant.identity, participant.session)
             for url in server.urls
         )
         escalation: tuple[Advice, ...] = (

@@ -588,7 +588,7 @@ class SessionHandler:
             room=room.head,
             peers=room.peers_for(participant),
             producers=[producer.info for producer in room.media.producers_for(participant)],
-            ice_servers=self.streams.ice_servers(participant.identity),
+            ice_servers=self.streams.ice_servers(participant.identity, participant.session),
             seq=session.last_seq,
             resumed=False,
             nodes=self._other_nodes(message),

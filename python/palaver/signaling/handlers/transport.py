@@ -290,7 +290,7 @@ class TransportHandler:
             transport = _existing_transport(participant, params.transport)
             transport.restarts = self._add_restart(transport.restarts, message.now)
             generation = transport.next_generation
-        return IceRestartResult(generation, self.streams.ice_servers(participant.identity))
+        return IceRestartResult(generation, self.streams.ice_servers(participant.identity, participant.session))
 
     def _add_restart(self, restarts: list[float], now: float) -> list[float]:
         """Return the recent restarts and `now`. Raise ProtocolError rate_limited if ICE restarts too often (protocol § 5)."""

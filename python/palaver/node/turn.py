@@ -1,0 +1,173 @@
+"""Connection between a node's parts and the package `palaver.turn`, which is imported once some node has a TURN server."""
+
+from __future__ import annotations
+
+import ipaddress
+import operator
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from palaver.cluster import ClusterMember
+from palaver.links.port import NodeIncarnation
+from palaver.node.membership import machines_of
+from palaver.protocol.types import IceServer
+from palaver.settings.addresses import can_bind
+from palaver.sharing import wire
+
+if TYPE_CHECKING:
+    from palaver.core._native import TurnStats
+    from palaver.media import EmbeddedMediaNode
+    from palaver.node.cluster_rooms import RoomRouterDriver
+    from palaver.node.membership import Membership
+    from palaver.node.reload import ReloadableParts
+    from palaver.turn import ClusterNode, TurnService
+
+TICK_SECONDS: Final = 1.0
+"""Interval at which the counters of the TURN server are read, in seconds."""
+
+
+class TurnDriver:
+    """Adapter that keeps the TurnService and the other members up to date. `tick` must be called many times a second."""
+
+    def __init__(
+        self, node: ReloadableParts, rooms: RoomRouterDriver | None, media: Callable[[], EmbeddedMediaNode | None]
+    ) -> None:
+        self._node = node
+        self._rooms = rooms
+        self._service: TurnService | None = None
+        self._media = media
+        self._inputs: tuple[object, ...] = (None,)
+        """Objects that the service was last updated from. Each is replaced when its content changes."""
+        self._ticked_at = 0.0
+        self._is_closed = False
+
+    async def start(self, *, has_port: bool) -> None:
+        """Start the server if turn.enabled is set. The gateway must listen already. Raises StartError."""
+        if self._node.live.turn.enabled:
+            await self._require_service().start_server(has_port=has_port)
+            self._node.plane.streams.turn_server = self._find_ice_server
+            self._update()
+
+    def join_cluster(self) -> None:
+        """Receive the revocations of other nodes. Must be called in the turn in which the rooms' router starts."""
+        assert self._rooms is not None, "only a node in a cluster has a router"
+        self._rooms.router.on_turn_revocations = self._add_revocations
+        self._node.plane.streams.turn_server = self._find_ice_server
+        self._update()
+
+    def _find_ice_server(self, room: str, identity: str, client: object) -> IceServer | None:
+        if (
+            self._rooms is not None
+            and self._rooms.has_started
+            and self._rooms.router.roster.eligible is not self._inputs[-1]
+        ):
+            self._update_service()  # a member has come or gone since the last tick
+        return None if self._service is None else self._service.ice_server(room, identity, client)
+
+    def _add_revocations(self, revocations: list[wire.TurnRevocation]) -> None:
+        if not self._is_closed:
+            self._require_service().add_revocations(revocations)
+
+    def _require_service(self) -> TurnService:
+        if self._service is None:
+            from palaver.turn import TurnService
+
+            node = self._node
+            self._service = TurnService(node.live, node.plane.sessions, node.gateway, self._send)
+        return self._service
+
+    def _send(self, member: NodeIncarnation, message: wire.TurnRevocations) -> None:
+        assert self._rooms is not None, "only a node in a cluster has members"
+        if member in self._rooms.router.client_links:
+            wire.send(self._rooms.router.links, member, message)
+
+    @property
+    def _engine(self) -> tuple[str, ...]:
+        return () if (media := self._media()) is None else media.all_addresses
+
+    @property
+    def _discovered(self) -> tuple[str, ...]:
+        return () if (media := self._media()) is None else media.discovered_addresses
+
+    def tick(self) -> None:
+        if self._service is not None and (now := time.monotonic()) - self._ticked_at >= TICK_SECONDS:
+            self._ticked_at = now
+            self._service.tick()
+            self._update()
+        elif not all(map(operator.is_, self._read_inputs(), self._inputs)):
+            self._update()
+
+    def _read_inputs(self) -> tuple[object, ...]:
+        rooms, node = self._rooms, self._node
+        statuses = rooms.router.roster.eligible if rooms is not None and rooms.has_started else None
+        return node.live.tree, node.gateway.table.draining, self._engine, self._discovered, statuses
+
+    def _update(self) -> None:
+        if self._is_closed:
+            return
+        self._update_service()
+        if self._rooms is not None and self._rooms.has_started:
+            status = None if self._service is None else self._service.status
+            self._rooms.router.roster.set_status(engine_addresses=self._engine, turn=status)
+        self._inputs = self._read_inputs()
+
+    def _update_service(self) -> None:
+        node, rooms = self._node, self._rooms
+        if rooms is not None and any(status.turn is not None for status in rooms.statuses().values()):
+            self._require_service()
+        if (service := self._service) is not None:
+            public = (*self._discovered, *node.live.media.advertise)
+            service.update(self._list_members(), self._engine, public, is_draining=node.gateway.table.draining)
+
+    def _list_members(self) -> list[ClusterNode]:
+        from palaver.turn import ClusterNode
+
+        rooms, cluster = self._rooms, self._node.cluster
+        if rooms is None or cluster is None or not rooms.has_started:
+            return []
+        hosts, statuses = _gossip_hosts(cluster), rooms.statuses()
+        own_host = hosts.get(cluster.node_id, "")
+        # Nodes behind one NAT announce the same address without sharing a host.
+        has_own_host = bool(own_host) and can_bind(own_host)
+        members = []
+        for member in sorted(rooms.router.roster.members, key=lambda member: member.node):
+            host, is_sibling = hosts.get(member.node, ""), rooms.is_sibling(member)
+            is_local = (has_own_host and host == own_host) or (bool(host) and ipaddress.ip_address(host).is_loopback)
+            members.append(ClusterNode(member, statuses[member.node], host, is_sibling or is_local, is_sibling))
+        return members
+
+    def drain(self) -> None:
+        """End all allocations, so that their clients restart ICE with another server."""
+        if self._service is not None:
+            self._service.drain()
+
+    @property
+    def stats(self) -> TurnStats | None:
+        """Counters of this node's server, at most TICK_SECONDS old. None without a server."""
+        server = None if self._service is None else self._service.server
+        return None if server is None else server.stats
+
+    def stun_urls(self, host: str) -> list[str]:
+        """Return the STUN URLs for a client that has connected to `host`, and has no credentials yet."""
+        urls = [] if self._service is None else self._service.urls_for(host)
+        return [f"stun:{url.removeprefix('turn:').partition('?')[0]}" for url in urls if url.startswith("turn:")]
+
+    def own_ice_servers(self, host: str, identity: str) -> list[IceServer]:
+        """Return this node's server as a client of `host` gets it, with credentials that belong to no room. Empty without one."""
+        service = self._service
+        if service is None or service.status is None or service.is_drained:
+            return []
+        urls = service.own_urls(host)
+        return [service.sign(urls, "", identity)] if urls else []
+
+    async def close(self) -> None:
+        self._is_closed = True
+        self._node.plane.streams.turn_server = None
+        if self._service is not None:
+            await self._service.close()
+
+
+def _gossip_hosts(cluster: Membership) -> dict[str, str]:
+    """Return the IP address at which each node gossips, by node id. Empty over NATS."""
+    return machines_of(cluster) if isinstance(cluster, ClusterMember) else {}

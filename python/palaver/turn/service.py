@@ -1,0 +1,338 @@
+"""One node's part in the TURN servers of its cluster: credentials for its rooms, its own server, and what both need to know.
+
+| what | from | to | how |
+|---|---|---|---|
+| URLs, addresses and key of a TURN server | its node | all members | `NodeStatus.turn` |
+| addresses of a media engine | its node | all members | `NodeStatus.engine_addresses` |
+| a revocation | the room's owner | all members | `TurnRevocations` |
+| all revocations in force | each member | a newly linked member | `TurnRevocations` |
+
+A node without a server of its own issues credentials for those of the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import logging
+import secrets
+import time
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec import Struct
+
+from palaver.errors import SettingsError
+from palaver.gateway import ClientGateway
+from palaver.links.port import NodeIncarnation
+from palaver.protocol.types import IceServer
+from palaver.rooms.participant import Participant
+from palaver.rooms.room import LeaveReason, Room
+from palaver.rooms.session_manager import SessionManager
+from palaver.settings import LiveSettings
+from palaver.settings.addresses import host_addresses, split_host_and_port, url_host
+from palaver.sharing.clients.remote_clients import RemoteClient
+from palaver.sharing.wire import NodeStatus, TurnKey, TurnRevocation, TurnRevocations, TurnStatus
+from palaver.storage.private_file import read_private, write_private
+from palaver.turn.addresses import (
+    CLIENT_HOST,
+    Address,
+    parse_addresses,
+    route_to_local_engine,
+    route_to_remote,
+    tls_urls,
+    udp_urls,
+)
+from palaver.turn.credentials import KEY_BYTES, TurnCredentials, key_id
+from palaver.turn.server import LocalTurnServer
+
+log = logging.getLogger(__name__)
+
+STATE_FILE: Final = "turn.state"
+MAX_STATE_BYTES: Final = 4 << 20
+LOST_NODE_SECONDS: Final = 60.0
+"""Time for which packets still go to a node without a link, in seconds. Its event loop may be blocked while its threads run."""
+
+
+class ClusterNode(NamedTuple):
+    """Linked member of the cluster."""
+
+    incarnation: NodeIncarnation
+    status: NodeStatus
+    gossip_host: str
+    """IP address at which this node reaches the member; empty over NATS."""
+    is_on_this_host: bool
+    is_sibling: bool
+    """Whether the member is another worker of the same supervisor."""
+
+
+class _SavedState(Struct):
+    """What keeps credentials valid, and revoked ones invalid, across a restart."""
+
+    key: TurnKey
+    revocations: list[TurnRevocation]
+
+
+class TurnService:
+    """Issuer of TURN credentials for the rooms of this node, and keeper of its TURN server.
+
+    The caller must call `update` after each change of the members, the settings or the engine, and `tick` once a second.
+    """
+
+    def __init__(
+        self,
+        live: LiveSettings,
+        sessions: SessionManager,
+        gateway: ClientGateway,
+        send: Callable[[NodeIncarnation, TurnRevocations], None],
+    ) -> None:
+        self.server: LocalTurnServer | None = None
+        self.status: TurnStatus | None = None
+        """Description of this node's server for the other members, as of the latest `update`."""
+        self.is_drained = False
+        """Whether a drain has ended all allocations, so that the server refuses new ones."""
+        self._live, self._sessions, self._gateway, self._send = live, sessions, gateway, send
+        self._credentials = TurnCredentials()
+        self._members: dict[NodeIncarnation, ClusterNode] = {}
+        self._recent: dict[str, tuple[ClusterNode, float]] = {}
+        """Members that have announced their status, with the time when each was last linked, by node id."""
+        self._udp: tuple[tuple[str, ...], tuple[str, ...]] = (), ()
+        """URLs and addresses of this machine's UDP port, which may belong to another worker."""
+        self._bound: list[Address] = []
+        self._unsent: list[TurnRevocation] = []
+        self._saving: asyncio.Future[None] | None = None
+        self._is_saved = True
+        directory = live.tree.node.state_dir
+        self._file = Path(directory) / STATE_FILE if directory and live.turn.enabled else None
+        sessions.leave_listeners.append(self._on_leave)
+        sessions.close_listeners.append(self._on_close)
+
+    async def start_server(self, *, has_port: bool) -> None:
+        """Start this node's server. `has_port`: this process opens turn.port. Raises StartError."""
+        if (saved := await asyncio.to_thread(self._load)) is None:
+            saved, self._is_saved = _SavedState(TurnKey(time.time(), secrets.token_bytes(KEY_BYTES)), []), False
+        self._credentials.add_key(saved.key)
+        server = self.server = LocalTurnServer(self._live.tree, self._gateway.table, has_port=has_port)
+        server.revoke(self._credentials.add_revocations(saved.revocations, time.time()))
+        self._bound = [*_expand_wildcards(server.bound_addresses)]
+        self._gateway.table.turn = server.accept
+
+    # --- credentials ---
+
+    def ice_server(self, room: str, identity: str, client: object) -> IceServer | None:
+        """Return the TURN server for a participant with this connection, or None if the client could reach none."""
+        home = self._members.get(client.home) if isinstance(client, RemoteClient) else None
+        host: str = getattr(client, "host", "")
+        urls = self.urls_for(host, home)
+        return self.sign(urls, room, identity) if urls else None
+
+    def sign(self, urls: list[str], room: str, identity: str) -> IceServer:
+        return IceServer(urls, *self._credentials.issue(room, identity, time.time(), self._live.media.turn_ttl_seconds))
+
+    def urls_for(self, host: str, home: ClusterNode | None = None) -> list[str]:
+        """Return the URLs for a client that has connected to `host` at its `home`, by default this node.
+
+        The home's server is preferred, because the client has reached its machine. Each URL costs an allocation for each of the
+        client's connections, so only one server is named.
+        """
+        turn = self.status if home is None else home.status.turn
+        if (turn is None or turn.is_draining) and (other := self._find_substitute(host, home)):
+            return other
+        return [] if turn is None else _fill_in(turn.urls, host)
+
+    def own_urls(self, host: str) -> list[str]:
+        return [] if self.status is None else _fill_in(self.status.urls, host)
+
+    def _find_substitute(self, host: str, home: ClusterNode | None) -> list[str]:
+        """Return the URLs of a server that does not drain, preferably in the home's region, or none."""
+        region = self._live.tree.node.region if home is None else home.status.region
+        servers = [(node.status.turn, node.status.region, node.status.load) for node in self._members.values()]
+        servers.append((self.status, self._live.tree.node.region, 0))
+        servers.sort(key=lambda server: ((server[1] or "local") != (region or "local"), server[2]))
+        is_one_machine = all(node.is_on_this_host for node in self._members.values())
+        for turn, *_ in servers:
+            if turn is None or turn.is_draining:
+                continue
+            if is_one_machine:
+                urls = _fill_in(turn.urls, host)
+            else:  # the client's host names another machine, and a certificate covers no IP address
+                address = turn.addresses[0].rpartition(":")[0] if turn.addresses else ""
+                usable = (url for url in turn.urls if url.startswith("turn:") or CLIENT_HOST not in url)
+                urls = _fill_in(usable, address)
+            if urls:
+                return urls
+        return []
+
+    # --- revocations ---
+
+    def _on_leave(self, room: Room, participant: Participant, reason: LeaveReason) -> None:
+        has_expired_token = participant.session.blocked_channels is not None
+        if reason == "kicked" or (has_expired_token and reason in ("left", "timeout")):
+            self._revoke(room, participant.identity)
+
+    def _on_close(self, room: Room) -> None:
+        if room.last_leave_reason == "closed":
+            self._revoke(room, None)
+
+    def _revoke(self, room: Room, identity: str | None) -> None:
+        seconds = self._live.media.turn_ttl_seconds
+        revocation = self._credentials.make_revocation(room.id, identity, time.time(), seconds)
+        self.add_revocations([revocation])
+        if self._members:
+            if not self._unsent:  # a ban can end thousands of sessions in one turn
+                asyncio.get_running_loop().call_soon(self._send_revocations)
+            self._unsent.append(revocation)
+
+    def _send_revocations(self) -> None:
+        message, self._unsent = TurnRevocations(self._unsent), []
+        for member in self._members:
+            self._send(member, message)
+
+    def add_revocations(self, revocations: Iterable[TurnRevocation]) -> None:
+        """End the allocations that these revocations cover, and refuse their credentials."""
+        if added := self._credentials.add_revocations(revocations, time.time()):
+            self._is_saved = False
+            if self.server is not None:
+                self.server.revoke(added)
+
+    # --- cluster ---
+
+    def update(
+        self, members: Sequence[ClusterNode], engine: Sequence[str], public: Sequence[str], *, is_draining: bool
+    ) -> None:
+        """Apply the current settings and members. `engine` are this node's media addresses, and `public` its public IPs."""
+        previous, self._members = self._members, {member.incarnation: member for member in members}
+        newcomers = self._members.keys() - previous.keys()
+        if newcomers and (revocations := self._credentials.list_revocations(time.time())):
+            for member in newcomers:
+                self._send(member, TurnRevocations(revocations))
+        key = self._credentials.key
+        for node in members:
+            if node.status.turn is not None:
+                self._credentials.add_key(node.status.turn.key)
+        self._is_saved &= key == self._credentials.key
+        if (server := self.server) is None:
+            return
+        assert self._credentials.key is not None, "a server starts with a key"
+        self.is_drained &= is_draining
+        server.configure(self._live.tree, is_accepting=not self.is_drained)
+        server.set_keys(self._credentials.accepted, key_id(self._credentials.key))
+        server.set_routes(*self._find_routes(engine))
+        self._update_udp(public)
+        urls = (*self._udp[0], *tls_urls(self._live.tree, self._gateway.address[1]))
+        self.status = TurnStatus(
+            server.id, self._credentials.key, urls, self._udp[1], server.local_address, bool(self._bound), is_draining
+        )
+
+    def _update_udp(self, public: Sequence[str]) -> None:
+        """Determine the URLs and addresses of the UDP port. A worker without the port keeps those of a restarting sibling."""
+        if not self._bound:
+            for node in self._members.values():
+                if node.is_sibling and (turn := node.status.turn) is not None and turn.has_port:
+                    self._udp = tuple(url for url in turn.urls if url.startswith("turn:")), turn.addresses
+            return
+        settings, port = self._live.tree, self._bound[0][1]
+        is_one_machine = all(node.is_on_this_host for node in self._members.values())
+        _, public_port = split_host_and_port(settings.turn.advertise) or ("", 0)
+        addresses = (*((host, public_port or port) for host in public), *self._bound)
+        self._udp = (
+            udp_urls(settings, port, public, is_one_machine=is_one_machine),
+            tuple(dict.fromkeys(f"{url_host(host)}:{number}" for host, number in addresses)),
+        )
+
+    def _find_routes(self, own_engine: Sequence[str]) -> tuple[dict[Address, Address], dict[str, Address]]:
+        """Return where packets go for each address of a media engine, and for each other TURN server."""
+        now = time.monotonic()
+        linked = {node.incarnation.node: (node, now) for node in self._members.values() if node.status.features}
+        lost = {id: seen for id, seen in self._recent.items() if id not in linked and now < seen[1] + LOST_NODE_SECONDS}
+        self._recent = lost | linked  # an address that a linked node has taken over leads to that node
+        engines: dict[Address, Address] = {}
+        servers: dict[str, Address] = {}
+        for node, _ in self._recent.values():
+            # Releases 0.3 and 0.4 announce their addresses only for pipes.
+            addresses = parse_addresses(node.status.engine_addresses or node.status.pipe_addresses)
+            is_local = node.is_on_this_host
+            engines |= route_to_local_engine(addresses) if is_local else route_to_remote(addresses, node.gossip_host)
+            if (turn := node.status.turn) is None:
+                continue
+            if is_local:
+                servers[turn.id] = turn.local_address
+            elif addresses := parse_addresses(turn.addresses):
+                servers[turn.id] = next((own for own in addresses[::-1] if own[0] == node.gossip_host), addresses[0])
+        return engines | route_to_local_engine(parse_addresses(own_engine)), servers
+
+    def drain(self) -> None:
+        """End all allocations and refuse new ones, until an `update` says that the drain is over."""
+        if self.server is not None:
+            self.is_drained = True
+            self.server.configure(self._live.tree, is_accepting=False)
+            self.server.close_allocations()
+
+    # --- life cycle ---
+
+    def tick(self) -> None:
+        """Read the server's counters, and save changed state. An `update` must follow, in case the server has restarted."""
+        if self.server is not None and not self.server.sample():
+            self.server.revoke(self._credentials.list_revocations(time.time()))
+        if self._saving is None or self._saving.done():
+            self._save()
+
+    async def close(self) -> None:
+        if self._on_leave not in self._sessions.leave_listeners:
+            return
+        # The end of the rooms at a shutdown revokes nothing, because their clients come back.
+        self._sessions.leave_listeners.remove(self._on_leave)
+        self._sessions.close_listeners.remove(self._on_close)
+        self._members = {}
+        if self.server is not None:
+            self._gateway.table.turn = None
+            self.server.close()
+            self.server = self.status = None
+            await self._wait_until_saved()
+            self._save()
+            await self._wait_until_saved()
+
+    async def _wait_until_saved(self) -> None:
+        if self._saving is not None:
+            await self._saving
+
+    def _save(self) -> None:
+        if self._is_saved or self._file is None or self._credentials.key is None:
+            return
+        self._is_saved = True
+        state = _SavedState(self._credentials.key, self._credentials.list_revocations(time.time()))
+        self._saving = asyncio.get_running_loop().run_in_executor(None, _write_state, self._file, state)
+
+    def _load(self) -> _SavedState | None:
+        try:
+            data = None if self._file is None else read_private(self._file, MAX_STATE_BYTES)
+            return None if data is None else msgspec.msgpack.decode(data, type=_SavedState)
+        except (SettingsError, msgspec.DecodeError) as error:
+            log.warning(
+                "TURN credentials from before this start are refused: %s", error, extra={"file": str(self._file)}
+            )
+            return None
+
+
+def _write_state(file: Path, state: _SavedState) -> None:
+    try:
+        write_private(file, msgspec.msgpack.encode(state), MAX_STATE_BYTES)
+    except SettingsError as error:
+        log.warning("the key and the revocations of the TURN server will be lost at a restart: %s", error)
+
+
+def _fill_in(urls: Iterable[str], host: str) -> list[str]:
+    """Return the URLs with the client's host. Without a host, the URLs that need one are left out."""
+    return [url.replace(CLIENT_HOST, host) for url in urls if host or CLIENT_HOST not in url]
+
+
+def _expand_wildcards(addresses: Iterable[Address]) -> Iterable[Address]:
+    """Yield the addresses, with those of this host in place of a wildcard. The wildcard :: also receives IPv4."""
+    for host, port in addresses:
+        if not ipaddress.ip_address(host).is_unspecified:
+            yield host, port
+        else:
+            own = sorted(host_addresses(), key=lambda address: ":" in address) or ["127.0.0.1"]
+            yield from ((address, port) for address in own if ":" in host or ":" not in address)
