@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import signal
 import socket
@@ -13,10 +14,11 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+import trustme
 
 from harness.host_network import HostNetwork, needs_hosts
 from harness.machine import PYTHON, needs_machines, running_machine
-from harness.manual import code_blocks
+from harness.manual import ROOT, code_blocks
 from harness.service import ONE_SERVER_UNIT, UNITS, ServiceManagerStub, Unit
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS
@@ -159,3 +161,32 @@ async def test_service_under_real_systemd_reads_relative_paths_and_opens_port_44
             await machine.run(install_drop_in)
             listeners = await machine.run("ss --no-header --listening --tcp --udp sport = 443")
             assert {line.split()[0] for line in listeners.splitlines()} == {"tcp", "udp"}
+
+
+@needs_hosts()
+@needs_machines()
+@pytest.mark.release
+async def test_drop_ins_of_the_manual_limit_the_port_to_loopback_and_open_the_certificate_files(tmp_path: Path) -> None:
+    limit_port, share_files = re.findall(r"(?:^ {6}\S.*\n)+", (ROOT / "docs/deploying.md").read_text(), re.MULTILINE)[
+        :2
+    ]
+    authority = trustme.CA()
+    issued = authority.issue_cert("127.0.0.1")
+    files = {
+        "/opt/palaver/bin/palaver": f'#!/bin/sh\nexec {PYTHON} -P -m palaver "$@"',
+        "/etc/palaver/palaver.toml": "",
+        "/etc/palaver/secrets/auth.keys.prod": SECRET,
+        "/opt/tls/authority.pem": authority.cert_pem.bytes().decode(),
+        "/opt/tls/fullchain.pem": issued.cert_chain_pems[0].bytes().decode(),
+        "/opt/tls/privkey.pem": issued.private_key_pem.bytes().decode(),
+    }
+    settings = '[gateway]\ntls_certificate = "tls/fullchain.pem"\ntls_key = "tls/privkey.pem"'
+    with closing(HostNetwork()) as network:
+        network.add(1)
+        async with running_machine(network.command(1), tmp_path / "a", files) as machine:
+            await machine.run("cp /clone/deploy/systemd/palaver.* /etc/systemd/system; systemctl start palaver")
+            await machine.run(limit_port)
+            (listener,) = (await machine.run("ss --no-header --listening --tcp --numeric sport = 7880")).splitlines()
+            assert "127.0.0.1:7880" in listener
+            await machine.run(f"cd /opt/tls; echo '{settings}' > /etc/palaver/palaver.toml\n{share_files}")
+            await machine.run("curl -sSf --cacert authority.pem https://127.0.0.1:7880/")
