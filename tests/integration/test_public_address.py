@@ -94,7 +94,11 @@ async def test_call_from_outside_crosses_a_pipe_and_is_recorded_behind_nat(
         rule = f"insert rule ip nat after ip saddr {network.address(1)} snat to {public_address(2)}"
         await asyncio.to_thread(subprocess.run, [*network.command(ROUTER), "nft", rule], check=True)
         report = " ".join((await asyncio.to_thread(doctor)).split())
-        assert f"has changed from {public_address(1)} to {public_address(2)}" in report
+        with network.inside(OUTSIDE):  # the node's own regular query may come before that of the doctor
+            discovered = (await asyncio.to_thread(first.get, "/v1/node"))["discoveredAddresses"]
+        assert (
+            f"has changed from {public_address(1)} to {public_address(2)}" in report or public_address(2) in discovered
+        )
 
 
 @needs_hosts()

@@ -8,7 +8,7 @@ from typing import Final
 
 from palaver.settings.addresses import ANY_ADDRESS, LOOPBACK, can_bind, host_addresses
 
-WILDCARDS: Final = {ipaddress.ip_address(address).version: address for address in ANY_ADDRESS}
+WILDCARDS: Final[dict[int, str]] = {ipaddress.ip_address(address).version: address for address in ANY_ADDRESS}
 
 
 def media_addresses(chosen: Sequence[str] = ()) -> list[str]:
