@@ -30,6 +30,20 @@ async def test_commands_of_the_page_operate_the_service(network: HostNetwork, tm
         await check_operation(server)
 
 
+async def test_service_starts_where_no_ipv6_socket_can_be_created(network: HostNetwork, tmp_path: Path) -> None:
+    address = network.add_secondary_address(1, is_public=True)
+    async with running_server(network.command(1), tmp_path, address) as server:
+        drop_in = "/etc/systemd/system/palaver@.service.d/ipv4.conf"
+        await server.machine.run(
+            f"printf '[Service]\\nRestrictAddressFamilies=~AF_INET6\\n' | install -D /dev/stdin {drop_in}\n"
+            f"systemctl daemon-reload; systemctl restart {UNIT}"
+        )
+        assert await server.public_status("/config.json") == 200
+        listeners = await server.machine.run("ss -4 --no-header --listening --tcp --udp --numeric")
+        found = {(line.split()[0], line.split()[4].rpartition(":")[2]) for line in listeners.splitlines()}
+        assert found >= {("tcp", "443"), ("udp", "443"), ("tcp", "7883"), ("udp", "7883")}
+
+
 async def test_workers_behind_nat_announce_the_address_of_the_name_and_follow_its_change(
     network: HostNetwork, tmp_path: Path
 ) -> None:
