@@ -15,7 +15,6 @@ from palaver.cli.output import print_error, print_json, print_text
 from palaver.cli.token import RoleName
 from palaver.cli.view import TableView, show
 from palaver.net.outgoing import is_loopback
-from palaver.settings.page_url import find_page_url
 
 NEVER: Final = "never"
 INVITATION_COLUMNS: Final = TableLayout(
@@ -110,6 +109,8 @@ def _report_missing_certificate(report: dict[str, Any]) -> None:
 
 def find_meeting_page(node: LocalNodeClient) -> str | None:
     """Return the URL of the meeting page, or None if the node does not serve one."""
+    from palaver.settings.page_url import find_page_url
+
     report = node.get("/v1/node")
     gateway = report["settings"]["gateway"]
     if not report["settings"]["http"]["demo"]:
