@@ -42,6 +42,8 @@ OTHERS = {
     "media.enabled",
     "node.admin",
     "node.example",
+    "turn.host",
+    "turn.state",
     "node.lock",
     "node.membership",
     "node/node.py",

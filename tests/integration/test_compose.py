@@ -76,12 +76,13 @@ def test_docker_compose_services_form_a_cluster_of_three(tmp_path: Path) -> None
             own = {each: here(value, state) for each, value in service["environment"].items()}
             own |= {"PALAVER_STATE_DIR": str(state), "PALAVER_GATEWAY__PORT": "0", "PALAVER_NODE__NAME": name}
             own |= {"PALAVER_HTTP__PORT": str(http[name]), "PALAVER_CLUSTER__PORT": str(gossip[name])}
-            media = own["PALAVER_MEDIA__PORT"]
-            assert service["ports"] == [f"{media}:{media}", f"{media}:{media}/udp"]
-            own["PALAVER_MEDIA__PORT"] = str(free_port())
+            media, turn = own["PALAVER_MEDIA__PORT"], own["PALAVER_TURN__PORT"]
+            assert service["ports"] == [f"{media}:{media}", f"{media}:{media}/udp", f"{turn}:{turn}/udp"]
+            own |= {"PALAVER_MEDIA__PORT": str(free_port()), "PALAVER_TURN__PORT": "0"}
             command = [here(each, state) for each in service["entrypoint"]]
             process = subprocess.Popen(command, env=base | own, stderr=subprocess.DEVNULL)
             stack.callback(process.wait)
             stack.callback(process.kill)
         poll_until(lambda: all(asked(f"http://127.0.0.1:{port}/readyz") == "ok\n" for port in http.values()))
         assert all("palaver_media_transports" in asked(f"http://127.0.0.1:{port}/metrics") for port in http.values())
+        assert all("palaver_turn_allocations" in asked(f"http://127.0.0.1:{port}/metrics") for port in http.values())

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import AsyncExitStack
+from urllib.parse import urlsplit
 
 import pytest
 import trustme
 
 from harness.cluster import open_room_at, process_cluster, wait_until_clients_know_all_nodes
+from harness.host_cluster import host_cluster
+from harness.host_network import needs_hosts
 from harness.media import LOOPBACK, Sink
 from harness.operator import ADMIN_SETTINGS, metrics
 from harness.process import serving_process
@@ -87,6 +90,36 @@ async def test_calls_are_relayed_across_nodes_and_continue_after_their_node_is_k
             await sink.wait_for_frames(25)
 
 
+@needs_hosts()
+@pytest.mark.release
+async def test_packets_pass_to_the_engine_and_the_turn_server_of_another_host(tmp_path):
+    """The engine announces an address that exists nowhere, like the public address of a NAT without hairpinning."""
+    turn = flags("turn.enabled=true", "gateway.host=0.0.0.0")
+    engine = flags("media.embedded=true", "media.engine=native", "media.advertise=192.0.2.1")
+    with host_cluster(tmp_path, 0) as cluster:
+        network = cluster.network
+        cluster.flags = {1: turn, 2: turn + engine + flags(f"turn.advertise={network.address(2)}")}
+        await asyncio.to_thread(cluster.start_all, [1, 2])
+        await asyncio.to_thread(poll_until, cluster.is_settled)
+        network.add(3)
+        with network.inside(3):
+            async with AsyncExitStack() as stack:
+
+                async def join_at(host, identity):
+                    process = cluster.nodes[host].running
+                    url = f"ws://{network.address(host)}:{urlsplit(process.url).port}/v1"
+                    client = await stack.enter_async_context(connect(url, process.token(identity)))
+                    await client.join("garden", call="node")
+                    return client, client.room.ice_servers[-1]
+
+                (ann, first), (ben, second) = await join_at(1, "ann"), await join_at(2, "ben")
+                assert second["urls"] == [f"turn:{network.address(2)}:3478?transport=udp"]
+                async with allocated(first) as here, allocated(second) as there:
+                    await here.exchange_with(there)
+                await listen(ann, ben)
+
+
+@pytest.mark.release
 async def test_node_without_a_server_issues_and_revokes_credentials_that_a_later_node_knows(tmp_path):
     with process_cluster(tmp_path) as cluster:
         plain, first = cluster.start("plain"), cluster.start("first", *TURN, *flags("cluster.weight=0"))

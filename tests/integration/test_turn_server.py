@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import socket
 import subprocess
 import sys
@@ -15,7 +16,7 @@ from livekit.protocol.rtc import SignalResponse
 from msgspec.structs import replace
 
 from harness.doctor import DoctorSetup, doctor
-from harness.entrances import DOORS, LIVEKIT, WHIP, exchange, raw_connection
+from harness.entrances import DOORS, LIVEKIT, PARTICIPANT, WHIP, exchange, frame, raw_connection
 from harness.media import LOOPBACK, Sink
 from harness.node import running_node
 from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN, metrics
@@ -50,7 +51,9 @@ async def turn_node(directory: Path, *, gateway=None, media=None, **groups):
 
 async def join(stack, node, identity, room="garden", **options):
     """Return a client in a room, and its TURN server."""
-    client = connect(node.url, node.token(identity), tls=trusting(AUTHORITY), addresses=LOOPBACK)
+    client = connect(
+        node.url, node.token(identity), tls=trusting(AUTHORITY) if "wss:" in node.url else None, addresses=LOOPBACK
+    )
     await stack.enter_async_context(client)
     return client, (await client.join(room, **options)).ice_servers[-1]
 
@@ -121,6 +124,34 @@ async def test_python_client_allocates_only_if_it_cannot_reach_the_media_node(tm
             await Sink((await ben.subscribe(publication.id)).track).wait_for_frames()
             stats = node.node._parts.turn._service.server._native.stats()
             assert stats["allocations"] == {"udp": 0, "tls": allocations}
+
+
+async def test_relay_follows_a_changed_media_address_and_keeps_running_calls(tmp_path, monkeypatch):
+    monkeypatch.setattr(client_media, "DIRECT_SECONDS", 0.1)
+    settings = node_settings(turn=TURN | {"advertise": "127.0.0.1"}, media=UNREACHABLE_ENGINE)
+    changed = replace(settings, media=replace(settings.media, advertise=("127.0.0.3",)))
+    async with running_node(settings, lambda: changed) as node, AsyncExitStack() as stack:
+        (ann, _), (ben, _) = await join(stack, node, "ann"), await join(stack, node, "ben")
+        publication = await ann.publish(TestTone())
+        await wait_until(lambda: ann.media._send.state == "connected" and ann.media._route == "relayed")
+        sending = ann.media._send
+        assert await node.node.reload()
+        await Sink((await ben.subscribe(publication.id)).track).wait_for_frames()
+        assert ann.media._send is sending
+
+
+@pytest.mark.release
+async def test_session_that_ends_with_its_expired_token_loses_its_credentials():
+    auth, rooms = {"leeway_seconds": 0.0, "renewal_seconds": 0.1}, {"grace_ms": 0, "flap_ms": 0}
+    async with running_node(turn=TURN, media={"embedded": False}, auth=auth, rooms=rooms) as node:
+        token = PARTICIPANT.token(age=0, ttl_seconds=2)
+        async with raw_connection(node.url, PARTICIPANT.request(token)) as connection:
+            await connection.read_response()
+            connection.writer.write(frame(PARTICIPANT.greeting, PARTICIPANT.opcode))
+            (server,) = json.loads(await connection.receive())["result"]["iceServers"]
+            await connection.closed()
+        await wait_until(lambda: not node.node.plane.sessions.sessions)
+        assert not await can_allocate(server)
 
 
 async def test_kick_ends_the_allocations_and_credentials_of_only_that_participant(tmp_path):

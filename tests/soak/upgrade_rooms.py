@@ -18,11 +18,12 @@ import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
 from harness.earlier_release import chosen_release, earlier_python, is_refused
-from harness.media import LOOPBACK
+from harness.media import LOOPBACK, Sink
 from harness.spanning_rooms import FPS, exchange_video, media_nodes, wait_for_video
 from harness.video_measurements import NATIVE, without_ice_timeout
 from harness.waiting import poll_until, wait_until
 from palaver.client import Client, connect
+from palaver.rtc.patterns import TestTone
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 
 RELEASE = chosen_release()
@@ -229,3 +230,24 @@ async def test_call_across_nodes_survives_the_loss_of_the_room_owner_in_a_mixed_
                 await wait_for_video(sinks.values(), 2 * FPS)
                 placed = await media_nodes(cluster.nodes["x"], room)
                 assert (placed["x"], placed["y"]) == ("x", "y")
+
+
+async def test_turn_server_reaches_the_engine_of_an_earlier_release(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The engine does not listen at the address that it announces, so the sound must pass through the TURN server."""
+    monkeypatch.setattr("palaver.client.media.DIRECT_SECONDS", 0.1)
+    with process_cluster(tmp_path, "", "--set", "media.addresses=127.0.0.1") as cluster:
+        new = cluster.start("a", "--set", "turn.enabled=true", "--set", "turn.port=0")
+        engine = (*NATIVE, "--set", "media.advertise=127.0.0.2", "--set", "cluster.weight=0")
+        earlier = cluster.start("c", *engine, python=earlier_python(RELEASE))
+        await wait_until(lambda: earlier.get("/v1/nodes?cluster=true")["total"] == 2, pause=0.1)
+        async with (
+            connect(new.running.url, new.running.token("ann"), addresses=LOOPBACK) as ann,
+            connect(earlier.running.url, new.running.token("ben"), addresses=LOOPBACK) as ben,
+        ):
+            await ben.join("garden", call="node")
+            await ann.join("garden")
+            publication = await ann.publish(TestTone())
+            await wait_until(lambda: ben.room.producers)
+            await Sink((await ben.subscribe(publication.id)).track).wait_for_frames()

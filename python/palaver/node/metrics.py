@@ -133,7 +133,7 @@ def gateway_metrics(gateway: ClientGateway) -> list[Metric]:
 def turn_metrics(stats: TurnStats | None) -> list[Metric]:
     if stats is None:
         return []
-    allocations = {(transport,): float(number) for transport, number in stats["allocations"].items()}
+    allocations: dict[tuple[str, ...], float] = {(name,): count for name, count in stats["allocations"].items()}
     totals = {
         "bindings": (stats["bindings"], "STUN Binding requests answered."),
         "cpu_seconds": (stats["busy_seconds"], "CPU time of the TURN server's thread, in seconds."),

@@ -54,6 +54,7 @@ STATE_FILE: Final = "turn.state"
 MAX_STATE_BYTES: Final = 4 << 20
 LOST_NODE_SECONDS: Final = 60.0
 """Time for which packets still go to a node without a link, in seconds. Its event loop may be blocked while its threads run."""
+MAX_FORMER_ADDRESSES: Final = 64
 
 
 class ClusterNode(NamedTuple):
@@ -101,6 +102,7 @@ class TurnService:
         self._udp: tuple[tuple[str, ...], tuple[str, ...]] = (), ()
         """URLs and addresses of this machine's UDP port, which may belong to another worker."""
         self._bound: list[Address] = []
+        self._engines: dict[Address, Address] = {}
         self._unsent: list[TurnRevocation] = []
         self._saving: asyncio.Future[None] | None = None
         self._is_saved = True
@@ -261,7 +263,12 @@ class TurnService:
                 servers[turn.id] = turn.local_address
             elif addresses := parse_addresses(turn.addresses):
                 servers[turn.id] = next((own for own in addresses[::-1] if own[0] == node.gossip_host), addresses[0])
-        return engines | route_to_local_engine(parse_addresses(own_engine)), servers
+        engines |= route_to_local_engine(parse_addresses(own_engine))
+        # Running calls keep sending to an address that their engine no longer announces.
+        targets = {*engines.values()}
+        former = [route for route in self._engines.items() if route[0] not in engines and route[1] in targets]
+        self._engines = dict(former[-MAX_FORMER_ADDRESSES:]) | engines
+        return self._engines, servers
 
     def drain(self) -> None:
         """End all allocations and refuse new ones, until an `update` says that the drain is over."""
