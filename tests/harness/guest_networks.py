@@ -74,8 +74,9 @@ class Internet:
         self.hosts = hosts
         self._directory = directory
         self._servers = {server for servers in names.values() for server in servers}
+        # Chromium appends a dot to the names of STUN and TURN servers.
         self._records = "".join(
-            f"{public_address(server, version)} {name}\n"
+            f"{public_address(server, version)} {name} {name}.\n"
             for name, servers in names.items()
             for server in servers
             for version in (4, 6)

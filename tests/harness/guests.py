@@ -28,8 +28,8 @@ from harness.livekit.client import HERE as LIVEKIT_PROJECT
 from harness.npm import installed
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 
-DIRECT, TURN_UDP, TURN_TLS = "direct", "TURN over udp", "TURN over tls"
-"""Paths of a guest's media."""
+UDP, TCP, TURN_UDP, TURN_TLS = "udp", "tcp", "TURN over udp", "TURN over tls"
+"""Paths of a guest's media. The first two are direct."""
 APPLICATION = "https://app.example.org"
 """Origin of an application's page, which the browser's driver serves."""
 FIREFOX_DEFAULTS = {
@@ -80,8 +80,8 @@ _PATHS = """async () => {
         const stats = await pc.getStats();
         const selected = [...stats.values()].find((entry) => entry.selectedCandidatePairId || entry.selected);
         const pair = stats.get(selected?.selectedCandidatePairId) ?? selected;
-        const protocol = stats.get(pair?.localCandidateId)?.relayProtocol;
-        if (pair) paths.push(protocol ? `TURN over ${protocol}` : "direct");
+        const local = stats.get(pair?.localCandidateId);
+        if (local) paths.push(local.relayProtocol ? `TURN over ${local.relayProtocol}` : local.protocol);
     }
     return paths;
 }"""
