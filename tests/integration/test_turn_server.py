@@ -126,6 +126,18 @@ async def test_python_client_allocates_only_if_it_cannot_reach_the_media_node(tm
             assert stats["allocations"] == {"udp": 0, "tls": allocations}
 
 
+async def test_python_clients_call_each_other_with_relayed_candidates_and_restart_ice_with_credentials(tmp_path):
+    async with turn_node(tmp_path) as node, AsyncExitStack() as stack:
+        (ann, _), (ben, _) = await join(stack, node, "ann"), await join(stack, node, "ben")
+        ann.answer_calls(lambda call: [])
+        call = await ben.call_peer(ann.room.you.id, [TestTone()])
+        await wait_until(lambda: call._pc.connectionState == "connected")
+        assert "typ relay" in call._pc.localDescription.sdp
+        assert "typ srflx" in call._pc.localDescription.sdp
+        restart = await ben.call("iceRestart", transport="p2p", to=ann.room.you.id, reason="failed")
+        assert await can_allocate(restart["iceServers"][-1])
+
+
 async def test_relay_follows_a_changed_media_address_and_keeps_running_calls(tmp_path, monkeypatch):
     monkeypatch.setattr(client_media, "DIRECT_SECONDS", 0.1)
     settings = node_settings(turn=TURN | {"advertise": "127.0.0.1"}, media=UNREACHABLE_ENGINE)
@@ -276,4 +288,4 @@ def test_doctor_warns_about_guests_who_would_get_no_media(tmp_path, monkeypatch,
     with ExitStack() as files:
         setup = DoctorSetup(tmp_path, files, monkeypatch)
         setup.set(settings)
-        assert expected in str(doctor(*setup.flags))
+        assert any(expected in warning for warning in doctor(*setup.flags).warnings)

@@ -80,6 +80,7 @@ def _settings_to_check(
     """Load the settings of a node that is not running. Return a title, the check target (None if invalid) and findings."""
     from palaver import settings as sources
     from palaver.doctor import CheckTarget, Finding
+    from palaver.doctor.finding import judge_remark
 
     def read(files: bool) -> Any:
         return sources.read(config, environ=os.environ, overrides=overrides(assign), files=files, state=state_dir)
@@ -91,7 +92,7 @@ def _settings_to_check(
     title = str(config or "settings")
     if settings is None:
         return title, None, findings
-    findings += [Finding(remark) for remark in sources.remarks(settings)]
+    findings += [judge_remark(remark) for remark in sources.remarks(settings)]
     directory = find_state_dir(state_dir, settings)
     return title, CheckTarget(settings, directory), findings
 
@@ -102,6 +103,7 @@ def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, CheckTar
 
     from palaver.admin import NodeSetupReport
     from palaver.doctor import CheckTarget, Finding, RunningNode
+    from palaver.doctor.finding import judge_remark
     from palaver.settings.load import settings_of_node
 
     directory = find_node_directory(state_dir)
@@ -114,7 +116,7 @@ def _running_node(state_dir: Path | None, timeout: float) -> tuple[str, CheckTar
     except msgspec.ValidationError as error:
         raise NodeError(f"{node.url}: {OLDER_RELEASE} ({error})") from None
     settings = settings_of_node(report.settings)
-    findings = [Finding(remark) for remark in report.remarks]
+    findings = [judge_remark(remark) for remark in report.remarks]
     # Earlier releases do not report health issues.
     if report.not_ready is not None and report.attention is None:
         findings.append(Finding(f"the node is not ready for clients: {report.not_ready} (/readyz)"))

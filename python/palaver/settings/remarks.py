@@ -18,6 +18,12 @@ from palaver.settings.keys import MIN_SECRET_BYTES, normalize_secret
 TURN_SECRET: Final = "media.turn_secret"
 """Path of the only secret whose surrounding quotes are kept, because coturn may treat quotes as part of the secret."""
 
+NO_STUN_SERVER: Final = (
+    "calls are peer to peer, but clients get no STUN server, so calls between two networks fail: set turn.enabled = true and "
+    "allow turn.port over UDP, or name a server in media.ice_servers"
+)
+"""Only remark that is no mistake at every node, because all clients may be in one network."""
+
 _PLACEHOLDER: Final = re.compile(r"\$\{[^}]*\}|\$\([^)]*\)|\{\{.*\}\}|\$[A-Z_][A-Z0-9_]*|%[A-Z_][A-Z0-9_]*%")
 """Pattern of a variable reference that a shell, Compose, Kubernetes, Helm or Windows has failed to substitute."""
 
@@ -124,12 +130,9 @@ def _turn_remarks(settings: Settings) -> Iterator[str]:
     if turn.enabled and media.embedded and media.engine == "aiortc":
         yield 'the TURN server relays only peer-to-peer calls, because media.engine = "aiortc" has no fixed port'
     is_peer_to_peer = settings.rooms.call == "p2p" or not (media.embedded or settings.cluster.enabled)
-    has_remote_clients = gateway.url or gateway.trusted_proxies or not is_loopback(gateway.host)
+    has_remote_clients = gateway.trusted_proxies or not is_loopback(urlsplit(gateway.url).hostname or gateway.host)
     if is_peer_to_peer and has_remote_clients and not (turn.enabled or media.ice_servers or media.turn_servers):
-        yield (
-            "calls are peer to peer, but clients get no STUN server, so calls between two networks fail: set turn.enabled = "
-            f"true and allow UDP port {turn.port}, or name a server in media.ice_servers"
-        )
+        yield NO_STUN_SERVER
 
 
 def _media_port_remarks(media: MediaSettings) -> Iterator[str]:

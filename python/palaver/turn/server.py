@@ -44,9 +44,8 @@ REFUSAL_ADVICE: Final = {
         "too many TURN connections have not authenticated (gateway.max_half_open, and for one address "
         "gateway.max_half_open_per_address)"
     ),
-    "credentials": "their credentials are not from this cluster: a client must use the ICE servers of its latest join",
 }
-"""Advice for the operator, by the reason of a refusal. Other reasons need no action."""
+"""Advice for the operator, by the reason of a refusal. Others need no action, such as the guessed passwords of scanners."""
 
 
 def limits_of(settings: Settings) -> dict[str, float]:

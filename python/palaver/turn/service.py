@@ -145,7 +145,11 @@ class TurnService:
         return [] if turn is None else _fill_in(turn.urls, host)
 
     def own_urls(self, host: str) -> list[str]:
-        return [] if self.status is None else _fill_in(self.status.urls, host)
+        """Return this node's URLs for a program on its machine. The UDP port need not listen at the gateway's `host`."""
+        if (turn := self.status) is None:
+            return []
+        udp_host = turn.addresses[0].rpartition(":")[0] if turn.addresses else host
+        return [url.replace(CLIENT_HOST, udp_host if url.startswith("turn:") else host) for url in turn.urls]
 
     def _find_substitute(self, host: str, home: ClusterNode | None) -> list[str]:
         """Return the URLs of a server that does not drain, preferably in the home's region, or none."""
