@@ -267,3 +267,15 @@ async def test_reload_of_media_advertise_reaches_answers_and_ice_restarts_of_run
             await anna.call("requestOffer", transport="u"),
         ):
             assert {*candidates(reply["sdp"])} == {("udp", UNBOUND), ("tcp", UNBOUND)}
+
+
+async def test_calls_that_all_need_the_turn_relay_work_and_raise_an_issue(monkeypatch):
+    monkeypatch.setattr("palaver.client.media.DIRECT_SECONDS", 0.05)
+    parts = {"media": {"advertise": (UNBOUND,)}, "turn": {"enabled": True, "port": 0, "advertise": LOOPBACK[0]}}
+    async with running_node(**parts) as node, joined(node, "anna") as anna, joined(node, "ben") as ben:
+        microphone = await anna.publish(TestTone())
+        await wait_until(lambda: microphone.id in ben.room.producers)
+        await Sink((await ben.subscribe(microphone.id)).track).wait_for_frames()
+        assert {path for outcome, path in await counts(node) if outcome == "connected"} == {"relay"}
+        (issue,) = issues(node)
+        assert "all needed the TURN relay" in issue
