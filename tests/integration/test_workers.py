@@ -9,7 +9,7 @@ import signal
 import socket
 import ssl
 import time
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, ExitStack
 from functools import partial
 from itertools import count, cycle
 from pathlib import Path
@@ -26,6 +26,7 @@ from harness.raw_client import RawClient, connected_client
 from harness.settings import KEY_ID, SECRET
 from harness.tls import certificate, trusting_anybody
 from harness.waiting import poll_until, wait_until
+from palaver.cli.workers import reserve_port
 from palaver.client import Client, ConnectionLost, RequestRefused, connect
 from palaver.signaling.tokens import mint
 
@@ -399,6 +400,16 @@ def test_serve_command_reports_an_invalid_configuration_of_worker_processes(
 ) -> None:
     with pytest.raises(ChildProcessError, match=sentence), serving_process(tmp_path, "", *flags):
         pass
+
+
+def test_supervisor_reserves_a_port_whose_previous_connections_are_in_time_wait() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as previous, socket.create_connection(previous.getsockname()):
+        address = previous.getsockname()
+        previous.accept()[0].close()
+    with ExitStack() as stack:
+        assert reserve_port(stack, "gateway", *address) == address[1]
+        with pytest.raises(OSError, match="in use"):
+            socket.create_server(address)
 
 
 def test_supervisor_reports_a_port_in_use_before_it_starts_a_worker(tmp_path: Path) -> None:

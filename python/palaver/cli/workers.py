@@ -122,7 +122,10 @@ def reserve_port(stack: ExitStack, group: str, host: str, port: int) -> int:
             placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
             if family == socket.AF_INET6:
                 placeholder.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack(family, address))
+            # SO_REUSEADDR passes over the connections of a previous node in TIME_WAIT. Left on, it would admit other programs.
+            placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             placeholder.bind((address[0], port, *address[2:]))
+            placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
             port = placeholder.getsockname()[1]
     except OSError as error:
         raise StartError(explain_bind_error(group, host, port, error)) from error
