@@ -180,6 +180,22 @@ async def test_kick_ends_the_allocations_and_credentials_of_only_that_participan
         await staying.exchange_with(await stack.enter_async_context(allocated(again)))
 
 
+async def test_ban_ends_the_allocations_of_somebody_who_has_left_in_the_rooms_of_its_scope(tmp_path):
+    async with turn_node(tmp_path) as node, AsyncExitStack() as stack:
+        servers = {}
+        for room in ("garden", "kitchen"):
+            await join(stack, node, "ann", room)
+            ben, servers[room] = await join(stack, node, "ben", room)
+            await ben.leave()
+        allocation = await stack.enter_async_context(allocated(servers["garden"], TLS))
+        assert (await node.ask("/v1/bans", "POST", {"identity": "ben", "room": "garden"})).status < 300
+        await wait_until(lambda: allocation.is_closed)
+        assert not await can_allocate(servers["garden"])
+        assert await can_allocate(servers["kitchen"])
+        assert (await node.ask("/v1/bans", "POST", {"identity": "ben"})).status < 300
+        assert not await can_allocate(servers["kitchen"])
+
+
 async def test_closing_a_room_ends_its_credentials_but_not_those_of_the_next_room_of_that_name(tmp_path):
     async with turn_node(tmp_path) as node, AsyncExitStack() as stack:
         _, before = await join(stack, node, "ann")

@@ -340,6 +340,8 @@ class SessionManager:
         """Functions that are called for each new participant in a room of this node."""
         self.leave_listeners: list[Callable[[Room, Participant, LeaveReason], None]] = []
         self.close_listeners: list[Callable[[Room], None]] = []
+        self.ban_listeners: list[Callable[[str, str], None]] = []
+        """Functions (identity, room or "" for all) that are called after a ban or a token revocation has ended its sessions."""
         self.publish_listeners: list[Callable[[Room, Participant], None]] = []
         """Functions that are called when a participant without producers creates one."""
         self.suspension_listeners: list[Callable[[SignalingSession], None]] = []

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import product
 from typing import TYPE_CHECKING, Final, Literal
 
 from msgspec import Struct
@@ -426,6 +427,8 @@ class ModerationService:
             if any(_excludes(record, session) and _rank_of(session) < record.rank for record in records)
         ]
         self._end_sessions(covered, actor, reason, ban_id)
+        for record, listener in product(records, self.sessions.ban_listeners):
+            listener(identity, record.room)
         return len(covered)
 
     def bans_after(self, id: str) -> Iterator[BanRecord]:

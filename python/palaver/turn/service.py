@@ -17,6 +17,7 @@ import ipaddress
 import logging
 import secrets
 import time
+from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -55,6 +56,9 @@ MAX_STATE_BYTES: Final = 4 << 20
 LOST_NODE_SECONDS: Final = 60.0
 """Time for which packets still go to a node without a link, in seconds. Its event loop may be blocked while its threads run."""
 MAX_FORMER_ADDRESSES: Final = 64
+MAX_DEPARTED: Final = 16_384
+"""Number of identities whose recent rooms are remembered after they have left, for a later ban."""
+MAX_ROOMS_OF_DEPARTED: Final = 8
 
 
 class ClusterNode(NamedTuple):
@@ -104,12 +108,15 @@ class TurnService:
         self._bound: list[Address] = []
         self._engines: dict[Address, Address] = {}
         self._unsent: list[TurnRevocation] = []
+        self._departed: OrderedDict[str, tuple[str, ...]] = OrderedDict()
+        """Rooms that each identity has left with valid credentials, oldest departure first."""
         self._saving: asyncio.Future[None] | None = None
         self._is_saved = True
         directory = live.tree.node.state_dir
         self._file = Path(directory) / STATE_FILE if directory and live.turn.enabled else None
         sessions.leave_listeners.append(self._on_leave)
         sessions.close_listeners.append(self._on_close)
+        sessions.ban_listeners.append(self._on_ban)
 
     async def start_server(self, *, has_port: bool) -> None:
         """Start this node's server. `has_port`: this process opens turn.port. Raises StartError."""
@@ -176,15 +183,27 @@ class TurnService:
     def _on_leave(self, room: Room, participant: Participant, reason: LeaveReason) -> None:
         has_expired_token = participant.session.blocked_channels is not None
         if reason == "kicked" or (has_expired_token and reason in ("left", "timeout")):
-            self._revoke(room, participant.identity)
+            self._revoke(room.id, participant.identity)
+        else:
+            others = (id for id in self._departed.pop(participant.identity, ()) if id != room.id)
+            self._departed[participant.identity] = (room.id, *others)[:MAX_ROOMS_OF_DEPARTED]
+            if len(self._departed) > MAX_DEPARTED:
+                self._departed.popitem(last=False)
+
+    def _on_ban(self, identity: str, scope: str) -> None:
+        """Revoke the credentials for the rooms in `scope` that an identity has left. A client can keep its allocations."""
+        for id in self._departed.get(identity, ()):
+            room = self._sessions.rooms.get(id)
+            if scope in ("", id) and (room is None or identity not in room.peer_of):
+                self._revoke(id, identity)
 
     def _on_close(self, room: Room) -> None:
         if room.last_leave_reason == "closed":
-            self._revoke(room, None)
+            self._revoke(room.id, None)
 
-    def _revoke(self, room: Room, identity: str | None) -> None:
+    def _revoke(self, room: str, identity: str | None) -> None:
         seconds = self._live.media.turn_ttl_seconds
-        revocation = self._credentials.make_revocation(room.id, identity, time.time(), seconds)
+        revocation = self._credentials.make_revocation(room, identity, time.time(), seconds)
         self.add_revocations([revocation])
         if self._members:
             if not self._unsent:  # a ban can end thousands of sessions in one turn
@@ -296,6 +315,7 @@ class TurnService:
         # The end of the rooms at a shutdown revokes nothing, because their clients come back.
         self._sessions.leave_listeners.remove(self._on_leave)
         self._sessions.close_listeners.remove(self._on_close)
+        self._sessions.ban_listeners.remove(self._on_ban)
         self._members = {}
         if self.server is not None:
             self._gateway.table.turn = None
