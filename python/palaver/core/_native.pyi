@@ -1848,7 +1848,7 @@ class TurnServer:
         """
 
     def revoke(self, room: str, participant: str | None, until: float) -> None:
-        """End the allocations of a participant, or with None of a room, and refuse their credentials that expire by ``until``.
+        """Refuse the credentials of a participant, or with None of a room, that expire by ``until``, and end their allocations.
 
         ``room`` and ``participant`` are as in the user name. ``until`` is a Unix time: the expiry of the latest credentials
         issued. Credentials with a later expiry can allocate. Of more than 65536 revocations, the one that ends first is

@@ -15,6 +15,8 @@ use crate::reactor::Source;
 /// Maximum number of sockets of one allocation, which needs one for each candidate of its engine. A further one replaces the socket that
 /// has not sent for the longest time.
 const MAX_PER_ALLOCATION: usize = 16;
+/// Maximum number of sockets of the server for each allocation that it may have. This leaves descriptors for the rest of the process.
+const MAX_ON_AVERAGE: usize = 2;
 /// Time without an outgoing packet after which a socket is closed, in seconds. ICE checks a pair in use at least every 30 s.
 const IDLE_SECONDS: f64 = 120.0;
 
@@ -40,12 +42,13 @@ impl EngineSockets {
         self.sockets.get(&id)
     }
 
-    /// Return the socket for an outgoing packet, which is opened if necessary.
+    /// Return the socket for an outgoing packet, which is opened if necessary. `max_allocations` is the limit of the server.
     pub(crate) fn for_packet(
         &mut self,
         registry: &Registry,
         allocation: AllocationId,
         (announced, internal): (SocketAddr, SocketAddr),
+        max_allocations: usize,
         now: f64,
     ) -> io::Result<&DatagramSocket> {
         let ids = self.by_allocation.entry(allocation).or_default();
@@ -56,6 +59,9 @@ impl EngineSockets {
                 if ids.len() == MAX_PER_ALLOCATION {
                     ids.sort_by(|a, b| self.sockets[b].last_sent.total_cmp(&self.sockets[a].last_sent));
                     ids.pop().and_then(|oldest| self.sockets.remove(&oldest));
+                }
+                if self.sockets.len() >= MAX_ON_AVERAGE.saturating_mul(max_allocations) {
+                    return Err(io::ErrorKind::QuotaExceeded.into());
                 }
                 self.last_id += 1;
                 let socket = connect(registry, Source::Engine(self.last_id).into(), internal)?;

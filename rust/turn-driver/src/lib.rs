@@ -5,6 +5,7 @@ mod engine_sockets;
 mod reactor;
 mod stream;
 mod streams;
+mod wakeups;
 
 pub use driver::{Driver, Report, Stopped};
 pub use stream::Cipher;

@@ -23,6 +23,7 @@ use socket2::Socket;
 use crate::engine_sockets::{EngineSockets, wildcard_for};
 use crate::stream::{Cipher, Scratch, Stream};
 use crate::streams::Streams;
+use crate::wakeups::WakeupCoalescer;
 
 /// Maximum number of UDP sockets for clients.
 const MAX_SOCKETS: usize = 64;
@@ -150,6 +151,7 @@ impl Reactor {
         // The poll reports a socket only once, so this list keeps those that may have more input.
         let mut readable: Vec<Source> = Vec::new();
         let mut next_tick = TICK_SECONDS;
+        let mut coalescer = WakeupCoalescer::default();
         while !self.is_stopping {
             let wait = if readable.is_empty() { (next_tick - self.now.monotonic).max(0.0) } else { 0.0 };
             match self.poll.poll(&mut events, Some(Duration::from_secs_f64(wait))) {
@@ -171,6 +173,11 @@ impl Reactor {
                 self.expire();
             }
             self.flush();
+            let (packets, end) = (self.server.stats.packets.iter().sum(), self.started.elapsed().as_secs_f64());
+            let pause = coalescer.end_round(packets, self.now.monotonic, end);
+            if readable.is_empty() && !pause.is_zero() {
+                std::thread::sleep(pause);
+            }
         }
         self.close_allocations();
     }
@@ -358,8 +365,9 @@ impl Reactor {
                 0
             }
             Destination::Engine { allocation, announced, internal } => {
-                let (registry, now) = (self.poll.registry(), self.now.monotonic);
-                match (self.engine_sockets.for_packet(registry, allocation, (announced, internal), now), packets) {
+                let (registry, limit, now) = (self.poll.registry(), self.server.limits().total, self.now.monotonic);
+                match (self.engine_sockets.for_packet(registry, allocation, (announced, internal), limit, now), packets)
+                {
                     // Without an address, the kernel need not look for the route.
                     (Ok(engine), [(_, range)]) => engine.socket.send(&bytes[range.clone()]).map_or(1, |_| 0),
                     (Ok(engine), _) => engine.send(datagrams_to(internal)),

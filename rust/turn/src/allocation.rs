@@ -8,7 +8,7 @@ use crate::addresses::Client;
 use crate::credentials::User;
 
 /// Maximum number of permissions, and of channels, of one allocation. A browser needs one for each candidate of its one peer.
-pub(crate) const MAX_PEERS: usize = 256;
+const MAX_PEERS: usize = 256;
 /// Time after its last refresh from which a permission may be replaced, in seconds (RFC 8656 § 9).
 const PERMISSION_SECONDS: f64 = 300.0;
 /// Time after its last refresh from which a channel may be replaced, in seconds (RFC 8656 § 12).

@@ -11,7 +11,7 @@ use turn_types::stun::message::{
 use turn_types::stun::prelude::{MessageWrite, MessageWriteExt};
 
 /// Maximum size of a message on a stream, in bytes.
-pub const MAX_MESSAGE_BYTES: usize = 4096;
+const MAX_MESSAGE_BYTES: usize = 4096;
 /// Maximum size of a relayed packet, in bytes. With any header of this crate, it fits into a receive buffer of 2048 bytes.
 pub(crate) const MAX_PAYLOAD_BYTES: usize = 1900;
 /// Empty, comprehension-optional attribute by which an engine recognizes a relayed ICE check.

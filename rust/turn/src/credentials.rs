@@ -15,7 +15,7 @@ const MAX_USER_NAME_BYTES: usize = 256;
 /// Lifetime of a nonce, in seconds (RFC 8656 § 5).
 const NONCE_SECONDS: u32 = 3600;
 /// Maximum number of revocations, which take about 100 bytes each.
-pub(crate) const MAX_REVOCATIONS: usize = 1 << 16;
+const MAX_REVOCATIONS: usize = 1 << 16;
 
 /// Hash that stands for a room, or for a participant of a room.
 pub(crate) type Digest = [u8; 16];

@@ -19,7 +19,7 @@ mod stats;
 pub use addresses::{Client, Path};
 pub use allocation::AllocationId;
 pub use allocations::{Counts, Limits};
-pub use codec::{MAX_MESSAGE_BYTES, stream_message_size};
+pub use codec::stream_message_size;
 pub use outbox::{Destination, Event, Outbox};
 pub use server::{Now, Server};
 pub use stats::{DropReason, Refusal, Stats};

@@ -81,13 +81,13 @@ impl Server {
     /// Answer a request, unless its source has had too many unauthenticated replies.
     pub(crate) fn answer(&mut self, client: &Client, request: &Message<'_>, now: Now) -> Result<(), DropReason> {
         let (answer, user) = if request.has_method(BINDING) {
-            self.admit_reply(client, now)?;
+            self.admit_reply(client, true, now)?;
             (self.answer_binding(client, request), None)
         } else {
             match self.authenticate(client, request) {
                 Ok(user) => (self.answer_authenticated(client, request, &user, now), Some(user)),
                 Err(failure) => {
-                    self.admit_reply(client, now)?;
+                    self.admit_reply(client, false, now)?;
                     (Err(failure), None)
                 }
             }

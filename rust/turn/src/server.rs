@@ -25,10 +25,10 @@ use crate::stats::{DropReason, Stats};
 const BANDWIDTH_BYTES: f64 = 12_500_000.0;
 /// Size that a smaller packet counts as, in bytes. This limits an allocation to 25,000 packets a second.
 const MIN_CHARGED_BYTES: usize = 500;
-/// Maximum rate of unauthenticated UDP replies to one address, per second. The source of such a request may be forged.
+/// Maximum rate of unauthenticated UDP replies of one kind to one address, per second. The source of such a request may be forged.
 const REPLY_RATE: f64 = 200.0;
-/// Number of such replies at once. A browser needs two for each connection, and many browsers may share an address.
-pub(crate) const REPLY_BURST: u32 = 1000;
+/// Number of such replies at once. A browser needs one for each connection, and many browsers may share an address.
+const REPLY_BURST: u32 = 1000;
 /// Number of buckets that all addresses share for the limit of replies.
 const REPLY_BUCKETS: usize = 1 << 14;
 
@@ -94,6 +94,11 @@ impl Server {
         }
     }
 
+    /// Return the limits for new allocations.
+    pub fn limits(&self) -> Limits {
+        self.allocations.limits
+    }
+
     /// Replace the limits for new allocations.
     pub fn set_limits(&mut self, limits: Limits) {
         self.allocations.limits = limits;
@@ -119,7 +124,9 @@ impl Server {
     pub fn revoke(&mut self, room: &str, participant: Option<&str>, until: u64) {
         let subject = digest_of(room, participant);
         self.revocations.add(subject, until);
-        self.end_where(|allocation| [allocation.user.room, allocation.user.participant].contains(&subject));
+        self.end_where(|Allocation { user, .. }| {
+            user.expiry <= until && [user.room, user.participant].contains(&subject)
+        });
     }
 
     /// End all allocations.
@@ -178,9 +185,12 @@ impl Server {
     }
 
     /// Charge an unauthenticated reply to the client's address. Streams have no limit, because their addresses cannot be forged.
-    pub(crate) fn admit_reply(&mut self, client: &Client, now: Now) -> Result<(), DropReason> {
+    ///
+    /// Binding responses count separately, so that the keep-alives of many clients behind one NAT do not hold up new allocations.
+    pub(crate) fn admit_reply(&mut self, client: &Client, is_binding: bool, now: Now) -> Result<(), DropReason> {
         if !client.is_stream() {
-            let due = &mut self.reply_buckets[self.reply_hasher.hash_one(client.host()) as usize % REPLY_BUCKETS];
+            let bucket = self.reply_hasher.hash_one((client.host(), is_binding)) as usize % REPLY_BUCKETS;
+            let due = &mut self.reply_buckets[bucket];
             *due = self.reply_limit.admit(*due, now.monotonic, 1).ok_or(DropReason::ReplyLimit)?;
         }
         Ok(())

@@ -199,6 +199,18 @@ async def test_other_sockets_neither_get_nor_send_packets(lab):
     assert stranger.packets.empty()
 
 
+async def test_server_opens_at_most_two_engine_sockets_for_each_allowed_allocation(lab):
+    server, engine = lab.start(), await lab.bind()
+    announced = [(ANNOUNCED[0], port) for port in (1001, 1002, 1003)]
+    server.set_limits(**LIMITS | {"allocations": 1})
+    server.set_engines(dict.fromkeys(announced, engine.address))
+    client = await lab.allocate(server)
+    for address in announced:
+        client.transport.sendto(b"hello", address)
+    assert await engine.receive() != await engine.receive()
+    await wait_until(lambda: server.stats()["drops"]["socket"] == 1)
+
+
 async def test_ipv6_client_reaches_a_tls_client_at_a_worker_of_another_node(lab):
     here, entry, worker = lab.start("here", "::"), lab.start("entry"), lab.start("worker")
     here.set_servers({"worker": ("127.0.0.1", lab.ports[entry])})
