@@ -177,8 +177,8 @@ class ProgressFile:
 def build_core(step: InstallationStep, venv: Path, kind: str, activity: ActivityParser = cargo_activity) -> None:
     """Compile native libraries and install them.
 
-    The kind `node` has no load generator, no simulator and no native TLS. The kind `tested` has debug assertions, and also builds
-    all programs that `cargo test` runs.
+    The kind `node` has no load generator, no simulator, no native TLS and no TURN server. The kind `tested` has debug
+    assertions, and also builds all programs that `cargo test` runs.
     """
     build = BUILDS[kind]
     command: list[str | Path] = ["cargo", "build", "--profile", build.profile, "--target-dir", ROOT / "target"]

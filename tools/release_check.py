@@ -53,6 +53,7 @@ BENCHMARKS: Final = {
     "bench-signaling": ("-m", "pytest", "benches", "--ignore=benches/test_media.py", "--benchmark-disable"),
     "bench-small-calls": ("benches/small_calls.py", "--quick", *CALLERS),
     "bench-start": ("benches/first_start.py", "--quick"),
+    "bench-turn": ("benches/turn_relay.py", "--quick"),
     "rolling-restart": ("benches/rolling_restart.py", "--quick"),
     "sim": ("benches/simulate.py", "--quick"),
     "flood": ("benches/flood.py", "--seconds", "1", "--rate", "1000"),
