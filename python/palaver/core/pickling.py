@@ -17,7 +17,7 @@ REASONS: Final[dict[type, str]] = {
         ),
         "a copy would spread secret keys and repeat nonces",
     ),
-    **dict.fromkeys((AsyncCluster, _native.ClusterDriver, _native.LoadRun), "it owns a thread and sockets"),
+    **dict.fromkeys((AsyncCluster, _native.ClusterDriver, _native.LoadRun, _native.TurnServer), "it owns a thread and sockets"),
     **dict.fromkeys((_native.StateStore, _native.WriteAheadLog), "it owns locked files; pass the path instead"),
     **dict.fromkeys((_native.MessageCache, _native.ReplayGuard), "each copy would accept the same message once more"),
     **dict.fromkeys((_native.FanoutStrategy, _native.GossipStrategy), "a copy would repeat the same random choices"),
