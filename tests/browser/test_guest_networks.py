@@ -125,7 +125,12 @@ async def test_a_kick_ends_relayed_peer_to_peer_media_even_if_no_page_hangs_up(p
 @needs_coturn
 @pytest.mark.release
 @pytest.mark.parametrize(
-    ("network", "options"), [(networks.SYMMETRIC_NAT, ()), (networks.ONLY_TLS_443, ("-t", "-S"))], ids=["UDP", "TLS"]
+    ("network", "options"),
+    [
+        pytest.param(networks.SYMMETRIC_NAT, (), id="UDP"),
+        # This client reads only the first message of each TLS record, so its messages must be a round trip apart.
+        pytest.param(networks.ONLY_TLS_443, ("-t", "-S", "-z", "300"), id="TLS"),
+    ],
 )
 async def test_coturns_client_exchanges_messages_between_its_allocations(
     public: PublicServer, network: networks.Network, options: tuple[str, ...]

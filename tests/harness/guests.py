@@ -32,6 +32,8 @@ UDP, TCP, TURN_UDP, TURN_TLS = "udp", "tcp", "TURN over udp", "TURN over tls"
 """Paths of a guest's media. The first two are direct."""
 APPLICATION = "https://app.example.org"
 """Origin of an application's page, which the browser's driver serves."""
+CHROMIUM_FLAGS = (*HEADLESS_FLAGS, "--ip-address-space-overrides=[2001:db8::]/32=public")
+"""Flags of Chromium, which would take the IPv6 addresses for documentation as local ones, and hide them from public pages."""
 FIREFOX_DEFAULTS = {
     "media.autoplay.default": 1,
     "media.peerconnection.ice.loopback": False,
@@ -214,7 +216,7 @@ class Guests:
             wrapper = device.directory / "chromium"
             wrapper.write_text(f'#!/bin/sh\nexec {shlex.join(device.command)} {chromium_path()} "$@"\n')
             wrapper.chmod(0o755)
-            async with await self._playwright.chromium.launch(executable_path=wrapper, args=HEADLESS_FLAGS) as browser:
+            async with await self._playwright.chromium.launch(executable_path=wrapper, args=CHROMIUM_FLAGS) as browser:
                 yield device, browser
 
     @asynccontextmanager

@@ -53,6 +53,7 @@ ALONE = (
     "tests/integration/test_room_recording.py::test_recording_continues_when_its_room_moves_away_from_a_draining_or_frozen_node",
     "tests/integration/test_worker_machines.py",
     "tests/browser/test_production_page.py",
+    "tests/browser/test_turn_failover.py",
     # Media in real time: these tests count lost frames, measure gaps, or depend on a bandwidth estimate.
     "tests/integration/test_media_across_nodes.py",
     "tests/integration/test_recorder_after_drain.py",
