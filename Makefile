@@ -161,7 +161,7 @@ bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minute
 
 PAGE_BENCHES := servers gateway people rooms overload claims media small-calls turn networks regions calls livekit agents broadcasts cluster core start
 
-bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about 95 minutes (needs root, ip, nft, node, chromium)
+bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about 100 minutes (needs root, ip, nft, node, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
@@ -179,8 +179,8 @@ bench-media: $(VENV)/.release ## compare the native media engine with pion and J
 bench-small-calls: $(VENV)/.release ## measure many audio calls of two on several threads, and video calls of four; ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/small_calls.py $(ARGS)
 
-bench-turn: $(VENV)/.release ## compare the cost of a packet at the TURN server with coturn (needs turnserver); ARGS=--write writes docs/internals/benchmarks.md
-	$(MEASURE) $(BIN)/python benches/turn_relay.py $(ARGS)
+bench-turn: $(VENV)/.release ## compare the cost of a packet at the TURN server with coturn, and measure what the server adds to a direct call (needs turnserver, root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
+	$(MEASURE) sh -ec '$(BIN)/python benches/turn_relay.py "$$@"; $(BIN)/python benches/turn_setup.py "$$@"' - $(ARGS)
 
 bench-networks: $(VENV)/.release ## measure calls in Chromium with delay, loss, low bandwidth and changing addresses (needs root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/real_networks.py $(ARGS)

@@ -44,7 +44,7 @@ DURATIONS: Final = {
     "bench-signaling": Duration(3, 15),
     "bench-small-calls": Duration(3, 15),
     "bench-start": Duration(2, 20),
-    "bench-turn": Duration(2, 10),
+    "bench-turn": Duration(4, 20),
 }
 PAGE_MINUTES: Final = sum(
     duration.usual for target, duration in DURATIONS.items() if target not in ("bench", "bench-signaling")

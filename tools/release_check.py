@@ -54,6 +54,7 @@ BENCHMARKS: Final = {
     "bench-small-calls": ("benches/small_calls.py", "--quick", *CALLERS),
     "bench-start": ("benches/first_start.py", "--quick"),
     "bench-turn": ("benches/turn_relay.py", "--quick"),
+    "bench-turn-setup": ("benches/turn_setup.py", "--quick"),
     "rolling-restart": ("benches/rolling_restart.py", "--quick"),
     "sim": ("benches/simulate.py", "--quick"),
     "flood": ("benches/flood.py", "--seconds", "1", "--rate", "1000"),
