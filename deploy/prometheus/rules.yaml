@@ -34,6 +34,14 @@ groups:
           summary: "{{ $labels.setting }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: "Find out why the certificate has not been renewed. The node loads new files by itself. A new ticket (cluster.invitation) comes from `palaver cluster invite`."
 
+      - alert: PalaverStateLost
+        expr: palaver_node_attention{kind="state"} == 1
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The state directory of {{ $labels.instance }} has been deleted"
+          runbook: "Calls continue, but a restart would lose bans, invitations, the node's identity and generated secrets. Stop the node, and restore the directory from a backup."
+
       - alert: PalaverSettingsBroken
         expr: palaver_node_attention{kind="settings"} == 1
         for: 5m

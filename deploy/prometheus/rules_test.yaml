@@ -9,6 +9,7 @@ tests:
       - {series: 'palaver_build_info{job="palaver", instance="well"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="disk"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="draining"}', values: "0x50 1x20 0x18"}
+      - {series: 'palaver_node_attention{job="palaver", instance="well", kind="state"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="settings"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="keys"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="name"}', values: "0x90"}
@@ -47,6 +48,7 @@ tests:
       - {series: 'palaver_build_info{job="kubernetes-pods", instance="node"}', values: "1x30"}
       - {series: 'up{job="kubernetes-pods", instance="of others"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="disk"}', values: "1x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="state"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="settings"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="keys"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="name"}', values: "1x90"}
@@ -93,6 +95,7 @@ tests:
           - {labels: '{alertname="PalaverNotReady"}', value: 1}
           - {labels: '{alertname="PalaverCertificateEnded"}', value: 1}
           - {labels: '{alertname="PalaverCertificateEnds"}', value: 2}
+          - {labels: '{alertname="PalaverStateLost"}', value: 1}
           - {labels: '{alertname="PalaverSettingsBroken"}', value: 1}
           - {labels: '{alertname="PalaverKeySetMissing"}', value: 1}
           - {labels: '{alertname="PalaverOverloaded"}', value: 1}

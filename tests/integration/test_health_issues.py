@@ -7,6 +7,7 @@ import gc
 import os
 import re
 import resource
+import shutil
 import socket
 import sqlite3
 import time
@@ -56,6 +57,7 @@ ALERTS = {
     "busy": "PalaverBusy",
     "full": "PalaverFull",
     "certificate": "PalaverCertificateEnds",
+    "state": "PalaverStateLost",
     "settings": "PalaverSettingsBroken",
     "keys": "PalaverKeySetMissing",
     "tokens": "PalaverRefusesTokens",
@@ -197,6 +199,13 @@ async def full(directory: Path) -> AsyncIterator[RunningNode]:
 def certificate(directory: Path) -> Scene:
     soon = datetime.now(UTC) + timedelta(days=3, hours=1)
     return watched(gateway=tls.certificate(directory, trustme.CA(), not_after=soon))
+
+
+@asynccontextmanager
+async def state(directory: Path) -> AsyncIterator[RunningNode]:
+    async with watched(state_dir=str(directory / "state")) as node:
+        shutil.rmtree(directory / "state")
+        yield node
 
 
 @asynccontextmanager

@@ -65,7 +65,7 @@ def format_time(timestamp: float) -> str:
 def explain_error(error: AuthorityError, domain: str, route_problems: Sequence[str]) -> str:
     """Return the cause of a failed order. `route_problems` are added if the challenge has not arrived."""
     if not error.kind:
-        return f"the request to the authority of acme.directory has failed: {error}"
+        return f"the request to the authority has failed ({error}): check acme.directory, and allow outgoing HTTPS"
     cause = _CAUSES.get(error.kind, "the authority reports an error").format(domain=domain)
     hints = route_problems if error.kind in _ROUTE_ERRORS else ()
     return "; ".join((f"{cause} ({error.kind}: {error})", *hints))

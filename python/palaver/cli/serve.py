@@ -97,10 +97,16 @@ def serve(
         supervisor = SupervisorPipe()
     listeners = inherited_sockets(os.environ) if this_worker is None else open_sockets(this_worker.listeners)
 
+    secrets: dict[Path, str] = {}
+
+    def read_secret(file: Path) -> str:
+        """Keep a generated secret whose file is lost, because a reload would otherwise invalidate all tokens."""
+        if file not in secrets or file.exists():
+            secrets[file] = read_or_create_secret(file)
+        return secrets[file]
+
     def load_settings() -> Settings:
-        settings = sources.load(
-            config, environ=os.environ, overrides=flags, state=state_dir, read_secret=read_or_create_secret
-        )
+        settings = sources.load(config, environ=os.environ, overrides=flags, state=state_dir, read_secret=read_secret)
         if not settings.auth.keys and not settings.auth.jwks:
             raise SettingsError(
                 f"{config or 'settings'}: auth.keys is empty, so no client could join: add a key there or in "

@@ -37,6 +37,12 @@ class RunningNode(Struct, frozen=True):
         """Whether the node reports an overload. New connections then wait at its gateway, so a timeout shows no other fault."""
         return any(issue.kind == "overload" for issue in self.report.attention or ())
 
+    @property
+    def lacks_certificate(self) -> bool:
+        """Whether the node reports a missing or expired certificate. TLS clients then fail, which shows no other fault."""
+        issues = self.report.attention or ()
+        return any(issue.kind == "certificate" and issue.message.startswith("the gateway has no") for issue in issues)
+
 
 class CheckTarget(Struct, frozen=True):
     """Settings and state directory to check. `running` is None if the node has not been started."""

@@ -44,7 +44,7 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
         async with asyncio.timeout(target.timeout):
             # Behind a proxy, this machine may be unable to resolve outside names.
             address = (parts.hostname or "", port) if proxy else await resolve_host(parts.hostname or "", port)
-            if target.running is None or target.running.is_overloaded:
+            if target.running is None or target.running.is_overloaded or target.running.lacks_certificate:
                 return []
             tunnel = await run_in_daemon_thread(open_tunnel, proxy, *address, target.timeout) if proxy else None
             status = await _handshake_status(parts, address, tunnel)

@@ -49,6 +49,7 @@ async def check(target: CheckTarget) -> list[Finding]:
         _check_server(parse_server(url), server.username, server.credential, target.timeout, "", is_built_in=True)
         for server in (() if target.running is None else target.running.report.turn_servers)
         for url in server.urls
+        if not (url.startswith("turns:") and target.running is not None and target.running.lacks_certificate)
     ]
     findings = [finding for finding in await asyncio.gather(*checks) if finding is not None]
     return [*findings, *_check_port(target), *check_proxy(target.settings)]
@@ -112,7 +113,7 @@ async def _check_server(
 
 def built_in_no_answer_message(server: StunServer, reason: str) -> str:
     cure = (
-        "a load balancer in front of the gateway must pass TCP unchanged, and an HTTP proxy belongs into gateway.trusted_proxies"
+        "a load balancer in front of the gateway must pass TCP unchanged, and an HTTP proxy must be in gateway.trusted_proxies"
         if server.is_tcp
         else f"allow UDP port {server.port} in the firewall and publish it from a container, or set turn.advertise"
     )

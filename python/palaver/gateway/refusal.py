@@ -7,12 +7,17 @@ from collections.abc import Callable
 from http import HTTPStatus
 from typing import Final, NamedTuple
 
+from palaver.settings.addresses import is_address, is_private
+
 _log = logging.getLogger("palaver.gateway")
 
 WINDOW_SECONDS: Final = 600.0
 """Period in which the same warning is logged only once, in seconds. A reload of the settings resets the period."""
 MAX_WARNINGS: Final = 8
 """Maximum number of different warnings of one kind within WINDOW_SECONDS."""
+SCANNER_KINDS: Final = frozenset({"TLS", "no HTTP", "TURN", "too slow"})
+"""Kinds of refusals that scanners cause at every public port. From a public address, they are logged but are no health issue."""
+_FROM_INTERNET: Final = " from the internet"
 
 REFUSED: Final = "handshakes are refused: %s"
 ONE_PROXY_ADDRESS: Final = "all clients of a proxy count as one address: %s"
@@ -66,6 +71,8 @@ class RefusalLog:
         """
         if not advice:
             return
+        if kind in SCANNER_KINDS and is_address(client) and not is_private(client):
+            kind += _FROM_INTERNET
         now = self._clock()
         since, causes = self._warnings.get(kind, (now, set()))
         if now - since >= WINDOW_SECONDS:
@@ -76,9 +83,10 @@ class RefusalLog:
         self._warnings[kind] = since, causes
 
     def recent_warnings(self) -> list[str]:
-        """Return the warnings of the last WINDOW_SECONDS."""
+        """Return the warnings of the last WINDOW_SECONDS, except those that any scanner causes."""
         now = self._clock()
-        recent = (causes for since, causes in self._warnings.values() if now - since < WINDOW_SECONDS)
+        significant = (entry for kind, entry in self._warnings.items() if not kind.endswith(_FROM_INTERNET))
+        recent = (causes for since, causes in significant if now - since < WINDOW_SECONDS)
         return [cause for causes in recent for cause in sorted(causes)]
 
     def reset(self) -> None:

@@ -41,6 +41,7 @@ ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "busy": HealthIssuePolicy(report_after_seconds=60),
     "full": HealthIssuePolicy(report_after_seconds=60),
     "certificate": HealthIssuePolicy(log_after_seconds=0),
+    "state": HealthIssuePolicy(log_after_seconds=0),
     "settings": HealthIssuePolicy(),
     "keys": HealthIssuePolicy(),
     "tokens": HealthIssuePolicy(),

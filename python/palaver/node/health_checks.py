@@ -41,6 +41,7 @@ def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
     """Yield all health issues, first those that keep clients away."""
     yield from check_readiness(node)
     yield from check_load(node)
+    yield from check_state_directory(node)
     yield from check_settings(node)
     yield from check_acme(node)
     yield from check_expiries(node)
@@ -79,6 +80,15 @@ def check_load(node: NodeParts) -> Iterator[HealthIssue]:
     if (load := node.load.current).is_full:
         name, advice = RESOURCE_ADVICE[load.resource]
         yield HealthIssue("full", f"the node is near the limit of its {name}", advice, may_wait=True)
+
+
+def check_state_directory(node: NodeParts) -> Iterator[HealthIssue]:
+    if node.lock is not None and node.lock.is_deleted:
+        advice = (
+            f"stop the node and restore {node.live.tree.node.state_dir} from a backup; otherwise the next start has lost "
+            "its bans, invitations, identity and generated secrets"
+        )
+        yield HealthIssue("state", "the state directory has been deleted", advice)
 
 
 def check_settings(node: NodeParts) -> Iterator[HealthIssue]:

@@ -14,6 +14,7 @@ from palaver.node.machine_drain import MachineDrain
 from palaver.node.overload import OverloadMonitor
 from palaver.node.recorders import RecorderManager
 from palaver.node.reload import ReloadableParts, SettingsReloader
+from palaver.node.state_lock import StateLock
 from palaver.node.turn import TurnDriver
 from palaver.observe import BackgroundSpanExporter, LoopLag
 from palaver.observe.load import LoadMeter
@@ -34,6 +35,7 @@ class NodeParts(ReloadableParts, Protocol):
     lag: LoopLag
     load: LoadMeter
     overload: OverloadMonitor
+    lock: StateLock | None
     ledger_writer: LedgerWriter | None
     spans: BackgroundSpanExporter | None
     webhooks: WebhookService | None

@@ -59,6 +59,13 @@ class StateLock:
     def is_held(self) -> bool:
         return self._file is not None
 
+    @property
+    def is_deleted(self) -> bool:
+        """Whether the lock file, and probably its directory, has been deleted while the lock is held."""
+        with contextlib.suppress(OSError):
+            return self._file is not None and os.fstat(self._file).st_nlink == 0
+        return False
+
     def check_unreserved(self, node: object = None) -> None:
         """Raise StateDirectoryInUse if a node of this process other than `node` uses the directory."""
         if self._node not in (None, node):

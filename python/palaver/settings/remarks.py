@@ -6,14 +6,17 @@ import ipaddress
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Final
 from urllib.parse import urlsplit
 
+from palaver.errors import SettingsError
 from palaver.net.outgoing import is_loopback, proxy_warnings
 from palaver.settings.addresses import is_blocked_by_firefox, is_private
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import AcmeSettings, ClusterSettings, MediaSettings, Settings
 from palaver.settings.keys import MIN_SECRET_BYTES, normalize_secret
+from palaver.settings.tls import is_certificate_for, read_certificate
 
 TURN_SECRET: Final = "media.turn_secret"
 """Path of the only secret whose surrounding quotes are kept, because coturn may treat quotes as part of the secret."""
@@ -39,7 +42,9 @@ def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iter
     if not settings.gateway.worker_replicas and settings.gateway.workers == 1:
         yield "gateway.worker_replicas has no effect while gateway.workers is 1"
     if settings.acme != AcmeSettings() and not settings.acme.domain:
-        yield "acme.directory and acme.email have no effect while acme.domain is empty"
+        yield f"acme.{'email' if settings.acme.email else 'directory'} has no effect while acme.domain is empty"
+    if settings.node.domain:
+        yield from _domain_remarks(settings)
     yield from _cluster_remarks(settings.cluster)
     yield from _webhook_remarks("webhooks.urls", settings.webhooks.urls)
     yield from _webhook_remarks("auth.ask", [settings.auth.ask] if settings.auth.ask else ())
@@ -69,6 +74,24 @@ def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iter
             f"{TURN_SECRET} includes a pair of quotes: if the TURN server has the secret without them, it refuses "
             "clients (Docker's --env-file keeps quotes)"
         )
+
+
+def _domain_remarks(settings: Settings) -> Iterator[str]:
+    """Yield the overrides of the preset with which browsers cannot open the page of node.domain."""
+    domain, gateway = settings.node.domain, settings.gateway
+    if gateway.trusted_proxies:  # a proxy may have a certificate of its own
+        return
+    if not settings.has_gateway_tls:
+        yield f"the gateway has no certificate for {domain}: remove the empty acme.domain, or set gateway.tls_certificate"
+    elif settings.acme.domain and settings.acme.ascii_domain != domain:
+        yield f"the certificate will be for {settings.acme.domain}, but node.domain is {domain}: remove acme.domain"
+    elif gateway.tls_certificate:
+        with suppress(SettingsError, ValueError):  # reported by the validation
+            if not is_certificate_for(read_certificate(gateway.tls_certificate), domain):
+                yield (
+                    f"gateway.tls_certificate is not for {domain}, so browsers refuse it: correct node.domain (--domain), or "
+                    "remove the certificate settings to get a certificate automatically"
+                )
 
 
 def _cluster_remarks(cluster: ClusterSettings) -> Iterator[str]:

@@ -266,7 +266,8 @@ def _broken_turn_rules(settings: Settings) -> Iterator[InvalidSetting]:
     others |= {address.name: address.port for address in listen_addresses(settings) if address.is_gossip}
     for name, other in others.items():
         if turn.port and turn.port == other:
-            yield InvalidSetting(("turn.port", name.split()[0]), f"turn.port must differ from {name} ({other})")
+            hint = "; with node.domain, turn.port follows gateway.port unless it is set" if settings.node.domain else ""
+            yield InvalidSetting(("turn.port", name.split()[0]), f"turn.port must differ from {name} ({other}){hint}")
 
 
 def _broken_media_engine_rules(media: MediaSettings) -> Iterator[InvalidSetting]:
@@ -312,6 +313,8 @@ def domain_problem(name: str) -> str:
     with suppress(UnicodeError):
         if _DOMAIN.fullmatch(AcmeSettings(domain=name).ascii_domain):
             return ""
+    if re.search(r"[_,\s]", name):
+        return f"must be one host name of letters, digits, hyphens and dots, not {name!r}"
     return f"must be a full host name without scheme, port or path, such as call.example.org, not {name!r}"
 
 

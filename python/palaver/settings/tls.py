@@ -126,6 +126,18 @@ def certificate_expiry(certificate: str) -> float | None:
         return None
 
 
+def is_certificate_for(certificate: str, host: str) -> bool:
+    """Return whether the first certificate in a PEM text names a host, directly or by a wildcard. Raises ValueError."""
+    from cryptography import x509
+
+    extensions = x509.load_pem_x509_certificate(certificate.encode()).extensions
+    try:
+        names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(x509.DNSName)
+    except x509.ExtensionNotFound:
+        return False
+    return any(name.lower() in (host, f"*.{host.partition('.')[2]}") for name in names)
+
+
 def mismatch_hint(certificate: str, key: str) -> str:
     """Return advice to append to the error for a private key that does not match the first certificate of the chain."""
     from cryptography.exceptions import UnsupportedAlgorithm

@@ -33,3 +33,11 @@ def test_gateway_logs_a_cause_of_refused_connections_again_after_a_reset(caplog:
     log.reset()
     log.warn("origin", "a page may not connect", "192.0.2.1")
     assert len(caplog.records) == 2
+
+
+def test_failed_handshake_of_a_scanner_is_logged_but_only_that_of_a_nearby_proxy_is_an_issue(caplog) -> None:
+    log = RefusalLog(Clock())
+    log.warn("TLS", "a client uses ws://", "192.0.2.1")
+    assert (len(caplog.records), log.recent_warnings()) == (1, [])
+    log.warn("TLS", "a client uses ws://", "10.0.0.2")
+    assert log.recent_warnings() == ["handshakes are refused: a client uses ws://"]

@@ -60,6 +60,19 @@ def test_certificate_files_replace_acme(serve, tmp_path):
     assert serve(*(f"gateway.{name}={file}" for name, file in files.items())).acme.domain == ""
 
 
+@pytest.mark.parametrize(("name", "fits"), [(DOMAIN, True), ("*.example.org", True), ("meet.example.org", False)])
+def test_certificate_file_for_another_name_gets_a_warning(serve, tmp_path, name, fits):
+    files = certificate(tmp_path, trustme.CA(), name)
+    warnings = [*remarks(serve(*(f"gateway.{name}={file}" for name, file in files.items())), {})]
+    assert [f"is not for {DOMAIN}" in warning for warning in warnings] == ([] if fits else [True])
+
+
+@pytest.mark.parametrize(("name", "cause"), [("", "has no certificate"), ("meet.example.org", "will be for meet")])
+def test_acme_domain_that_does_not_fit_the_name_gets_a_warning(serve, name, cause):
+    (warning,) = remarks(serve(f"acme.domain={name}"), {})
+    assert cause in warning
+
+
 def test_name_gets_the_form_of_dns(serve):
     settings = serve(domain="Bücher.Example.")
     assert settings.node.domain == settings.acme.domain == "xn--bcher-kva.example"
@@ -71,6 +84,7 @@ def test_name_gets_the_form_of_dns(serve):
     [
         ({"domain": f"https://{DOMAIN}/"}, "without scheme, port or path, such as call.example.org"),
         ({"domain": f"{DOMAIN}:8443"}, "set gateway.port (--port)"),
+        ({"domain": f"{DOMAIN},meet.example.org"}, "one host name of letters, digits, hyphens and dots"),
         ({"domain": "203.0.113.7"}, "create a DNS record"),
         ({"join": ["127.0.0.1:7882"]}, "excludes cluster.enabled (--join): use --workers"),
     ],
