@@ -128,8 +128,7 @@ async def test_a_kick_ends_relayed_peer_to_peer_media_even_if_no_page_hangs_up(p
     ("network", "options"),
     [
         pytest.param(networks.SYMMETRIC_NAT, (), id="UDP"),
-        # This client reads only the first message of each TLS record, so its messages must be a round trip apart.
-        pytest.param(networks.ONLY_TLS_443, ("-t", "-S", "-z", "300"), id="TLS"),
+        pytest.param(networks.ONLY_TLS_443, ("-t", "-S"), id="TLS"),
     ],
 )
 async def test_coturns_client_exchanges_messages_between_its_allocations(

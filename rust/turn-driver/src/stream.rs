@@ -16,7 +16,7 @@ use socket2::Socket;
 const MAX_QUEUE_BYTES: usize = 64 << 10;
 /// Number of unsent bytes at which a client that keeps sending requests without reading is disconnected.
 const MAX_UNSENT_BYTES: usize = 2 * MAX_QUEUE_BYTES;
-/// Amount of plaintext that is written at once, in bytes: about one TLS record.
+/// Amount of output that is written at once, in bytes.
 const WRITE_BYTES: usize = 14 << 10;
 
 /// Established TLS session.
@@ -33,7 +33,7 @@ pub trait Cipher: Send {
 #[derive(Default)]
 pub(crate) struct Scratch {
     pub(crate) plaintext: Vec<u8>,
-    ciphertext: Vec<u8>,
+    output: Vec<u8>,
 }
 
 /// Connection of one client. After an error of any method, the caller must drop it.
@@ -98,6 +98,8 @@ impl Stream {
     }
 
     /// Send messages in as few writes as possible. Return how many relayed packets were dropped because the queue is full.
+    ///
+    /// Each message gets a TLS record of its own, because coturn's client reads only the first message of a record.
     pub(crate) fn send<'a>(
         &mut self,
         registry: &Registry,
@@ -105,19 +107,23 @@ impl Stream {
         scratch: &mut Scratch,
     ) -> io::Result<usize> {
         let mut dropped = 0;
-        scratch.plaintext.clear();
+        let output = &mut scratch.output;
+        output.clear();
         for message in messages {
             if self.unsent.len() >= MAX_QUEUE_BYTES && !is_response(message) {
                 dropped += 1;
                 continue;
             }
-            scratch.plaintext.extend_from_slice(message);
-            if scratch.plaintext.len() >= WRITE_BYTES {
-                self.write(registry, scratch)?;
+            match &mut self.cipher {
+                Some(cipher) => cipher.encrypt(message, output),
+                None => output.extend_from_slice(message),
+            }
+            if output.len() >= WRITE_BYTES {
+                self.write(registry, output)?;
             }
         }
-        if !scratch.plaintext.is_empty() {
-            self.write(registry, scratch)?;
+        if !output.is_empty() {
+            self.write(registry, output)?;
         }
         Ok(dropped)
     }
@@ -145,14 +151,9 @@ impl Stream {
         let _ = registry.deregister(&mut SourceFd(&self.socket.as_raw_fd()));
     }
 
-    /// Send or queue the plaintext in `scratch`, and clear it.
-    fn write(&mut self, registry: &Registry, Scratch { plaintext, ciphertext }: &mut Scratch) -> io::Result<()> {
-        let mut bytes = &plaintext[..];
-        if let Some(cipher) = &mut self.cipher {
-            ciphertext.clear();
-            cipher.encrypt(plaintext, ciphertext);
-            bytes = ciphertext;
-        }
+    /// Send or queue `output`, and clear it.
+    fn write(&mut self, registry: &Registry, output: &mut Vec<u8>) -> io::Result<()> {
+        let mut bytes = &output[..];
         if self.unsent.is_empty() {
             bytes = &bytes[self.write_some(bytes)?..];
             if !bytes.is_empty() {
@@ -160,7 +161,7 @@ impl Stream {
             }
         }
         self.unsent.extend_from_slice(bytes);
-        plaintext.clear();
+        output.clear();
         if self.unsent.len() > MAX_UNSENT_BYTES { Err(ErrorKind::OutOfMemory.into()) } else { Ok(()) }
     }
 
