@@ -1,6 +1,7 @@
 //! Tests of the public interface of the forwarding unit. They share one executable, because linking each takes seconds.
 #![allow(clippy::unwrap_used)]
 
+mod congestion;
 mod forwarding;
 mod frames;
 mod layers;

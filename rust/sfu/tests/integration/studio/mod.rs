@@ -1,5 +1,7 @@
 //! Test fixture: a camera with three simulcast or spatial layers, the unit, and a viewer on a simulated link, in virtual time.
 
+mod download;
+mod line;
 mod nonces;
 pub(crate) mod origin;
 mod svc;
@@ -21,6 +23,7 @@ use str0m::net::Receive;
 use str0m::rtp::{Extension, RtpPacket, RtpWrite};
 use str0m::{Event as RtcEvent, Input, Output, Rtc};
 
+use self::line::Line;
 use self::nonces::Nonces;
 use self::origin::{Origin, RECEIVER, SENDER, receiving_end, sending_end};
 pub(crate) use self::svc::SvcMode;
@@ -69,31 +72,6 @@ pub(crate) struct Encoding {
     pub(crate) needs_key: bool,
     /// Number of frames from one key frame to the next, for an encoder that ignores key frame requests.
     key_interval: Option<u16>,
-}
-
-/// The viewer's access link. Rate, loss and queue apply to datagrams towards the viewer, the delay to both directions.
-pub(crate) struct Line {
-    /// Rate in bits per second, or None for an unlimited one.
-    pub(crate) rate: Option<f64>,
-    /// Propagation delay in each direction. After a change to a shorter delay, new datagrams overtake older ones.
-    pub(crate) delay: Duration,
-    /// Maximum random delay of a datagram.
-    pub(crate) jitter: Duration,
-    noise: u32,
-    /// Interval of losses: every n-th datagram is lost. 0 for none.
-    pub(crate) loses: u32,
-    /// Maximum queueing delay. Datagrams that would wait longer are dropped.
-    pub(crate) queue: Duration,
-    free: Instant,
-    pub(crate) sent: u32,
-    /// Time and size of each RTP packet towards the viewer.
-    pub(crate) departures: Vec<(Instant, usize)>,
-    /// Datagrams in flight to and from the viewer, by arrival time and number.
-    under_way: BTreeMap<(Instant, u32), Vec<u8>>,
-    on_the_way_back: BTreeMap<(Instant, u32), Vec<u8>>,
-    sent_back: u32,
-    /// Maximum queueing delay so far.
-    pub(crate) waited: Duration,
 }
 
 pub(crate) struct Studio {
@@ -197,52 +175,6 @@ impl Client {
         let length = reply.to_bytes(Some(self.node_password.as_bytes()), &mut bytes, hmac).unwrap();
         let received = Receive::new(Protocol::Udp, node, self.at, &bytes[..length]).unwrap();
         self.rtc.handle_input(Input::Receive(now, received)).unwrap();
-    }
-}
-
-impl Line {
-    fn new(now: Instant) -> Self {
-        Self {
-            rate: None,
-            delay: Duration::ZERO,
-            jitter: Duration::ZERO,
-            noise: 1,
-            loses: 0,
-            queue: Duration::from_millis(300),
-            free: now,
-            sent: 0,
-            departures: Vec::new(),
-            under_way: BTreeMap::new(),
-            on_the_way_back: BTreeMap::new(),
-            sent_back: 0,
-            waited: Duration::ZERO,
-        }
-    }
-
-    /// Queue a datagram towards the viewer, or drop it if the queue is full.
-    fn carry(&mut self, bytes: &[u8], now: Instant) {
-        self.sent += 1;
-        self.departures.extend(is_rtp(bytes).then_some((now, bytes.len())));
-        let waits = self.free.saturating_duration_since(now);
-        if waits > self.queue || (self.loses > 0 && self.sent.is_multiple_of(self.loses)) {
-            return;
-        }
-        self.waited = self.waited.max(waits);
-        let takes = self.rate.map_or(0.0, |rate| bytes.len() as f64 * 8.0 / rate);
-        self.free = self.free.max(now) + Duration::from_secs_f64(takes);
-        let due = self.free + self.delay + self.next_jitter();
-        self.under_way.insert((due, self.sent), bytes.to_vec());
-    }
-
-    fn next_jitter(&mut self) -> Duration {
-        self.noise = self.noise.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-        self.jitter * (self.noise >> 16) / (1 << 16)
-    }
-
-    fn carry_back(&mut self, bytes: &[u8], now: Instant) {
-        self.sent_back += 1;
-        let due = now + self.delay + self.next_jitter();
-        self.on_the_way_back.insert((due, self.sent_back), bytes.to_vec());
     }
 }
 
@@ -509,6 +441,7 @@ impl Studio {
                 self.next_frame += PICTURE;
                 self.film();
             }
+            self.line.run_download(self.now);
             self.talk();
             self.watch();
         }
@@ -746,4 +679,14 @@ pub(crate) fn layers(pictures: &[Picture]) -> Vec<u8> {
 /// Return the longest time between two frames.
 pub(crate) fn longest_freeze(pictures: &[Picture]) -> Duration {
     pictures.windows(2).map(|pair| pair[1].at - pair[0].at).max().unwrap_or(Duration::MAX)
+}
+
+/// Return the sum of all gaps of more than 300 ms between two frames.
+pub(crate) fn frozen_time(pictures: &[Picture]) -> Duration {
+    pictures.windows(2).map(|pair| pair[1].at - pair[0].at).filter(|gap| gap.as_millis() > 300).sum()
+}
+
+/// Return the bitrate of the frames that were shown within `seconds`, in bits per second.
+pub(crate) fn bitrate(pictures: &[Picture], seconds: f64) -> f64 {
+    pictures.iter().map(|picture| picture.bytes).sum::<usize>() as f64 * 8.0 / seconds
 }
