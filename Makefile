@@ -182,7 +182,7 @@ bench-small-calls: $(VENV)/.release ## measure many audio calls of two on severa
 bench-turn: $(VENV)/.release ## compare the cost of a packet at the TURN server with coturn, and measure what the server adds to a direct call (needs turnserver, root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) sh -ec '$(BIN)/python benches/turn_relay.py "$$@"; $(BIN)/python benches/turn_setup.py "$$@"' - $(ARGS)
 
-bench-networks: $(VENV)/.release ## measure calls in Chromium with delay, loss, low bandwidth and changing addresses (needs root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
+bench-networks: $(VENV)/.release ## measure calls in Chromium with delay, loss, congestion and changing addresses (needs root, ip, nft, chromium, go, npm); ARGS=--write writes docs/internals/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/real_networks.py $(ARGS)
 
 bench-regions: $(VENV)/.release ## measure traffic, failures and delay of a room with media in several regions (needs root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md

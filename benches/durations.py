@@ -35,7 +35,7 @@ DURATIONS: Final = {
     "bench-gateway": Duration(12, 55),
     "bench-livekit": Duration(2, 10),
     "bench-media": Duration(12, 40),
-    "bench-networks": Duration(7, 25),
+    "bench-networks": Duration(16, 45),
     "bench-overload": Duration(12, 35),
     "bench-people": Duration(3, 20),
     "bench-regions": Duration(3, 15),

@@ -1,21 +1,24 @@
 """Benchmark of video and audio over networks with a long delay, packet loss or low bandwidth, and over changing networks.
 
-    make bench-networks                     # some minutes; prints the table
-    make bench-networks ARGS="--write"      # and puts it into docs/internals/benchmarks.md
-    make bench-networks ARGS="--only loss"  # one row
+    make bench-networks                                    # prints both tables
+    make bench-networks ARGS="--write"                     # and puts them into docs/internals/benchmarks.md
+    make bench-networks ARGS="--only poor --write"         # one table
+    make bench-networks ARGS="--only drop,palaver --runs 1"  # one call of one row and column
 
+The table `poor` compares clients and servers on lossy and congested links; poor_networks.py describes it. For the table `events`,
 Chromium runs the meeting page on two hosts of their own (network namespaces), as the sender and as the viewer. The viewer's
-link has the delay, loss and rate that a row names. Further rows measure a single distant browser, the Python client in a new
-network, and calls in a partitioned cluster. The program needs root, `ip`, `nft`, a C compiler and Chromium.
+link has the delay and rate that a row names. Further rows measure a single distant browser, the Python client in a new
+network, and calls in a partitioned cluster. The program needs root, `ip`, `nft`, a C compiler, Chromium, Go and npm.
 """
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import shutil
 import sys
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import redirect_stdout
 from functools import partial
 from io import StringIO
@@ -23,6 +26,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+import poor_networks
 from loaded_node import print_progress
 from page import Row, Section, describe_origin, options, report, row_with_verdict
 
@@ -36,7 +40,6 @@ from harness.shaped_call import (
     TEXT_SCREEN,
     VIEWER,
     ShapedCall,
-    audio_samples,
     missing_requirement,
     record_frames,
     shaped_call,
@@ -87,17 +90,6 @@ async def longer_route(call: ShapedCall, scale: float) -> list[Row]:
         row_with_verdict("150 ms more delay during a call: longest freeze, seconds", seen.longest_gap, ".2f", 1.0, 0.5),
         row_with_verdict("… time with a smaller video, seconds", seen.small_seconds, ".1f", 5, 3),
     ]
-
-
-async def lossy_line(call: ShapedCall, scale: float) -> list[Row]:
-    _, viewer = await call.begin()
-    call.link.shape(loss=5, round_trip_ms=40)
-    await asyncio.sleep(scale * 2)
-    played, concealed = await audio_samples(viewer)
-    await asyncio.sleep(scale * 30)
-    played_later, concealed_later = await audio_samples(viewer)
-    share = 100 * (concealed_later - concealed) / (played_later - played)
-    return [row_with_verdict("5 % loss: audio that is missing, %", share, ".2f", 1.0, 0.5)]
 
 
 async def new_network(call: ShapedCall, scale: float) -> list[Row]:
@@ -216,7 +208,6 @@ async def partition(folder: Path) -> list[Row]:
 CALL_ROWS: Final[dict[str, Callable[[ShapedCall, float], Awaitable[list[Row]]]]] = {
     "join": distant_join,
     "delay": longer_route,
-    "loss": lossy_line,
     "network": new_network,
     "screen": shared_screen,
     "narrow": narrow_line,
@@ -232,6 +223,7 @@ OTHER_ROWS: Final[dict[str, Callable[[Path], Awaitable[list[Row]]]]] = {
     "partition": partition,
 }
 ROWS: Final = (*CALL_ROWS, *OTHER_ROWS)
+TABLES: Final = {"poor": tuple(poor_networks.SCENARIOS), "events": ROWS}
 
 
 async def measure(name: str, scale: float) -> list[Row]:
@@ -242,18 +234,48 @@ async def measure(name: str, scale: float) -> list[Row]:
             return await CALL_ROWS[name](call, scale)
 
 
-def main() -> int:
-    parser = options("Measure calls over long, lossy, slow and changing networks.")
-    parser.add_argument("--only", choices=ROWS, help="measure one part of the table")
-    chosen = parser.parse_args()
-    if missing := missing_requirement():
-        sys.exit(f"bench-networks: {missing}")
+def parse_selection(text: str) -> list[str]:
+    """Return the rows and columns that the value of `--only` names. Raise ArgumentTypeError for an unknown name."""
+    names = [name for word in text.split(",") for name in TABLES.get(word, (word,))]
+    if unknown := set(names) - {*ROWS, *poor_networks.SCENARIOS, *poor_networks.COLUMNS}:
+        raise argparse.ArgumentTypeError(f"no table, row or column is named {', '.join(sorted(unknown))}")
+    return names
+
+
+def report_events(names: Sequence[str], chosen: argparse.Namespace) -> int:
+    """Measure and report these rows of the table `events`, and return the exit status."""
     rows = []
-    for name in [chosen.only] if chosen.only else ROWS:
+    for name in names:
         for row in asyncio.run(measure(name, QUICK_SCALE if chosen.quick else 1.0)):
             print_progress(" | ".join(row.cells))
             rows.append(row)
-    return report(Section("networks", describe_origin("bench-networks"), rows), chosen, is_complete=not chosen.only)
+    section = Section("networks", describe_origin("bench-networks"), rows)
+    return report(section, chosen, is_complete=len(names) == len(ROWS))
+
+
+def main() -> int:
+    parser = options("Measure calls over long, lossy, slow and changing networks.")
+    tables = "; ".join(f"{table} ({', '.join(rows)})" for table, rows in TABLES.items())
+    parser.add_argument(
+        "--only",
+        type=parse_selection,
+        default=[],
+        metavar="NAME,…",
+        help=f"tables or their rows: {tables}; columns of poor: {', '.join(poor_networks.COLUMNS)}",
+    )
+    poor_networks.add_options(parser)
+    chosen = parser.parse_args()
+    if missing := missing_requirement():
+        sys.exit(f"bench-networks: {missing}")
+    columns = [name for name in poor_networks.COLUMNS if name in chosen.only]
+    rows = set(chosen.only) - set(columns) or {*poor_networks.SCENARIOS, *(() if columns else ROWS)}
+    status = 0
+    if scenarios := [name for name in poor_networks.SCENARIOS if name in rows]:
+        status = poor_networks.report_calls(scenarios, columns, QUICK_SCALE if chosen.quick else 1.0, chosen)
+    if events := [name for name in ROWS if name in rows]:
+        events_status = report_events(events, chosen)
+        status = status or events_status
+    return status
 
 
 if __name__ == "__main__":

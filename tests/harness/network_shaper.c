@@ -4,14 +4,16 @@
  *
  * Prints "ready" once both devices exist. Each line of standard input sets one direction, named by the device that its frames go to:
  *
- *     near|far LOSS_PERCENT DELAY_MS KBIT_PER_S QUEUE_MS
+ *     near|far LOSS_PERCENT DELAY_MS KBIT_PER_S QUEUE_MS BURST_MS SEED
  *
  * and is answered with "done". A rate of 0 is unlimited. Frames that would wait longer than the queue allows are dropped, as in a
- * router. The program ends with standard input.
+ * router. With a BURST_MS of 0, frames are lost independently. Otherwise all frames are lost during bursts of that mean length, whose
+ * times depend only on SEED (Gilbert model). The program ends with standard input.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <linux/if_tun.h>
+#include <math.h>
 #include <net/if.h>
 #include <poll.h>
 #include <stdio.h>
@@ -31,7 +33,9 @@ struct frame {
 
 /* All times are in seconds, the rate in bits per second. */
 struct direction {
-    double loss, delay, rate, queue;
+    double loss, delay, rate, queue, burst;
+    double burst_begin, burst_end; /* the current or next burst of loss */
+    unsigned short burst_random[3];
     double free_at; /* when the last queued frame has been transmitted */
     unsigned long head, tail;
     struct frame *frames;
@@ -54,13 +58,24 @@ static int open_tap(const char *name) {
     return device;
 }
 
+static double draw_duration(struct direction *to, double mean) { return -mean * log(1 - erand48(to->burst_random)); }
+
+static int is_lost(struct direction *to, double arrival) {
+    if (to->burst <= 0 || to->loss <= 0) return drand48() < to->loss;
+    while (to->burst_end <= arrival) {
+        to->burst_begin = to->burst_end + draw_duration(to, to->burst * (1 - to->loss) / to->loss);
+        to->burst_end = to->burst_begin + draw_duration(to, to->burst);
+    }
+    return arrival >= to->burst_begin;
+}
+
 static void receive(struct direction *to, int source) {
     while (to->head - to->tail < MAX_QUEUED) {
         struct frame *frame = &to->frames[to->head % MAX_QUEUED];
         frame->size = read(source, frame->bytes, MAX_FRAME);
         if (frame->size <= 0) return;
-        if (drand48() < to->loss) continue;
         double arrival = now();
+        if (is_lost(to, arrival)) continue;
         double start = arrival > to->free_at ? arrival : to->free_at;
         if (to->rate > 0) {
             if (start - arrival > to->queue) continue;
@@ -109,13 +124,17 @@ int main(int count, char **names) {
         }
         if (inputs[2].revents) {
             char end[8];
-            double loss, delay, rate, queue;
-            if (scanf("%7s %lf %lf %lf %lf", end, &loss, &delay, &rate, &queue) != 5) return 0;
+            double loss, delay, rate, queue, burst;
+            unsigned short seed;
+            if (scanf("%7s %lf %lf %lf %lf %lf %hu", end, &loss, &delay, &rate, &queue, &burst, &seed) != 7) return 0;
             struct direction *to = &towards[strcmp(end, "near") ? FAR : NEAR];
             to->loss = loss / 100;
             to->delay = delay / 1e3;
             to->rate = rate * 1e3;
             to->queue = queue / 1e3;
+            to->burst = burst / 1e3;
+            to->burst_end = now();
+            memcpy(to->burst_random, (unsigned short[]){0x330e, seed, 0}, sizeof to->burst_random); /* as srand48 does */
             puts("done");
             fflush(stdout);
         }

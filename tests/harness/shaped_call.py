@@ -74,17 +74,6 @@ _RESIZED: Final = """async ([selector, least, most]) => {
     while (video.videoHeight < least || video.videoHeight > most)
         await new Promise((done) => video.requestVideoFrameCallback(done));
 }"""
-# Returns the number of played audio samples, and how many of them replaced missing packets.
-_SAMPLES: Final = """async () => {
-    let [all, concealed] = [0, 0];
-    for (const connection of kept)
-        for (const stats of (await connection.getStats()).values())
-            if (stats.type === "inbound-rtp" && stats.kind === "audio") {
-                all += stats.totalSamplesReceived;
-                concealed += stats.concealedSamples;
-            }
-    return [all, concealed];
-}"""
 
 
 def missing_requirement() -> str | None:
@@ -208,9 +197,3 @@ async def record_frames(viewer: Participant, selector: str, seconds: float) -> F
     """Record the frames of a video for some seconds."""
     begin, end, shown = await viewer.page.evaluate(_FRAMES, [selector, seconds])
     return Frames(begin / 1000, end / 1000, [(at / 1000, height) for at, height in shown])
-
-
-async def audio_samples(viewer: Participant) -> tuple[int, int]:
-    """Return the number of played audio samples, and how many of them replaced missing packets."""
-    played, concealed = await viewer.page.evaluate(_SAMPLES)
-    return played, concealed

@@ -29,7 +29,7 @@ def missing_requirement() -> str | None:
 @cache
 def _program() -> Path:
     program = Path(mkdtemp(prefix="palaver-shaper-", dir=gettempdir())) / "network_shaper"
-    subprocess.run(["cc", "-O2", "-Wall", "-Wextra", "-Werror", "-o", program, SOURCE], check=True)
+    subprocess.run(["cc", "-O2", "-Wall", "-Wextra", "-Werror", "-o", program, SOURCE, "-lm"], check=True)
     return program
 
 
@@ -51,12 +51,23 @@ class ShapedLink:
             self.shape_towards(end, delay_ms=round_trip_ms / 2, loss=loss, kbit=kbit, queue_ms=queue_ms)
 
     def shape_towards(
-        self, end: str, *, delay_ms: float = 0, loss: float = 0, kbit: float = 0, queue_ms: float = QUEUE_MS
+        self,
+        end: str,
+        *,
+        delay_ms: float = 0,
+        loss: float = 0,
+        kbit: float = 0,
+        queue_ms: float = QUEUE_MS,
+        burst_ms: float = 0,
+        seed: int = 0,
     ) -> None:
-        """Configure the direction towards `near` (the host receives) or `far` (the host sends)."""
+        """Configure the direction towards `near` (the host receives) or `far` (the host sends).
+
+        With `burst_ms`, frames are lost in bursts of that mean length, at times that depend only on `seed`.
+        """
         assert self._process.stdin is not None
         assert self._process.stdout is not None
-        self._process.stdin.write(f"{end} {loss} {delay_ms} {kbit} {queue_ms}\n")
+        self._process.stdin.write(f"{end} {loss} {delay_ms} {kbit} {queue_ms} {burst_ms} {seed}\n")
         self._process.stdin.flush()
         assert self._process.stdout.readline() == "done\n", "the shaper has read it"
 
