@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 import re
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pytest
 
@@ -120,3 +120,23 @@ async def test_livekit_client_may_exceed_the_message_size_only_with_an_sdp_and_i
         async for _ in socket:
             pass
         assert socket.close_code == CloseCode.TOO_BIG
+        assert "exceeds a limit: a message without an SDP" in caplog.text
+
+
+async def test_livekit_client_that_only_sends_may_exceed_the_message_size_eightfold(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async with running_node(doors={"livekit": True}) as node, joined(node, node.token("lena", "meeting")) as socket:
+        limit = node.node.settings.gateway.max_message_bytes
+        with closing(ScriptedConnection()) as connection:
+            for shares in (1, 149):
+                for kind in ("video", "audio") * shares:
+                    connection.add_track(kind)
+                await send(socket, offer={"sdp": (sdp := connection.offer())})
+                answer = (await receive(socket, "answer")).answer.sdp
+        assert len(sdp) > limit and answer.count("\nm=") == 300
+        with suppress(ConnectionError):
+            await send(socket, offer={"sdp": "x" * 8 * limit})
+        async for _ in socket:
+            pass
+        assert f"more than {8 * limit} bytes (8 times gateway.max_message_bytes)" in caplog.text

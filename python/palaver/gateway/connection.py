@@ -27,7 +27,7 @@ from palaver.gateway.frames import (
 from palaver.gateway.handshake_advice import LONG_TOKEN
 from palaver.gateway.inbox import Inbox
 from palaver.gateway.keepalive import KeepaliveAction, keepalive_action
-from palaver.gateway.refusal import FIRST_MESSAGE
+from palaver.gateway.refusal import FIRST_MESSAGE, LIMIT_EXCEEDED
 from palaver.gateway.tls import TlsTransport
 from palaver.native import FrameParser, Outbox, SocketReader
 from palaver.protocol.close_codes import RESET_METHOD, CloseCode
@@ -483,6 +483,9 @@ class WebSocketConnection(Outbox):
             reason += " before authentication (gateway.max_message_bytes_before_auth)"
             self._table.refusal_log.warn("first message", LONG_TOKEN % limit, self.address, FIRST_MESSAGE)
             self._table.report_refusal(self.address, "too_large", reason)
+        else:
+            factor = "" if self.message_size_factor == 1 else f"{self.message_size_factor} times "
+            reason += f" ({factor}gateway.max_message_bytes)"
         self.fail(CloseCode.TOO_BIG, reason)
 
     def flush(self) -> None:
@@ -652,6 +655,8 @@ class WebSocketConnection(Outbox):
         table = self._table
         self._close_code = code
         table.counters.count_close(code)
+        if code in (CloseCode.TOO_BIG, CloseCode.RATE_LIMITED) and self.authenticated:
+            table.limit_log.warn(str(code), reason, self.address, LIMIT_EXCEEDED)
         self.push_frame(close_frame(code, reason))
         table.wheel.set(self, table.clock() + table.close_seconds)
 

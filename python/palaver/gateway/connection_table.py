@@ -171,6 +171,8 @@ class ConnectionTable:
         """Client data that is buffered while the node recovers from a stall (`may_read`), by reader. These sockets are paused."""
         self.counters = GatewayCounters(self.outboxes)
         self.refusal_log = RefusalLog(clock)
+        self.limit_log = RefusalLog(clock)
+        """Log of authenticated clients that exceed a size or rate limit. Unlike refusals, these raise no health issue."""
         self.sockets: set[Socket] = set()
         self.half_open: set[TimerEntry] = set()
         self.door: HttpRequestHandler | None = None
@@ -215,6 +217,7 @@ class ConnectionTable:
     def reconfigure(self, settings: GatewaySettings) -> None:
         self.settings = settings
         self.refusal_log.reset()
+        self.limit_log.reset()
         self.outboxes.long_bytes = settings.outbox_shed_bytes
         for table in self.followers:
             table.reconfigure(settings)

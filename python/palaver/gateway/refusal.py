@@ -22,6 +22,7 @@ _FROM_INTERNET: Final = " from the internet"
 REFUSED: Final = "handshakes are refused: %s"
 ONE_PROXY_ADDRESS: Final = "all clients of a proxy count as one address: %s"
 FIRST_MESSAGE: Final = "clients are disconnected because of their first message: %s"
+LIMIT_EXCEEDED: Final = "a client is disconnected because it exceeds a limit: %s"
 
 _MAX_QUOTED_CHARACTERS: Final = 100
 """Maximum number of characters of client-supplied text in a log message."""

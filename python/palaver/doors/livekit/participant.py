@@ -608,6 +608,7 @@ class LiveKitParticipant(ClientEventListener):
         self._count_sdp(offer.sdp, offer.sdp)
         request = SdpOffer(TRANSPORT, "send", offer.sdp if in_order is offered else in_order.text, self._generation)
         answer = await self.client.call("sdpOffer", request, SdpOfferResult)
+        self._socket.allow_large_sdp()  # livekit-client never reuses the section of a track that it has unpublished
         sdp = await self.publications.publish(offered, parse_sdp(answer.sdp))
         description = rtc.SessionDescription(type="answer", id=offer.id)
         if self._subscriber is None:

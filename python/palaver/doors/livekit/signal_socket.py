@@ -89,7 +89,7 @@ class SignalSocket:
         return request.HasField("ping_req")
 
     def allow_large_sdp(self) -> None:
-        """Accept larger messages with an SDP from now on, because the client receives tracks, each of which adds a section."""
+        """Accept larger messages with an SDP from now on, because each track that the client sends or receives adds a section."""
         self._size_factor = SHARED_TRANSPORT_FACTOR
         if self._request.socket is not None:
             self._request.socket.message_size_factor = self._size_factor
