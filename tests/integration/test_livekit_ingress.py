@@ -12,6 +12,7 @@ import pytest
 from aiohttp import web
 from livekit import api
 from livekit.protocol.ingress import IngressState
+from msgspec.structs import replace
 
 from harness.encoder import encoder
 from harness.livekit.client import python_client
@@ -25,6 +26,7 @@ from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_app import serve_application
 from harness.whip import ENCODER, ask, endpoint_url
 from palaver.doors.livekit import ingress_service
+from palaver.doors.livekit.ingress_store import IngressStore, new_ingress
 
 DOORS = {"livekit": True}
 STREAM: dict[str, Any] = {"input_type": api.WHIP_INPUT, "room_name": ROOM, "participant_identity": "stage"}
@@ -102,6 +104,25 @@ async def test_livekit_ingress_changes_at_one_node_apply_to_the_whip_encoder_at_
         await ingress.delete_ingress(api.DeleteIngressRequest(ingress_id=info.ingress_id))
         await wait_until(lambda: not people())
         assert (await ask(url, body=ENCODER)).status == 401
+
+
+async def test_livekit_ingress_outlasts_its_token_and_a_key_rotation_until_it_is_deleted() -> None:
+    auth = {"max_ttl_seconds": 2.0, "renewal_seconds": 0.1, "leeway_seconds": 5.0}
+    async with running_node(doors=DOORS, auth=auth) as node:
+        plane, info = node.node.plane, new_ingress()
+        info.room_name, info.participant_identity = ROOM, "stage"
+        plane.writes.run(lambda: IngressStore(plane).put(info))
+        assert (await ask(endpoint_url(node, f"/whip/{info.stream_key}"), body=ENCODER)).status == 201
+        (session,) = plane.sessions.sessions.values()
+        first = session.claims
+        await wait_until(lambda: session.claims.expires_at > first.expires_at)
+        assert session.claims.decided_at == first.decided_at
+        settings = node.node.settings
+        plane.prepare(replace(settings, auth=replace(settings.auth, keys={"next": SECRET[::-1]})))()
+        await wait_until(lambda: session.claims.key_id == "next")
+        assert session.sink is not None
+        plane.writes.run(lambda: IngressStore(plane).delete(info.ingress_id))
+        await wait_until(lambda: not plane.sessions.sessions)
 
 
 async def test_livekit_ingress_with_unsupported_options_is_refused_with_the_name_of_the_option() -> None:

@@ -14,9 +14,11 @@ import msgspec
 from msgspec import Struct
 
 from palaver.doors.client import BackgroundTasks, ClientEventListener, InProcessClient, RequestRefused
+from palaver.doors.entrance import HttpError
 from palaver.doors.publisher_choice import Producer, rank_of, select_producers
 from palaver.doors.stream_keys import StreamPublisher
 from palaver.protocol import events
+from palaver.protocol.methods.auth import RefreshToken, RefreshTokenResult
 from palaver.protocol.methods.consumer import ConsumerIdsParams, CreateConsumer, CreateConsumerResult
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.producer import ChangedFlagResult, CreateProducer
@@ -89,6 +91,7 @@ class MediaSession(ClientEventListener):
         *,
         connect: Callable[[ClientEventListener], InProcessClient],
         store: Callable[[MediaSession], Awaitable[bool]],
+        token_of: Callable[[StreamPublisher], str],
         on_close: Callable[[MediaSession], object],
     ) -> None:
         """Open the session's connection. `store` gives the record to the room's owner, and returns whether that has succeeded."""
@@ -98,6 +101,7 @@ class MediaSession(ClientEventListener):
         self.generation = 1
         """Counter of ICE sessions, which increases with each ICE restart. Sent to the client as the ETag."""
         self._store = store
+        self._token_of = token_of
         self._on_close = on_close
         self._store_retry: asyncio.Task[None] | None = None
         self._tasks = BackgroundTasks("WHIP or WHEP session")
@@ -166,6 +170,8 @@ class MediaSession(ClientEventListener):
         match event:
             case events.TransportState(state="failed"):  # encoders and players often end without a DELETE
                 self.end()
+            case events.YouToken(token=None) if self.record.publisher is not None:
+                self._tasks.start(self._replace_token(self.record.publisher))
             case events.PeerJoined():
                 self._note_peer(event.peer, event.identity)
             case events.PeerLeft():
@@ -269,6 +275,13 @@ class MediaSession(ClientEventListener):
         update = UpdatePeer(name=publisher.name or None, attributes={**publisher.attributes})
         await self.client.call("updatePeer", update, UpdatePeerResult)
         await self._save()
+
+    async def _replace_token(self, publisher: StreamPublisher) -> None:
+        """Exchange the stream key for a new token, because the room's owner cannot renew the old one, as after a key rotation."""
+        try:
+            await self.client.call("refreshToken", RefreshToken(self._token_of(publisher)), RefreshTokenResult)
+        except (HttpError, RequestRefused) as error:
+            log.warning("an encoder will be disconnected when its token expires: %s", error, extra={"room": self.room})
 
     # --- players ---
 

@@ -18,7 +18,7 @@ from palaver.admin.requests import AdminRequest, encode_result, error_response
 from palaver.doors.client import ClientEventListener, InProcessClient, RequestRefused
 from palaver.doors.entrance import HttpError
 from palaver.doors.media_session import IcePatchResult, MediaSession, MediaSessionRecord
-from palaver.doors.stream_keys import StreamKeys
+from palaver.doors.stream_keys import StreamKeys, StreamPublisher
 from palaver.gateway import ClientGateway
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.session import EMPTY, Empty
@@ -109,7 +109,9 @@ class MediaSessionTable:
         self, room: str, record: MediaSessionRecord, connect: Callable[[ClientEventListener], InProcessClient]
     ) -> MediaSession:
         """Create a session, which stays in the table until its connection closes."""
-        session = MediaSession(room, record, connect=connect, store=self._send_record, on_close=self._forget)
+        session = MediaSession(
+            room, record, connect=connect, store=self._send_record, token_of=self._token_of, on_close=self._forget
+        )
         self._sessions[record.id] = session
         return session
 
@@ -182,6 +184,10 @@ class MediaSessionTable:
             except HttpError:
                 publisher = None
             session.follow_stream_key(publisher)
+
+    def _token_of(self, publisher: StreamPublisher) -> str:
+        assert self._stream_keys is not None, "only a node with stream keys serves their sessions"
+        return self._stream_keys.token_of(publisher)
 
     # --- requests to other nodes ---
 

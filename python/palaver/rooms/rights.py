@@ -266,7 +266,8 @@ class Claims(Struct, frozen=True):
     decided_at: float | None = None
     """Issue time of the application's original token, in seconds since the Unix epoch. Renewals by a node keep this value."""
     decided_end: float | None = None
-    """Expiry time of the application's original token if a node has renewed it; None for the original itself."""
+    """Expiry time of the application's original token if a node has renewed it; None for the original itself. Far in the future
+    for a token that a node has issued on its own authority."""
     call: CallKind | None = None
     """Topology of the call (SFU or peer to peer) if this participant creates the room."""
     invitation: str = ""

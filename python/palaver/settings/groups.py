@@ -259,7 +259,7 @@ class AuthSettings(Struct, frozen=True, forbid_unknown_fields=True):
     renewal_seconds: Annotated[
         RoomSeconds,
         "How long the node keeps renewing a participant's token after the original token has expired. A longer call needs a new "
-        "token from your application. 0: unlimited.",
+        "token from your application. 0: unlimited. Does not apply to tokens that the node itself has issued.",
     ] = 2_592_000.0
     ask: Annotated[
         str,
@@ -310,7 +310,7 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     sdp_bytes: Annotated[
         Bytes,
         "Maximum size of an SDP, below gateway.max_message_bytes. The browser client plans for each connection 3 KB, plus "
-        "1.5 KB for each audio track and 5.5 KB for each video. A LiveKit client receives all tracks on one connection, and may "
+        "1.5 KB for each audio track and 5.5 KB for each video. A LiveKit client cannot add connections, and may "
         "send eight times this limit.",
     ] = 200 * 1024
     log_events: Annotated[

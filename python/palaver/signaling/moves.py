@@ -25,7 +25,7 @@ from palaver.rooms.session import SignalingSession
 from palaver.settings import LiveSettings
 from palaver.signaling.administration import OPERATOR, ModerationService, Principal
 from palaver.signaling.media import StreamRouter
-from palaver.signaling.tokens import TokenVerifier, claims_to_renew, signing_key
+from palaver.signaling.tokens import NO_RENEWAL_LIMIT, TokenVerifier, claims_to_renew, signing_key
 
 FOLLOW_SECONDS: Final = 10
 """Time after which a moved participant is removed from its previous room, in seconds."""
@@ -101,7 +101,8 @@ class ParticipantMoves:
             except LookupError:
                 return None
             now = self.wall()
-            claims = replace(claims, key_id=key_id, issued_at=now, expires_at=now + self.settings.auth.max_ttl_seconds)
+            expires_at = now + self.settings.auth.max_ttl_seconds
+            claims = replace(claims, key_id=key_id, issued_at=now, expires_at=expires_at, decided_end=NO_RENEWAL_LIMIT)
         return self.verifier.reissue(claims, is_in_room=False)
 
     def expect(self, destination: str, claims: Claims, call: CallKind) -> Room:

@@ -687,6 +687,11 @@ def _digest(token: bytes) -> bytes:
     return digest.digest()
 
 
+NO_RENEWAL_LIMIT: Final = 10**11
+"""Claim `orig_exp` of a token that a node issues on its own authority: a time in the year 5138. No application would replace such
+a token, so `auth.renewal_seconds` must not end its renewals. Nodes of earlier releases read the claim in the same way."""
+
+
 def mint(
     key_id: str,
     secret: str,
@@ -702,12 +707,11 @@ def mint(
 ) -> str:
     """Return an HS256 token that lets `identity` join `room` (None: any room).
 
-    `grants` extends or overrides the `video` claim; `chaos`, `diag`, `job`, `seat` and `worker` go to the top level. `now` is in
-    seconds since the Unix epoch.
+    `grants` extends or overrides the `video` claim; `chaos`, `diag`, `job`, `seat`, `worker` and `orig_exp` go to the top level.
+    `now` is in seconds since the Unix epoch.
     """
-    top_level = {
-        key: msgspec.to_builtins(grants[key]) for key in ("chaos", "diag", "job", "seat", "worker") if key in grants
-    }
+    names = "chaos", "diag", "job", "seat", "worker", "orig_exp"
+    top_level = {key: msgspec.to_builtins(grants[key]) for key in names if key in grants}
     admin = {"roomAdmin": True} if role in ("owner", "moderator") else {}
     claims: dict[str, Any] = {
         "iat": int(now),
@@ -733,8 +737,8 @@ def signing_key(auth: AuthSettings) -> tuple[str, str]:
 def mint_for_room(auth: AuthSettings, identity: str, room: str, now: float, **grants: object) -> str:
     """Return a token for a recorder or agent that this node starts itself, signed with the first secret in `auth.keys`.
 
-    The token has the maximum lifetime, and lets its holder set its name and attributes. The node renews the tokens of its
-    clients. Raise LookupError if there is no secret.
+    The token has the maximum lifetime, and lets its holder set its name and attributes. Nodes renew the token for as long as
+    its holder stays in the room. Raise LookupError if there is no secret.
     """
     return mint(
         *signing_key(auth),
@@ -742,7 +746,7 @@ def mint_for_room(auth: AuthSettings, identity: str, room: str, now: float, **gr
         room=room,
         now=now,
         ttl_seconds=auth.max_ttl_seconds,
-        grants={"canUpdateOwnMetadata": True, **grants},
+        grants={"canUpdateOwnMetadata": True, "orig_exp": NO_RENEWAL_LIMIT, **grants},
         audience=auth.audience or None,
     )
 

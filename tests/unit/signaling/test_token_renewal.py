@@ -11,7 +11,11 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage
 from harness.settings import KEY_ID, SECRET, node_settings
+from palaver.protocol.methods.invitation import CreateInvitation
+from palaver.rooms.replica import restore_room, take_snapshot
+from palaver.signaling.administration import OPERATOR
 from palaver.signaling.bans import BanRecord
+from palaver.signaling.tokens import mint_for_room
 
 EPOCH = 1_700_000_000
 
@@ -163,6 +167,35 @@ def test_newer_token_from_the_issuer_resets_the_renewal_limit() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("holder", ["recorder", "guest", "moved guest"])
+def test_session_that_the_node_has_authorized_outlasts_renewal_seconds_and_a_takeover_but_not_a_ban(
+    holder: str,
+) -> None:
+    settings = node_settings(auth={"leeway_seconds": 0.0, "renewal_seconds": 3600.0, "max_ttl_seconds": 3600.0})
+    stage, successor = Stage(settings), Stage(settings)
+    if holder == "recorder":
+        token = mint_for_room(settings.auth, "recorder", "room", stage.now + EPOCH, hidden=True, recorder=True)
+    else:
+        invitation = stage.plane.administration.invite("room", CreateInvitation(), OPERATOR)
+        token = f"{invitation.code}~first-guest"
+    if holder == "moved guest":
+        token = stage.plane.moves._sign(stage.plane.invitations.claims_of(token))
+    client = stage.connect()
+    identity = client.join(token=token)["you"]["identity"]
+    stage.advance(20_000)
+    assert client.closed is None
+    successor.now = stage.now
+    room = restore_room(take_snapshot(stage.plane.sessions.rooms["room"]), successor.plane.sessions, 0.0)
+    (session,) = successor.plane.sessions.sessions.values()
+    successor.plane.auth.token_expiry.schedule(session)
+    attached = successor.client(successor, 1, None, False)
+    successor.plane.messages.connected(attached, session.session_id, session.last_seq, room.id)
+    successor.advance(20_000)
+    assert attached.closed is None
+    successor.plane.administration.ban(identity, "", None, "", OPERATOR)
+    assert attached.closed is not None and not room.participants
+
+
 def test_renewal_seconds_zero_allows_unlimited_token_renewals() -> None:
     stage = Stage(node_settings(auth={"renewal_seconds": 0.0}))
     alice = stage.connect()

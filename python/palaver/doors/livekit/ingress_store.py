@@ -16,10 +16,10 @@ from palaver.doors.livekit.room_view import with_metadata
 from palaver.doors.livekit.track import SOURCES
 from palaver.doors.stream_keys import StreamPublisher
 from palaver.protocol.types import LIVEKIT_INGRESS
-from palaver.server import make_token
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.tokens import signing_key
+from palaver.signaling.tokens import NO_RENEWAL_LIMIT, signing_key
 from palaver.signaling.write_queue import Change
+from palaver.token_issuing import issue_token
 
 ENTRY_KIND: Final = "ingress"
 _STREAM_KEY: Final = re.compile(r"SK_([0-9a-f]{12})[0-9a-f]{32}")
@@ -83,18 +83,15 @@ class IngressStore:
             key_id, secret = signing_key(auth)
         except LookupError as error:
             raise HttpError(HTTPStatus.SERVICE_UNAVAILABLE, f"an ingress needs a token, but {error}") from None
-        return make_token(
-            key_id,
-            secret,
-            publisher.identity,
-            publisher.room,
-            seconds=int(auth.max_ttl_seconds),
-            name=publisher.name,
-            attributes=dict(publisher.attributes),
-            kind="ingress",
-            aud=auth.audience or None,
-            video={"canSubscribe": False, "canPublishData": False, "canUpdateOwnMetadata": True},
-        )
+        claims = {
+            "name": publisher.name,
+            "attributes": dict(publisher.attributes),
+            "kind": "ingress",
+            "orig_exp": NO_RENEWAL_LIMIT,
+            "aud": auth.audience or None,
+            "video": {"canSubscribe": False, "canPublishData": False, "canUpdateOwnMetadata": True},
+        }
+        return issue_token(key_id, secret, publisher.identity, publisher.room, int(auth.max_ttl_seconds), claims)
 
     def on_change(self, listener: Callable[[], object]) -> None:
         self._entries.subscribe(ENTRY_KIND, lambda entry: listener())
