@@ -12,6 +12,7 @@ from playwright.async_api import expect
 from harness.browser import BrowserClient, Participant, join_link
 from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
 from harness.meeting_page import ROOM, Meeting
+from harness.waiting import wait_until
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import LockRoom
 
@@ -90,6 +91,26 @@ async def test_revoking_an_invitation_rejects_new_guests_but_keeps_an_admitted_g
     await ben.page.reload()
     await expect(ben.page.locator("#problem")).to_contain_text("This invitation has been taken back.")
     await anna.wait_until_connected(2)
+
+
+@pytest.mark.release
+async def test_promoted_guest_reloads_the_meeting_page_of_a_locked_room_and_can_still_speak(meeting: Meeting) -> None:
+    node = await meeting.node()
+    olga = await meeting.bot("olga", role="owner")
+    code = (await olga.call("createInvitation", role="observer"))["code"]
+    anna = await meeting.open(f"{node.http}/#{code}")
+    await come_in(anna, "Anna")
+    room = node.node.plane.sessions.rooms[ROOM]
+    await wait_until(lambda: len(room.participants) == 2)
+    _, peer = room.participants
+    await olga.call("setRole", peer=peer, role="presenter")
+    await olga.call("lockRoom")
+    await anna.page.reload()
+    await anna.click("join")
+    await wait_until(lambda: len(room.participants) == 2 and peer not in room.participants)
+    assert [participant.role for participant in room.participants.values()] == ["owner", "presenter"]
+    await expect(anna.page.locator("#microphone")).to_be_visible()
+    await expect(anna.page.locator("#microphone")).to_be_enabled()
 
 
 async def test_js_client_joins_a_room_with_only_an_invitation_code(meeting: Meeting) -> None:

@@ -93,7 +93,11 @@ class Plane(RuleBasedStateMachine):
         if room is None:
             return False, False, False
         full = len(room.participants) >= min(CAP, room.max_peers or CAP)
-        locked = room.lock is not None and RANK[ROLES[identity]] < RANK["moderator"]
+        is_back = room.standings.admits(identity, self.stage.plane.sessions.wall())
+        role = self.stage.plane.sessions.role_at(
+            "room", self.stage.plane.verifier.verify(self.stage.token(identity, ROLES[identity]))
+        )
+        locked = room.lock is not None and not is_back and RANK[role] < RANK["moderator"]
         return identity in room.peer_of, full, locked
 
     @rule(identity=who)

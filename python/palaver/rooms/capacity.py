@@ -10,7 +10,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import REGISTRY
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import Claims, is_moderator
+from palaver.rooms.rights import RANK, Claims, is_moderator
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.settings import LiveSettings
@@ -33,6 +33,7 @@ class Capacity:
     faults: FaultInjector
     has_successor: Callable[[str], bool]
     """Function that returns whether another node can take a room over, so that joins are accepted during a drain."""
+    wall: Callable[[], float]
     is_draining: bool = False
     """Whether new participants are refused. Existing ones remain and may resume."""
 
@@ -77,7 +78,10 @@ class Capacity:
         ):
             return False
         replaced = room.find_participant(claims.identity)
-        if is_moderator(room.role_revocations.role_of(claims)) or (replaced is not None and not replaced.is_unlisted):
+        role = room.role_of(claims, self.wall())
+        if is_moderator(role) or (replaced is not None and not replaced.is_unlisted):
+            return False
+        if RANK[role] > RANK[claims.role] and not grants.hidden and self.can_list(room, by_moderator=True):
             return False
         has_place = len(dispatcher.listed) < listed_peers and self.can_list(room)
         return grants.hidden or not has_place

@@ -74,6 +74,8 @@ def merge_rooms(
     if incarnation is not None and incarnation.sid == room.incarnation.sid:
         room.incarnation.seq = max(room.incarnation.seq, incarnation.seq)
     room.role_revocations.merge(remote.room.role_revocations)
+    room.standings.merge(remote.room.standings, room.departed.reasons, remote.departed)
+    room.standings.trim({*room.peer_of, *(record.identity for record in remote.participants)}, manager.wall())
     with room.muting(by=EXTERNAL_ACTOR):
         room.mutes.merge(remote.room.mutes)
     room.set_lock(merge_locks(room.lock, remote.room.lock), by=EXTERNAL_ACTOR)

@@ -49,6 +49,7 @@ from palaver.rooms.room import (
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession, State
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.speakers import SpeakerTracker
+from palaver.rooms.standings import Standings
 from palaver.rooms.term_history import add_takeover
 from palaver.rooms.turns import Steps, in_steps
 
@@ -262,6 +263,7 @@ class RoomRecord(Record, frozen=True):
     recording_problem: str = ""
     returning: dict[str, float] = {}
     chat_rules: ChatRules = field(default_factory=ChatRules)
+    standings: Standings = field(default_factory=Standings)
 
 
 class Snapshot(Record, frozen=True):

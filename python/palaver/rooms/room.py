@@ -43,10 +43,11 @@ from palaver.rooms.observer import (
 )
 from palaver.rooms.participant import DataClient, Participant, Producer, ReplyCache
 from palaver.rooms.peer_to_peer import PeerConnection, PeerNegotiation
-from palaver.rooms.rights import RANK, Claims, Grants, ModeratorMutes, RoleDemotions
+from palaver.rooms.rights import RANK, Claims, Grants, ModeratorMutes, RoleDemotions, is_moderator
 from palaver.rooms.room_media import RoomMedia
 from palaver.rooms.session import RoomLog
 from palaver.rooms.speakers import SpeakerTracker
+from palaver.rooms.standings import Standings
 from palaver.rooms.term_history import TermHistory
 from palaver.rooms.timers import RoomUpdateTokenBucket, Timer
 
@@ -390,6 +391,7 @@ class Room:
         "returning",
         "role_revocations",
         "speakers",
+        "standings",
         "term_history",
         "throttle",
         "timers",
@@ -452,6 +454,7 @@ class Room:
         self.mutes = ModeratorMutes()
         """Mutes that moderators have imposed. Change them only inside `with muting(…)`, which reports the changes."""
         self.role_revocations = RoleDemotions()
+        self.standings = Standings()
         self.chat_rules = ChatRules()
         self.leases = LeaseTable()
         self.trace_subscribers: dict[str, Participant] = {}
@@ -741,6 +744,8 @@ class Room:
         if lock == self.lock:
             return False
         self.lock, self.knocks = lock, KnockThrottle()
+        if lock is None:
+            self.standings.end_admissions()
         self.version += 1
         self.mark_changed(by)
         actor = self.dispatcher.visible_actor(by)
@@ -802,6 +807,35 @@ class Room:
     def remember_role(self, claims: Claims, role: Role, now: float) -> None:
         """Record a moderator's choice of a role for later joins. `now` is in seconds since the Unix epoch."""
         self.role_revocations.record(claims, role, now)
+        if (participant := self.find_participant(claims.identity)) is not None:
+            self.standings.record_role(participant, claims, now)
+        self._trim_standings(now)
+
+    def role_of(self, claims: Claims, now: float) -> Role:
+        """Return the role that the holder of a token gets when joining. `now` is in seconds since the Unix epoch."""
+        if not self.standings.by_identity:
+            return self.role_revocations.role_of(claims)
+        return self.standings.role_of(claims, self.role_revocations, self.find_participant(claims.identity), now)
+
+    def remember_standing(self, participant: Participant, reason: LeaveReason, now: float) -> None:
+        """Let a participant who is about to leave return with the same role and past the lock, unless kicked or moved."""
+        lock, claims = self.lock, participant.session.claims
+        if reason == "kicked" or participant.session.moves_by:
+            self.withdraw_standing(participant.identity, now)
+        elif reason != "closed" and claims is not None and (lock is not None or self.standings.by_identity):
+            # Moderators and listed identities get no pass, which would outlast the loss of their role or place on the list.
+            is_exempt = (
+                lock is None or claims.identity in lock.admit or is_moderator(self.role_revocations.role_of(claims))
+            )
+            self.standings.record_leave(participant, self.role_revocations, now, needs_pass=not is_exempt)
+            self._trim_standings(now)
+
+    def withdraw_standing(self, identity: str, now: float) -> None:
+        self.standings.withdraw(identity, now)
+        self._trim_standings(now)
+
+    def _trim_standings(self, now: float) -> None:
+        self.standings.trim(self.peer_of, now)
         self.mark_changed("")
 
     def set_grants(self, participant: Participant, grants: Grants, by: str = "") -> None:

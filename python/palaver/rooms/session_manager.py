@@ -29,6 +29,7 @@ from palaver.rooms.rights import ClaimOverrides, Claims, RoleDemotions, RoomConf
 from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, PreparedRoomSettings, Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
 from palaver.rooms.session import IdentityIndex, MessageSink, RoomLog, SignalingSession
+from palaver.rooms.standings import Standings
 from palaver.rooms.term_history import is_unreplicated
 from palaver.rooms.timers import Timer, TimerQueue
 from palaver.rooms.turns import Steps, TurnScheduler, in_steps
@@ -308,13 +309,16 @@ class SessionManager:
         saved_demotions: Callable[[str], RoleDemotions | None] = lambda room: None,
         failure_detection_seconds: Callable[[], float] = lambda: 0.0,
         turns: TurnScheduler | None = None,
+        saved_standings: Callable[[str], Standings | None] = lambda room: None,
+        wall: Callable[[], float] | None = None,
     ) -> None:
         """Create the manager of a node without rooms.
 
         `owner(room)` returns the owning node and the epoch for a new room, and `closed(room)` is called when a room has closed.
         `has_successor` is described in `Capacity`.
-        `apply_plan` applies prepared and saved settings to a new room, and `saved_demotions(room)` returns the demotions among
-        them. `failure_detection_seconds()` is the time that a client may need to detect that its node no longer responds.
+        `apply_plan` applies prepared and saved settings to a new room, and `saved_demotions(room)` and `saved_standings(room)`
+        return parts of the saved ones. `failure_detection_seconds()` is the time that a client may need to detect that its node
+        no longer responds. `wall()` returns seconds since the Unix epoch; a manager whose rooms never leave it can do without.
         """
         self.settings = settings
         self.rooms: dict[str, Room] = {}
@@ -325,6 +329,7 @@ class SessionManager:
         """Latest time at which this node or a member was too busy to accept resumes promptly. Grace periods restart then."""
         self._observer = observer
         self.now = clock
+        self.wall = wall or clock
         self.entropy = entropy
         self._owner = owner
         self._on_closed = closed
@@ -340,7 +345,7 @@ class SessionManager:
         """Functions that are called for each new participant in a room of this node."""
         self.leave_listeners: list[Callable[[Room, Participant, LeaveReason], None]] = []
         self.close_listeners: list[Callable[[Room], None]] = []
-        self.ban_listeners: list[Callable[[str, str], None]] = []
+        self.ban_listeners: list[Callable[[str, str], None]] = [self._withdraw_standings]
         """Functions (identity, room or "" for all) that are called after a ban or a token revocation has ended its sessions."""
         self.publish_listeners: list[Callable[[Room, Participant], None]] = []
         """Functions that are called when a participant without producers creates one."""
@@ -361,9 +366,11 @@ class SessionManager:
             settings=settings,
             faults=self.faults,
             has_successor=has_successor,
+            wall=self.wall,
         )
         self._apply_plan = apply_plan
         self._saved_demotions = saved_demotions
+        self._saved_standings = saved_standings
         self._failure_detection_seconds = failure_detection_seconds
 
     def get_active_sessions(self) -> list[SignalingSession]:
@@ -386,8 +393,22 @@ class SessionManager:
 
     def role_at(self, room: str, claims: Claims) -> Role:
         """Return the role that the holder of a token would get in a room."""
+        if (open_room := self.rooms.get(room)) is not None:
+            return open_room.role_of(claims, self.wall())
+        if (demotions := self._saved_demotions(room)) is None:
+            return claims.role
+        return (self._saved_standings(room) or Standings()).role_of(claims, demotions, None, self.wall())
+
+    def unpromoted_role_at(self, room: str, claims: Claims) -> Role:
+        """Return the role of a token, or the lower role to which its holder has been demoted in a room."""
         demotions = self._demotions_at(room)
         return claims.role if demotions is None else demotions.role_of(claims)
+
+    def _withdraw_standings(self, identity: str, scope: str) -> None:
+        """End the standings of a banned or revoked identity in the rooms that it has left. An empty `scope` is all rooms."""
+        for room in filter(None, [self.rooms.get(scope)] if scope else self.rooms.values()):
+            if identity in room.standings.by_identity and identity not in room.peer_of:
+                room.withdraw_standing(identity, self.wall())
 
     def overrides_at(self, room: str, token: Claims) -> ClaimOverrides | None:
         """Return the changes of grants that the holder of a token would get in a room, or None."""
@@ -461,7 +482,7 @@ class SessionManager:
             identity=claims.identity,
             name=claims.name if request.name is None else request.name,
             attributes=request.all_attributes,
-            role=room.role_revocations.role_of(claims),
+            role=room.role_of(claims, self.wall()),
             grants=claims.grants,
             subscribe=request.subscribe,
             is_unlisted=is_unlisted,
@@ -471,6 +492,7 @@ class SessionManager:
         session.transition("join")
         session.room, session.participant = room, participant
         session.ticket, session.connected_at = self._new_ticket(), self.now()
+        room.standings.record_join(participant, claims)
         room.add(participant)
         self.index.add_session(session)
         session.last_seq = session.joined_seq = session.seq_seen = session.seq_done = room.log.seq
@@ -716,6 +738,7 @@ class SessionManager:
     ) -> None:
         room, participant = session.room, session.participant
         if room is not None and participant is not None:
+            room.remember_standing(participant, reason, self.wall())
             room.remove(participant, reason, by, cause)
             self.index.remove_session(session)
             for listener in self.leave_listeners:

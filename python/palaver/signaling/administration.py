@@ -259,8 +259,8 @@ class ModerationService:
     def set_role(self, room: Room, params: SetRole, actor: Principal) -> SetRoleResult:
         """Assign a role to a participant. In a large room, an observer goes back to the audience.
 
-        If the role is lower than the role in the participant's token, it also applies when the participant joins again. Raise
-        ProtocolError not_found, forbidden, conflict or limit.
+        The role also applies when the participant joins again: a demotion while the room is open, a promotion for a few minutes.
+        Raise ProtocolError not_found, forbidden, conflict or limit.
         """
         target = room.participants.get(params.peer)
         if target is None:

@@ -152,6 +152,8 @@ class SignalingPlane:
             saved_demotions=lambda room: self.saved_rooms.find_demotions(room),
             failure_detection_seconds=lambda: SILENT_PINGS * live.gateway.ping_ms / 1000,
             turns=turns,
+            saved_standings=lambda room: self.saved_rooms.find_standings(room),
+            wall=wall,
         )
         place = None if forwarding is None else forwarding.place_media
         self.streams = StreamRouter(self.sessions, media, live, wall, place, expects_media=expects_media)

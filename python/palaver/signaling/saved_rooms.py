@@ -1,7 +1,7 @@
 """Rules of rooms that a drain or a shutdown has interrupted, stored until their participants return.
 
 A room that no other node can continue closes with its node. The next room of that name opens with the same lock, attributes,
-limits, chat rules, mutes and demotions. Each former participant passes the lock once.
+limits, chat rules, mutes, demotions and promotions. Each former participant passes the lock once.
 
 Saved rooms are entries of the store for prepared rooms, so every worker and node can reopen them. Earlier releases replicate
 these entries without reading them.
@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Final
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, field
 
 from palaver.protocol.types import CallKind
 from palaver.rooms.chat_rules import ChatRules
@@ -24,13 +24,12 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ModeratorMutes, RoleDemotions
 from palaver.rooms.room import LeaveReason, PreparedRoomSettings, Room, RoomLock, RoomOptions, is_node_recorder
 from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.standings import RETURN_SECONDS, Standings
 from palaver.signaling.prepared_rooms import PreparedRooms
 from palaver.signaling.replicated_store import SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
 
 log = logging.getLogger(__name__)
 
-RETURN_SECONDS: Final = 300.0
-"""Time that participants have to return, in seconds. Enough for an upgrade or a reboot."""
 MAX_RETURNING_WITHOUT_LOCK: Final = 100
 """Maximum number of identities that an unlocked room awaits. Nobody has a lock to pass there, and the list is replicated with
 every change of the room."""
@@ -48,6 +47,7 @@ class SavedRoom(Struct):
     returning: dict[str, float]
     chat_rules: ChatRules
     options: RoomOptions  # restored after `chat_rules`, whose mode a changed plan overrides
+    standings: Standings = field(default_factory=Standings)
 
     def apply_plan(self, plan: PreparedRoomSettings) -> None:
         """Apply the prepared settings that the operator has changed since the room was saved."""
@@ -79,6 +79,7 @@ class SavedRooms:
         for room in filter(_has_rules, rooms):
             for participant in room.participants.values():
                 self._await_return(room, participant)
+                room.standings.record_leave(participant, room.role_revocations, self.wall(), needs_pass=False)
             timer = room.timers.get("empty")
             seconds = 0.0 if timer is None else min(RETURN_SECONDS, timer.when - self.sessions.now())
             entries.append(_entry(room, max([self.wall() + seconds, *room.returning.values()])))
@@ -101,6 +102,10 @@ class SavedRooms:
     def find_demotions(self, id: str) -> RoleDemotions | None:
         saved = self.find(id)
         return None if saved is None else saved.role_revocations
+
+    def find_standings(self, id: str) -> Standings | None:
+        saved = self.find(id)
+        return None if saved is None else saved.standings
 
     def restore(self, room: Room) -> None:
         """Move the saved rules, if any, from the store to a room that is opening."""
@@ -139,7 +144,9 @@ def _has_rules(room: Room) -> bool:
     """Return whether a room has anything that a new room would lack."""
     if room.id.startswith(REGISTRY):
         return False
-    is_moderated = room.mutes != ModeratorMutes() or room.role_revocations != RoleDemotions()
+    is_moderated = (
+        room.mutes != ModeratorMutes() or room.role_revocations != RoleDemotions() or room.standings.has_promotions
+    )
     return is_moderated or any((room.lock, room.attributes, room.options != RoomOptions(), room.plan))
 
 

@@ -106,7 +106,7 @@ def test_lock_survives_a_drain_that_is_longer_than_the_grace_period(stage: Stage
     alice, bob, mona = stage.enter("alice"), stage.enter("bob"), stage.enter("mona", role="moderator")
     mona.call("lockRoom")
     stage.plane.sessions.capacity.is_draining = True
-    bob.call("leave")
+    mona.call("kickUser", peer=bob.peer)
     alice.lose()
     mona.lose()
     stage.advance(60)

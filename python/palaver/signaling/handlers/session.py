@@ -393,9 +393,11 @@ class SessionHandler:
     def _find_lock(self, claims: Claims, name: str) -> RoomLock | None:
         """Return the lock that keeps a client out of a room, or None.
 
-        Participants in the room pass, as do those who return after a restart. A lock admits moderators and the identities on its
-        list; others may have to wait for approval, as some guests do in an open room. The lock of a prepared or saved room
-        applies before the room is open. Raise ProtocolError room_not_open, room_over or invitation_over.
+        Participants in the room pass, as do those who return after a restart. A lock admits moderators, the identities on its
+        list, and those who have just left the locked room; others may have to wait for approval, as some guests do in an open
+        room. The lock of a prepared or saved room applies before the room is open.
+
+        Raise ProtocolError room_not_open, room_over or invitation_over.
         """
         room = self.sessions.rooms.get(name)
         if room is not None and (claims.identity in room.peer_of or room.recording.is_requested_recorder(claims)):
@@ -410,7 +412,8 @@ class SessionHandler:
         if lock is not None:
             if claims.identity in lock.admit:
                 return None
-            if not is_moderator(self.sessions.role_at(name, claims)):
+            is_back = rules is not None and rules.standings.admits(claims.identity, self.wall())
+            if not is_back and not is_moderator(self.sessions.role_at(name, claims)):
                 return lock
         return KNOCK_LOCK if has_to_knock else None
 
@@ -486,7 +489,7 @@ class SessionHandler:
                 room=request.room,
                 identity=claims.identity,
                 address=address,
-                role=self.sessions.role_at(request.room, claims),
+                role=self.sessions.unpromoted_role_at(request.room, claims),
                 grants=claims.wire_grants(),
                 name=claims.name if request.name is None else request.name,
                 attributes=request.all_attributes,
