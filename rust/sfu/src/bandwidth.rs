@@ -105,6 +105,8 @@ pub(crate) struct BandwidthEstimator {
 struct SentPacketInfo {
     at: i64,
     size: u32,
+    /// Whether the packet has arrived according to the latest report, or None before the first report.
+    has_arrived: Option<bool>,
 }
 
 /// Bandwidth estimate and the schedule for probing.
@@ -218,7 +220,7 @@ impl BandwidthEstimator {
             self.sent.pop_front();
             self.first += 1;
         }
-        self.sent.push_back(SentPacketInfo { at, size: size as u32 });
+        self.sent.push_back(SentPacketInfo { at, size: size as u32, has_arrived: None });
     }
 
     /// Return whether a bandwidth probe is running, so that idle time must be filled with padding. Abort a probe without feedback.
@@ -261,11 +263,16 @@ impl BandwidthEstimator {
         let next = self.next_seq();
         let Some(first) = next.checked_sub(u64::from((next as u16).wrapping_sub(first))) else { return };
         let wraps = self.wraps_before(arrivals);
-        let (mut lost, mut newest) = (0, 0);
+        let (mut count, mut lost, mut newest) = (arrivals.len() as u32, 0, 0);
         for (number, arrival) in (first..).zip(arrivals) {
-            let Some(&sent) = number.checked_sub(self.first).and_then(|index| self.sent.get(index as usize)) else {
+            let Some(sent) = number.checked_sub(self.first).and_then(|index| self.sent.get_mut(index as usize)) else {
                 continue;
             };
+            // After a late packet, such as retransmitted audio with its old number, libwebrtc reports all later packets again.
+            if sent.has_arrived.replace(arrival.is_some()) == Some(arrival.is_some()) {
+                count -= 1;
+                continue;
+            }
             let Some(arrival) = *arrival else {
                 lost += 1;
                 continue;
@@ -275,7 +282,7 @@ impl BandwidthEstimator {
             self.transits.push_back((arrival, arrival - sent.at));
             self.arrived.push_back((arrival, sent.size));
         }
-        let Some(&(last, _)) = self.arrived.back() else { return };
+        let Some(&(last, _)) = self.arrived.back().filter(|_| count > 0) else { return };
         let recent = if self.probe.is_some() { MIN_RECENT_PACKETS } else { RECENT_PACKETS };
         while self.transits.len() > recent
             || (self.transits.len() > MIN_RECENT_PACKETS
@@ -291,7 +298,7 @@ impl BandwidthEstimator {
         pop_while(&mut self.base_delays, |&(since, _)| since + BASE_DELAY_WINDOW < now);
         let shortest = self.base_delays.iter().map(|&(_, transit)| transit).min().unwrap_or(transit);
         self.delay = (transit - shortest) as f64;
-        self.reports.push_back((now, arrivals.len() as u32, lost));
+        self.reports.push_back((now, count, lost));
         pop_while(&mut self.reports, |&(at, ..)| at + SECOND < now);
         pop_while(&mut self.arrived, |&(at, _)| at + CALM_RATE_WINDOW < last);
         self.arrived.drain(..self.arrived.len().saturating_sub(MAX_IN_FLIGHT)); // a malicious receiver can make up any arrival times
@@ -567,6 +574,17 @@ mod tests {
             assert!((0.9e6..1.1e6).contains(&rate), "{rate} bit/s from {clock} on");
             assert!(estimator.arrived.len() < 60, "{} arrivals are kept", estimator.arrived.len());
         }
+    }
+
+    #[test]
+    fn packets_that_are_reported_again_count_once() {
+        let now = Instant::now();
+        let mut estimator = BandwidthEstimator::new(now);
+        (0..4).for_each(|_| estimator.record_sent(100, now));
+        estimator.record_feedback(1, &[None, Some(10), None, Some(20)], now);
+        estimator.record_feedback(1, &[Some(30), Some(10), None, Some(20)], now);
+        assert_eq!(estimator.arrived.len(), 3);
+        assert_eq!(estimator.reports.iter().map(|report| report.2).sum::<u32>(), 2);
     }
 
     #[test]
