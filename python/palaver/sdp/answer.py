@@ -73,6 +73,7 @@ def _answered_capabilities(
         # Clients send the first format of an answer. Those that want redundancy (RED) offer it first, so keep their order.
         fallbacks, order = {format.payload_type for format in usable if format.is_fallback}, offered.formats
         types.sort(key=lambda type: (type in fallbacks, order.index(type)))
+        answer = _without_unoffered_nack(offered, answer)
     fmtp_overrides = {
         f"a=fmtp:{f.payload_type}": f.answer_parameters for f in usable if f.answer_parameters is not None
     }
@@ -99,6 +100,16 @@ def _without_unoffered(usable: Iterable[PayloadFormat], answer: Capabilities) ->
     }
     reduced = without_formats(answer, unoffered)
     return reduced if reduced.format_list else answer
+
+
+def _without_unoffered_nack(offered: Capabilities, answer: Capabilities) -> Capabilities:
+    """Return the engine's answer without `nack` for the payload types whose offer lacks it (RFC 4585 § 4.2)."""
+    feedback = offered.values("rtcp-fb")
+    if "* nack" in feedback:
+        return answer
+    unoffered = {f"a=rtcp-fb:{type} nack" for type in answer.formats if f"{type} nack" not in feedback}
+    lines = (line for line in answer.lines if line not in unoffered)
+    return Capabilities(answer.kind, answer.format_list, join_lines(lines))
 
 
 def _codec_name(rtpmap: str) -> str:

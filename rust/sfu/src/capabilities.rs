@@ -10,7 +10,7 @@
 //! | profiles of VP9, AV1, H.265 | only the one that every decoder has |
 //! | Opus with two channels | only if the offer asks for it; every decoder mixes down |
 //! | H.264 | forwarded; `sdp/codecs.py` chooses Constrained Baseline with packetization mode 1, which every decoder has, if it is offered |
-//! | RED for Opus (RFC 2198) | redundant copies are removed for receivers that have not negotiated RED |
+//! | RED for Opus (RFC 2198) | receivers without RED get the primary payloads, and the copies of lost packets as packets of their own |
 //! | RTX, NACK, PLI, FIR, transport-wide feedback | end at the node, which retransmits and estimates for each connection |
 //! | `sdes:mid`, `rtp-stream-id`, `repaired-rtp-stream-id`, `abs-send-time` | describe one connection; rewritten or dropped |
 //! | `ssrc-audio-level` | forwarded to receivers that have negotiated it; the others lose only the level |
@@ -76,7 +76,7 @@ pub(crate) fn negotiable(settings: RtcConfig) -> RtcConfig {
         extensions.set(id, extension);
     }
     extensions.set(DEPENDENCY_DESCRIPTOR_ID, dependency_extension());
-    settings
+    let mut settings = settings
         .set_extension_map(extensions)
         .clear_codecs()
         .enable_opus(true, true)
@@ -87,7 +87,10 @@ pub(crate) fn negotiable(settings: RtcConfig) -> RtcConfig {
         .enable_h265(true)
         .enable_pcmu(true, false)
         .enable_pcma(true, false)
-        .enable_g722(true, false)
+        .enable_g722(true, false);
+    let opus = settings.codec_config().iter_mut().filter(|format| format.spec().codec == Codec::Opus);
+    opus.for_each(|format| format.set_fb_nack(true)); // `sdp/answer.py` removes the line unless the offer has it
+    settings
 }
 
 /// Return the format in which a subscriber's section receives packets of the format `sent`, if the section has a matching one.

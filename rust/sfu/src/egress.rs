@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use foldhash::HashMap;
 use str0m::media::Mid;
 
+use crate::audio_history::AudioHistory;
 use crate::bandwidth::BandwidthEstimator;
 use crate::bitrate_allocator::{self, VideoDemand};
 use crate::catch_up::CatchUp;
@@ -49,6 +50,8 @@ pub(crate) struct Egress {
     keys: KeySlot,
     ciphers: Option<(SrtpEncryptor, SrtcpDecryptor)>,
     audio_queue: VecDeque<QueuedPacket>,
+    /// Sent audio packets, or None unless the peer has recently requested one.
+    audio_history: Option<Box<AudioHistory>>,
     video_queue: VideoQueue,
     /// Whether the peer has ever been subscribed to a video that was being sent.
     pub(crate) has_video: bool,
@@ -118,6 +121,7 @@ impl Egress {
             keys,
             ciphers: None,
             audio_queue: VecDeque::new(),
+            audio_history: None,
             video_queue: VideoQueue::default(),
             has_video: false,
             retransmissions: VecDeque::new(),
@@ -195,7 +199,9 @@ impl Egress {
     /// Write the packets that the pacer allows to the outbox. Return whether more are queued.
     pub(crate) fn write_packets(&mut self, now: Instant, outbox: &mut Outbox) -> bool {
         let Some(route) = self.route.filter(|_| self.is_open()) else { return false };
+        self.resend_audio(route, now, outbox);
         while let Some(queued) = self.audio_queue.pop_front() {
+            self.send_restored(&queued, route, now, outbox);
             self.send(queued, route, now, outbox);
         }
         self.audio_queue.clear(); // rewinds the ring buffer, so that each packet uses the slot that is in the working set
@@ -240,8 +246,13 @@ impl Egress {
         let (mut stamp, ends_frame) = (self.estimator.stamp(now), forwarding.marker || packet.is_audio());
         // Only video adapts to the estimate, and the reports about audio alone would be nearly half as many as its packets.
         stamp.seq.take_if(|_| !self.has_video);
+        let history = self.audio_history.as_mut().filter(|_| packet.is_audio());
+        let repeats_previous = packet.repeats_previous() && stream.has_redundancy();
         let written =
             outbox.write(route, |scratch, out| stream.send(packet, forwarding, stamp, encryptor, scratch, out))?;
+        if let Some(history) = history {
+            history.record(outbox.tail(written.size), repeats_previous, now);
+        }
         // A report between the packets of a frame would split the frame into two messages to the kernel.
         if ends_frame {
             outbox.write(route, |_, out| stream.sender_report(now).map(|report| encryptor.encrypt_rtcp(&report, out)));
@@ -250,6 +261,32 @@ impl Egress {
         self.record_sent(written.size, has_feedback, now);
         self.keep_for_probes(mid, &written);
         Some(())
+    }
+
+    /// Send the packets that were lost on their way to the node, and that a queued audio packet has redundant copies of.
+    fn send_restored(&mut self, queued: &QueuedPacket, route: TransportTuple, now: Instant, outbox: &mut Outbox) {
+        if !queued.packet.repeats_previous() || queued.forwarding.action != ForwardingAction::Forward {
+            return;
+        }
+        let Some(stream) = self.streams.get(&queued.mid) else { return };
+        let forwarding = Forwarding { marker: false, ..queued.forwarding };
+        for packet in stream.restore_lost(&queued.packet) {
+            self.send(QueuedPacket { mid: queued.mid, packet: Arc::new(packet), forwarding }, route, now, outbox);
+        }
+    }
+
+    /// Retransmit the audio packets that the peer has requested. Like other audio, they do not wait for the pacer.
+    fn resend_audio(&mut self, route: TransportTuple, now: Instant, outbox: &mut Outbox) {
+        self.audio_history.take_if(|history| history.is_idle(now));
+        let Some(history) = self.audio_history.as_mut().filter(|history| history.has_pending()) else { return };
+        let before = outbox.size();
+        for datagram in history.take_pending() {
+            outbox.write(route, |_, out| {
+                out.extend_from_slice(datagram);
+                Some(())
+            });
+        }
+        self.record_sent(outbox.size() - before, false, now); // the packets have no new transport-wide sequence numbers
     }
 
     fn resend(
@@ -337,6 +374,10 @@ impl Egress {
         rtcp::parse(&bytes, |report| match report {
             RtcpFeedbackItem::Nack(ssrc, numbers) => {
                 let Some((mid, stream)) = by_ssrc(streams, ssrc) else { return };
+                if stream.is_audio {
+                    let history = self.audio_history.get_or_insert_with(|| Box::new(AudioHistory::new(now)));
+                    return history.request(ssrc, &numbers, now);
+                }
                 for number in numbers.into_iter().take(MAX_RETRANSMISSIONS.saturating_sub(self.retransmissions.len())) {
                     self.retransmissions.extend(stream.find_lost(number, now).map(|number| (mid, number)));
                 }
@@ -366,7 +407,8 @@ impl Egress {
             }
         });
         reactions.keyframes.retain(|&mid| !self.video_queue.has_keyframe_under_way(mid, now));
-        reactions.has_retransmissions = !self.retransmissions.is_empty();
+        reactions.has_retransmissions = !self.retransmissions.is_empty()
+            || self.audio_history.as_ref().is_some_and(|history| history.has_pending());
         Some(reactions)
     }
 }

@@ -21,6 +21,7 @@
 //! request to the shard of its peer, and the result of `take_messages` to the other shards.
 
 mod applied_sections;
+mod audio_history;
 mod bandwidth;
 mod bitrate_allocator;
 mod bitrate_meter;

@@ -53,6 +53,11 @@ impl Outbox {
         self.datagrams.clear();
     }
 
+    /// Return the last `size` bytes, which are the latest datagram if `size` is its size.
+    pub(crate) fn tail(&self, size: usize) -> &[u8] {
+        &self.bytes[self.bytes.len() - size..]
+    }
+
     pub(crate) fn push(&mut self, transmit: &Transmit) {
         let route = TransportTuple { protocol: transmit.proto, from: transmit.source, to: transmit.destination };
         self.bytes.extend_from_slice(&transmit.contents);

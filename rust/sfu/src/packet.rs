@@ -1,7 +1,7 @@
 //! An RTP packet of a publisher, parsed once for all receivers.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use str0m::format::{Codec, PayloadParams};
 use str0m::rtp::{ExtensionValues, RtpPacket, Ssrc};
@@ -15,6 +15,8 @@ use crate::tracks::Section;
 const G722_CLOCK: u32 = 8_000;
 /// Size of the block header of a redundant audio payload, in bytes. The header of the primary payload has one byte.
 const RED_BLOCK_HEADER: usize = 4;
+/// Maximum number of lost packets that are restored from one packet. Browsers send one redundant copy, and LiveKit's server two.
+const MAX_RESTORED: usize = 3;
 
 #[derive(Clone)]
 pub(crate) struct Packet {
@@ -142,6 +144,40 @@ impl Packet {
         if spec.codec == Codec::G722 { G722_CLOCK } else { spec.clock_rate.get() }
     }
 
+    /// Return whether the payload has a redundant copy of the previous packet (RED).
+    pub(crate) fn repeats_previous(&self) -> bool {
+        self.primary_offset.is_some_and(|offset| offset > 1)
+    }
+
+    /// Return the earlier packets that the payload has redundant copies of, oldest first.
+    ///
+    /// A copy has a timestamp, but no sequence number (RFC 2198 § 3). Senders repeat the packets that directly precede this one.
+    pub(crate) fn restore_previous(&self) -> Vec<Self> {
+        let Some(mut end) = self.primary_offset else { return Vec::new() };
+        let count = self.payload.chunks(RED_BLOCK_HEADER).take_while(|header| header[0] & 0x80 != 0).count();
+        let headers = self.payload[..count * RED_BLOCK_HEADER].chunks_exact(RED_BLOCK_HEADER);
+        let mut restored = Vec::new();
+        for (header, distance) in headers.rev().take(MAX_RESTORED).zip(1..=self.seq) {
+            let fields = u32::from_be_bytes([0, header[1], header[2], header[3]]);
+            let (age, length) = (fields >> 10, fields as usize & 0x3ff);
+            end -= length; // `red_primary_offset` has checked the lengths
+            if age > 0 && length > 0 {
+                let captured = self.captured.checked_sub(Duration::from_secs(age.into()) / self.clock_rate());
+                restored.push(Self {
+                    seq: self.seq - distance,
+                    time: self.time.wrapping_sub(age),
+                    marker: false,
+                    primary_offset: None,
+                    payload: self.payload[end..end + length].into(),
+                    captured: captured.unwrap_or(self.captured),
+                    ..self.clone()
+                });
+            }
+        }
+        restored.reverse();
+        restored
+    }
+
     /// Return whether the packet completes a frame.
     pub(crate) fn ends_frame(&self) -> bool {
         self.marker || self.is_audio()
@@ -209,6 +245,17 @@ mod tests {
         assert_eq!(red_primary_offset(&[111, 7, 7], 111), Some(1));
         assert_eq!(red_primary_offset(&[0xef, 0, 0, 2, 111, 1, 1, 7], 111), Some(7));
         assert_eq!(red_primary_offset(&[0xef, 0, 0, 1, 0xef, 0, 0, 1, 111, 1, 2], 111), Some(11), "silence");
+    }
+
+    #[test]
+    fn only_the_latest_redundant_blocks_with_content_are_restored() {
+        let block = |age: u32, length: u32| (0xef << 24 | age << 10 | length).to_be_bytes();
+        let headers = [block(4_000, 1), block(2_880, 2), block(1_920, 0), block(960, 1)].concat();
+        let payload = [&headers[..], &[111, 1, 2, 2, 4, 5]].concat();
+        let primary_offset = red_primary_offset(&payload, 111);
+        let packet = Packet { primary_offset, payload: payload.into(), ..Packet::frame(0, 10_000, Instant::now()) };
+        let restored = packet.restore_previous().into_iter().map(|copy| (copy.seq, copy.time, copy.payload.to_vec()));
+        assert_eq!(restored.collect::<Vec<_>>(), [(97, 7_120, vec![2, 2]), (99, 9_040, vec![4])]);
     }
 
     #[test]

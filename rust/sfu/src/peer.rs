@@ -63,6 +63,9 @@ pub(crate) const CHECK_COST: Duration = Duration::from_micros(950);
 /// Burst allowance of the rate limit for packets: 4,000 packets, or 200 connectivity checks.
 const PACKET_BURST: Duration = Duration::from_millis(200);
 
+/// Share of lost packets from which a publisher is asked to retransmit audio.
+const AUDIO_NACK_LOSS: f32 = 0.02;
+
 /// SCTP stream id of an unused data channel, which gives an offer without media a section to connect with. Clients count from 0.
 const UNUSED_STREAM: u16 = 65_534;
 
@@ -149,6 +152,8 @@ pub(crate) struct Peer {
     new_address_rate: LeakyBucket,
     /// Whether an unused data channel has been added, which gives an offer without media a section for ICE and DTLS to connect with.
     has_unused_stream: bool,
+    /// Whether an offer of the peer has had `nack` for an audio codec.
+    retransmits_audio: bool,
 }
 
 struct ConnectivityCheck {
@@ -206,6 +211,7 @@ impl Peer {
             packet_rate: LeakyBucket::default(),
             new_address_rate: LeakyBucket::default(),
             has_unused_stream: false,
+            retransmits_audio: false,
         }
     }
 
@@ -237,6 +243,12 @@ impl Peer {
         self.pending = None;
         self.remote_credentials =
             offer.media_lines.iter().find_map(|media| media.ice_creds()).or(offer.session.ice_creds());
+        let mut formats = offer
+            .media_lines
+            .iter()
+            .filter(|media| media.direction().is_sending())
+            .flat_map(|media| media.rtp_params());
+        self.retransmits_audio |= formats.any(|format| format.spec().codec.is_audio() && format.fb_nack());
         let ufrag = self.ufrag();
         self.lend_streams();
         let answer = guarded(|| self.rtc.sdp_api().accept_offer(offer)).map(|answer| answer.to_sdp_string());
@@ -344,6 +356,20 @@ impl Peer {
         let rtc = &self.rtc;
         let is_known = |pt: Pt| rtc.media(mid).is_some_and(|media| media.remote_pts().contains(&pt));
         Some(stream.has_format(packet, || outgoing_format(rtc.codec_config(), packet.format, is_known)))
+    }
+
+    /// Record the share of packets, from 0 to 1, that a section of the peer has lost on the way to the node.
+    ///
+    /// Lost audio is requested only from the first lossy interval on, because str0m then wakes the connection 30 times a second.
+    pub(crate) fn record_uplink_loss(&mut self, mid: Mid, loss: Option<f32>) {
+        self.egress.quality.record_uplink(loss);
+        if self.retransmits_audio
+            && loss.is_some_and(|loss| loss >= AUDIO_NACK_LOSS)
+            && !self.may_send_video(mid)
+            && let Some(stream) = self.rtc.direct_api().stream_rx_by_mid(mid, None)
+        {
+            stream.suppress_nack(false);
+        }
     }
 
     /// Announce a section's stream by padding in the payload type of a codec, such as "opus". Do nothing unless the codec is negotiated.

@@ -122,6 +122,17 @@ impl RtpRewriter {
         Some(RewrittenFields { seq, time, patch: descriptor.renumber(picture, base), frame })
     }
 
+    /// Return whether a packet is the next one of the source, or the first one.
+    pub(crate) fn is_in_order(&self, packet: &Packet) -> bool {
+        packet.seq == self.newest + 1 || self.ranges.is_empty()
+    }
+
+    /// Return whether a packet has a higher sequence number than all earlier ones, but no later timestamp.
+    pub(crate) fn repeats_time(&self, packet: &Packet) -> bool {
+        packet.seq > self.newest
+            && self.last.is_some_and(|last| packet.time.wrapping_sub(last.source).cast_signed() <= 0)
+    }
+
     /// Return the sequence number and timestamp for a packet of no source. Forwarded packets continue with the following number.
     pub(crate) fn insert(&mut self) -> Option<(u64, u32)> {
         let seq = self.last_seq.max(FIRST_SEQ) + 1;

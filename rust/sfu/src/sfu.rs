@@ -686,7 +686,7 @@ impl Sfu {
                         self.report_state(id, State::Connected);
                     }
                     RtcEvent::MediaIngressStats(stats) if !peer.ingress_limit.distorts_loss(now) => {
-                        peer.egress.quality.record_uplink(stats.loss)
+                        peer.record_uplink_loss(stats.mid, stats.loss)
                     }
                     RtcEvent::PeerStats(stats) if peer.egress.is_open() => {
                         let meter = &mut peer.egress.quality;

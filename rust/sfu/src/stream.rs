@@ -52,12 +52,13 @@ pub(crate) struct Ssrcs {
 
 pub(crate) struct OutgoingRtpStream {
     pub(crate) ssrcs: Ssrcs,
+    pub(crate) is_audio: bool,
     mid: Mid,
     extensions: HeaderExtensionIds,
     /// Cached mapping from a source and its payload type to the subscriber's payload types (None if the codec is not negotiated).
     format: Option<(Section, Pt, Option<PayloadTypes>)>,
     rewriter: RtpRewriter,
-    /// Ring buffer of sent packets for retransmission, indexed by sequence number modulo `HISTORY`. Empty for audio.
+    /// Ring buffer of sent packets for retransmission, indexed by sequence number modulo `HISTORY`. Empty for audio, which has `AudioHistory`.
     history: Vec<Option<RetransmittablePacket>>,
     /// Latest sequence number of the RTX stream.
     rtx_seq: u64,
@@ -122,6 +123,7 @@ impl OutgoingRtpStream {
     pub(crate) fn new(mid: Mid, ssrcs: Ssrcs) -> Self {
         Self {
             ssrcs,
+            is_audio: false,
             mid,
             extensions: HeaderExtensionIds::default(),
             format: None,
@@ -138,6 +140,7 @@ impl OutgoingRtpStream {
 
     /// Apply the result of a negotiation with the receiver.
     pub(crate) fn apply_negotiation(&mut self, media: &Media) {
+        self.is_audio = media.kind().is_audio();
         let map: &ExtensionMap = media.remote_extmap();
         let id = |extension| map.id_of(extension).filter(|&id| id <= MAX_EXTENSION_ID).unwrap_or(0);
         self.extensions = HeaderExtensionIds {
@@ -184,6 +187,23 @@ impl OutgoingRtpStream {
     pub(crate) fn add_to_working_set(&self, working_set: &mut WorkingSet) {
         working_set.add(self);
         self.rewriter.add_to_working_set(working_set);
+    }
+
+    /// Return whether the receiver gets the redundant copies (RED) in the packets of the present source.
+    pub(crate) fn has_redundancy(&self) -> bool {
+        matches!(self.format, Some((_, _, Some(PayloadTypes { red: Some(_), .. }))))
+    }
+
+    /// Return the packets to send before an audio packet that follows a loss, if the receiver cannot restore them itself. `send` drops
+    /// those that the receiver has got already.
+    pub(crate) fn restore_lost(&self, packet: &Packet) -> Vec<Packet> {
+        if self.has_redundancy() || self.rewriter.is_in_order(packet) {
+            return Vec::new();
+        }
+        let mut restored = packet.restore_previous();
+        // A copy is older than its position suggests if the missing packet had no audio, but padding or a telephone event.
+        restored.retain(|copy| !self.rewriter.repeats_time(copy));
+        restored
     }
 
     /// Encrypt a packet with the next sequence number, and append it to `out`. Return None if nothing is to be sent.

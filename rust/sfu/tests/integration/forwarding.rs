@@ -1,5 +1,7 @@
 //! Forwarding between several peers, on a simulated network in virtual time.
 
+mod speech;
+
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};

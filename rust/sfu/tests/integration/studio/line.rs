@@ -44,15 +44,15 @@ pub(crate) struct Line {
     /// Time and size of each RTP packet towards the viewer.
     pub(crate) departures: Vec<(Instant, usize)>,
     /// Datagrams in flight to and from the viewer, by arrival time and number.
-    pub(super) under_way: BTreeMap<(Instant, u32), Vec<u8>>,
-    pub(super) on_the_way_back: BTreeMap<(Instant, u32), Vec<u8>>,
+    pub(crate) under_way: BTreeMap<(Instant, u32), Vec<u8>>,
+    pub(crate) on_the_way_back: BTreeMap<(Instant, u32), Vec<u8>>,
     sent_back: u32,
     /// Maximum queueing delay so far.
     pub(crate) waited: Duration,
 }
 
 impl Line {
-    pub(super) fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         Self {
             rate: None,
             policer: None,
@@ -95,7 +95,7 @@ impl Line {
     }
 
     /// Send a datagram towards the viewer.
-    pub(super) fn carry(&mut self, bytes: &[u8], now: Instant) {
+    pub(crate) fn carry(&mut self, bytes: &[u8], now: Instant) {
         self.sent += 1;
         self.departures.extend(is_rtp(bytes).then_some((now, bytes.len())));
         if self.loses > 0 && self.sent.is_multiple_of(self.loses) {
@@ -108,7 +108,7 @@ impl Line {
     }
 
     /// Send a datagram of the viewer towards the node.
-    pub(super) fn carry_back(&mut self, bytes: &[u8], now: Instant) {
+    pub(crate) fn carry_back(&mut self, bytes: &[u8], now: Instant) {
         self.sent_back += 1;
         if self.return_loss > 0.0 && self.draw_uniform() < self.return_loss {
             return;

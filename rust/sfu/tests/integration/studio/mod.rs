@@ -1,7 +1,7 @@
 //! Test fixture: a camera with three simulcast or spatial layers, the unit, and a viewer on a simulated link, in virtual time.
 
 mod download;
-mod line;
+pub(crate) mod line;
 mod nonces;
 pub(crate) mod origin;
 mod svc;
