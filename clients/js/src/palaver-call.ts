@@ -3,7 +3,7 @@
  * local tracks and announces them in the room as producers.
  */
 
-import { preferRedundancy, withStereo } from "./palaver-audio.js";
+import { preferRedundancy, withAudioNack, withStereo } from "./palaver-audio.js";
 import { CallStateTracker, SOURCES, tracksOf, type CallState, type Kind } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
@@ -174,7 +174,8 @@ export class Transport {
     preferRedundancy(this.pc);
     await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
     const generation = ++this.generation;
-    const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp: this.sdp, generation });
+    const sdp = this.address.to ? this.sdp : withAudioNack(this.sdp);
+    const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp, generation });
     if (this.address.to) this.release();
     try {
       const result = (await reply) as SdpOfferResult; // a peer-to-peer offer has no SdpOfferResult, and its caller ignores the value

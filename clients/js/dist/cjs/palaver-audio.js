@@ -1,5 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
+exports.withAudioNack = void 0;
 exports.preferRedundancy = preferRedundancy;
 exports.withStereo = withStereo;
 function preferRedundancy(pc) {
@@ -12,6 +13,8 @@ function preferRedundancy(pc) {
         if (transceiver.receiver.track.kind === "audio" && transceiver.direction !== "stopped")
             transceiver.setCodecPreferences?.(preferred);
 }
+const withAudioNack = (sdp) => sdp.replace(/^a=rtpmap:(\d+) opus\/.*/gim, "$&\r\na=rtcp-fb:$1 nack");
+exports.withAudioNack = withAudioNack;
 function withStereo(sdp, isStereo) {
     let index = 0;
     return sdp.replace(/^m=audio .*\r\n(?:(?!m=).*\r\n)*/gm, (section) => {

@@ -88,7 +88,8 @@ class Transport {
         (0, palaver_audio_js_1.preferRedundancy)(this.pc);
         await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
         const generation = ++this.generation;
-        const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp: this.sdp, generation });
+        const sdp = this.address.to ? this.sdp : (0, palaver_audio_js_1.withAudioNack)(this.sdp);
+        const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp, generation });
         if (this.address.to)
             this.release();
         try {

@@ -2,7 +2,7 @@
  * Base classes of SFU calls and peer-to-peer calls. `Transport` wraps one RTCPeerConnection and does its signaling. `Call` manages the
  * local tracks and announces them in the room as producers.
  */
-import { preferRedundancy, withStereo } from "./palaver-audio.js";
+import { preferRedundancy, withAudioNack, withStereo } from "./palaver-audio.js";
 import { CallStateTracker, SOURCES, tracksOf } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
@@ -112,7 +112,8 @@ export class Transport {
         preferRedundancy(this.pc);
         await this.setLocalDescription(await this.pc.createOffer({ ...options, iceRestart }));
         const generation = ++this.generation;
-        const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp: this.sdp, generation });
+        const sdp = this.address.to ? this.sdp : withAudioNack(this.sdp);
+        const reply = this.client.call("sdpOffer", { ...this.address, ...params, sdp, generation });
         if (this.address.to)
             this.release();
         try {
