@@ -161,7 +161,7 @@ bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minute
 
 PAGE_BENCHES := servers gateway people rooms overload claims media small-calls turn networks regions calls livekit agents broadcasts cluster core start
 
-bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about 100 minutes (needs root, ip, nft, node, chromium)
+bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about 110 minutes (needs root, ip, nft, go, node, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)

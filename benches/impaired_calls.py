@@ -10,6 +10,7 @@ import asyncio
 import json
 import math
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -20,6 +21,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from fractions import Fraction
 from functools import cache
+from http.client import HTTPConnection
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -54,6 +56,8 @@ livekit = true
 [limits]
 address_factor = 1000  # all publishers have one address
 """
+PRIORITY: Final = ("nice", "-n", "-15")
+"""Prefix of the servers' commands. A node that has to wait for the browsers counts as overloaded, and reduces video."""
 PICTURE_SCALE: Final = 10
 """Ratio of the announced height of a layer to the height of its pictures."""
 
@@ -211,20 +215,30 @@ class Testbed:
         links = {host: self.network.add_shaped(host) for host in range(FIRST_VIEWER, FIRST_VIEWER + viewers)}
         media = ("media.embedded=true", "media.engine=native", f"media.addresses={self._address}")
         flags = ("--port", str(NODE_PORT), *(f"--set={setting}" for setting in media))
-        self._stack.enter_context(
-            serving_process(self._folder, NODE_SETTINGS, *flags, before=self.network.command(SERVERS))
-        )
+        before = (*PRIORITY, *self.network.command(SERVERS))
+        node = self._stack.enter_context(serving_process(self._folder, NODE_SETTINGS, *flags, before=before))
+        self._http_port = int(node.http.rpartition(":")[2])
         if livekit is not None:
             self._start_livekit(livekit)
         write_voice(self._folder / "voice.wav")
         self._speakers, *pages = await asyncio.gather(*map(self._open_page, (PUBLISHERS, *links)))
         self.hosts = [ViewerHost(host, link, page) for (host, link), page in zip(links.items(), pages, strict=True)]
 
+    def check_node_load(self) -> None:
+        """Raise WorkMissing if the node reduces video for lack of CPU time, which would be taken for an effect of the link."""
+        with closing(HTTPConnection("127.0.0.1")) as connection:
+            connection.sock = self.network.connect(SERVERS, self._http_port)
+            connection.request("GET", "/metrics")
+            metrics = connection.getresponse().read().decode()
+        (threads,) = re.findall(r"^palaver_media_overloaded_threads\S* (\S+)", metrics, re.MULTILINE)
+        if float(threads):
+            raise WorkMissing("the node was overloaded: use an idle machine, or a lower --parallel")
+
     def _start_livekit(self, program: Path) -> None:
         # Without a STUN server of its own, LiveKit names public ones to its clients.
         media = {"node_ip": self._address, "udp_port": LIVEKIT_PORT + 2, "stun_servers": [f"{self._address}:3478"]}
         settings = {"port": LIVEKIT_PORT, "rtc": media | {"tcp_port": LIVEKIT_PORT + 1}, "keys": {KEY_ID: SECRET}}
-        command = [*self.network.command(SERVERS), str(program), "--config-body", json.dumps(settings)]
+        command = [*PRIORITY, *self.network.command(SERVERS), str(program), "--config-body", json.dumps(settings)]
         server = self._stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
         self._stack.callback(server.kill)
 

@@ -268,8 +268,14 @@ async def measure_call(testbed: Testbed, host: ViewerHost, call: Call, scale: fl
         host.link.shape_towards(end, **good)
     client = "python" if scenario.has_python_viewer else column.client
     figures: Figures = {}
-    async with testbed.call(host, client, scenario.videos, is_at_livekit=column.is_at_livekit) as sample:
-        if await wait_for_best_layers(scenario.videos, sample, time.time(), START_SECONDS) == math.inf:
+    async with testbed.call(host, client, scenario.videos, is_at_livekit=column.is_at_livekit) as sample_viewer:
+
+        async def sample() -> Sample:
+            if not column.is_at_livekit:
+                testbed.check_node_load()
+            return await sample_viewer()
+
+        if await wait_for_best_layers(scenario.videos, sample_viewer, time.time(), START_SECONDS) == math.inf:
             heights = [dict(Counter(height for _, height in frames)) for frames in (await sample()).videos]
             raise WorkMissing(f"no best layers after {START_SECONDS:g} s on the good link; frames by height: {heights}")
         await asyncio.sleep(scale * SETTLE_SECONDS)
