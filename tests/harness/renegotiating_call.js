@@ -75,6 +75,9 @@ globalThis.renegotiatingCall = (() => {
     mids() {
       return [...this.pc.localDescription.sdp.matchAll(/^a=mid:(\S+)/gm)].map(([, mid]) => mid);
     },
+    tag() {
+      return this.pc.localDescription.sdp.match(/^a=group:BUNDLE (\S+)/m)[1];
+    },
     async announce(source, transceiver) {
       await this.negotiate();
       const { id } = await this.client.call("createProducer", { transport: "both", kind: kindOf(source), source, mid: transceiver.mid });

@@ -77,8 +77,10 @@ class MediaConnection(ABC):
         """Monotonic time of the first complete exchange of offer and answer, from which the client can connect."""
         self.outcome: Outcome | None = None
         """Result of the attempt to connect. None while it is open, and for a connection that was never negotiated."""
-        self.on_outcome: Callable[[Outcome | None, Path, float], None] = lambda outcome, path, started_at: None
-        """Function that gets the outcome, the path and `negotiated_at`. A later change of the path has the outcome None."""
+        self.failure_cause = ""
+        """Error for which the engine has ended the attempt to connect, such as a refused certificate. Empty if there is none."""
+        self.on_outcome: Callable[[Outcome | None, Path, float, str], None] = lambda *_: None
+        """Callback for the outcome, the path, `negotiated_at` and `failure_cause`. A change of path has the outcome None."""
         self._on_state = on_state
         self._negotiated = NegotiatedSections()
         self._receiving: set[str] = set()
@@ -163,7 +165,7 @@ class MediaConnection(ABC):
     def report_path(self, path: Path) -> None:
         self.path = path
         if self.outcome == "connected" and self.negotiated_at is not None:
-            self.on_outcome(None, path, self.negotiated_at)
+            self.on_outcome(None, path, self.negotiated_at, "")
 
     def report_data_channel(self, label: str, is_open: bool) -> None:
         if is_open:
@@ -224,7 +226,7 @@ class MediaConnection(ABC):
             self.outcome = "abandoned"
         else:
             self.outcome = "connected" if state == "connected" else "failed"
-        self.on_outcome(self.outcome, self.path, self.negotiated_at)
+        self.on_outcome(self.outcome, self.path, self.negotiated_at, self.failure_cause)
 
     def _time_out(self) -> None:
         if self.state in ("new", "connecting"):

@@ -448,8 +448,10 @@ class EmbeddedMediaNode(ABC):
         created.on_outcome = partial(self._record_outcome, transport)
         return created
 
-    def _record_outcome(self, transport: Transport, outcome: Outcome | None, path: Path, started_at: float) -> None:
-        attempt = Attempt(transport.handle.room, transport.identity, transport.address, started_at, path)
+    def _record_outcome(
+        self, transport: Transport, outcome: Outcome | None, path: Path, started_at: float, cause: str
+    ) -> None:
+        attempt = Attempt(transport.handle.room, transport.identity, transport.address, started_at, path, cause=cause)
         self.failure_count += outcome == "failed"
         if outcome is None:
             self.outcomes.record_path(attempt, time.monotonic())

@@ -49,7 +49,8 @@ from palaver.media.pipes import Pipes
 from palaver.media.shards import ShardPlacement, ShardSpeakers
 from palaver.media.transport import Producer
 from palaver.rooms.participant import BACKUP_SUFFIX, MAX_LAYER
-from palaver.sdp import Codec, Description, NegotiatedSections, Offer, Section, complete_answer
+from palaver.sdp import Codec, Description, NegotiatedSections, Offer, SdpError, Section, complete_answer
+from palaver.sdp.later_offers import LaterOffers
 from palaver.sdp.local_candidates import replace_candidates
 from palaver.sdp.text import MAX_NATIVE_SECTIONS
 from palaver.signaling.ports import (
@@ -409,6 +410,8 @@ class AsyncEngineWrapper:
                 connection.on_layers(connection, event.mid, event.spatial, temporal, known_reason, reason == "overload")
             case QualityChanged():
                 self._events.connection_quality(handle, event.loss_percent / 100, event.rtt_ms)
+            case InvalidInput() if connection.outcome is None and connection.negotiated_at is not None:
+                connection.failure_cause = event.reason  # the state "failed" follows
             case InvalidInput():
                 log.info(
                     "closed a media connection because of invalid data from its client: %s",
@@ -515,10 +518,20 @@ class NativeConnection(MediaConnection):
         self.on_layers = on_layers
         self.handle = handle
         self.peer = engine.new_peer(self)
+        self._later_offers = LaterOffers()
         self._has_open_offer = False
         self._negotiated_before_offer = self._negotiated
 
     # --- negotiation ---
+
+    def can_answer(self, offer: Offer) -> bool:
+        is_extensible = super().can_answer(offer)
+        if not self.identity or not self._is_current_peer(offer.transport.identity):
+            return is_extensible
+        try:
+            return self._later_offers.can_apply(offer, self._negotiated, is_extensible=is_extensible)
+        except SdpError as error:
+            raise BadSdp(str(error), error.line) from error
 
     async def answer(self, offer: Offer, direction: Direction) -> str:
         negotiated = self._negotiated.extend(offer)
@@ -526,19 +539,10 @@ class NativeConnection(MediaConnection):
         description = negotiated.description(offer, simulcast=True)
         answer = await self._engine.request(self._engine.engine.answer, self.peer, description.text)
         self._check_open()
-        for section in self._new_sections(description):
-            section_id = self.peer, section.mid
-            if is_incoming(section, direction):
-                self.sources[section.mid] = _IncomingSection(self._engine.engine, section.kind, section_id)
-            else:
-                self.downtracks[section.mid] = _OutgoingSection(section.kind, section_id)
         for section in description.sections:
-            # `addTrack` reuses a section that has only received so far (RFC 8829 § 4.1.2), which then has both directions.
-            starts_sending = section.mid in self.downtracks and section.mid not in self.sources
-            if starts_sending and section.direction == "sendrecv" and is_incoming(section, direction):
-                self.sources[section.mid] = _IncomingSection(
-                    self._engine.engine, section.kind, (self.peer, section.mid)
-                )
+            if section.kind != "application":
+                self._assign_section(section, direction)
+        self._later_offers.record_offer(offer)
         self._store_negotiation(negotiated, description)
         return complete_answer(offer, answer)
 
@@ -573,6 +577,21 @@ class NativeConnection(MediaConnection):
         self._engine.close_peer(self.peer)
 
     # --- details ---
+
+    def _assign_section(self, section: Section, direction: Direction) -> None:
+        """Make an offered section incoming or outgoing. A section whose direction changes becomes both (RFC 8829 § 4.2.3)."""
+        mid = section.mid
+        if section.direction == "inactive" and (mid in self.sources or mid in self.downtracks):
+            return
+        if not is_incoming(section, direction):
+            if mid not in self.downtracks:
+                self.downtracks[mid] = _OutgoingSection(section.kind, (self.peer, mid))
+        elif mid not in self.sources:
+            self.sources[mid] = _IncomingSection(self._engine.engine, section.kind, (self.peer, mid))
+
+    def _store_negotiation(self, negotiated: NegotiatedSections, remote: Description) -> None:
+        self._later_offers.record_description(negotiated, remote)
+        super()._store_negotiation(negotiated, remote)
 
     def _new_sections(self, description: Description) -> list[Section]:
         """Return the audio and video sections that are neither incoming nor outgoing yet."""

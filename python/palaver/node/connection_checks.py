@@ -36,6 +36,9 @@ def check_sfu_connections(media: EmbeddedMediaNode, settings: Settings, now: flo
 
 def _explain_failures(failed: Sequence[Attempt], media: EmbeddedMediaNode, settings: Settings) -> tuple[str, str]:
     """Return the likely cause of failed connections with the media node, and the advice."""
+    causes = [attempt.cause for attempt in failed if attempt.cause]
+    if 2 * len(causes) > len(failed):
+        return "their packets arrive, but the node ends the DTLS handshake", f"correct the latest client: {causes[-1]}"
     silent = [attempt for attempt in failed if attempt.path == "none"]
     if 2 * len(silent) < len(failed):
         return "their packets arrive, but the DTLS handshake fails", (

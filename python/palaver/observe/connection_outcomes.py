@@ -50,6 +50,8 @@ class Attempt(NamedTuple):
     path: Path
     other: str = ""
     """Identity of the other end of a peer-to-peer connection."""
+    cause: str = ""
+    """Error for which the node has ended the attempt, such as a refused certificate."""
 
     @property
     def is_public(self) -> bool:
@@ -147,6 +149,7 @@ class ConnectionOutcomes:
             self._logged.add(attempt.identity)
             log.info(
                 "the media connection of a participant was never established: %s",
-                _FAILURE_REASONS.get(attempt.path, "its packets arrive, but the DTLS handshake did not complete"),
+                attempt.cause
+                or _FAILURE_REASONS.get(attempt.path, "its packets arrive, but the DTLS handshake did not complete"),
                 extra={"room": attempt.room, "identity": attempt.identity, "address": attempt.address},
             )

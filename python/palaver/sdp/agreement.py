@@ -89,20 +89,8 @@ class NegotiatedSections(Struct, frozen=True):
         Raise SdpError if a section was removed or changed without having been rejected.
         """
         self._check_order(offer)
-        live = {section.mid for section in offer.accepted}
-        offered = tuple(MediaEngineSection(s.mid, s.text.kind, s.mid in live) for s in offer.sections)
-        known = {section.mid: section for section in self.engine}
-        if any(section.is_live and known[section.mid] != section for section in offered if section.mid in known):
-            return None
-        if self.engine and self.tag not in live:  # browsers then connect again with the same credentials
-            return None
-        engine = [section if section.mid in live else replace(section, is_live=False) for section in self.engine]
-        engine += [section for section in offered if section.is_live and section.mid not in known]
-        if len(engine) > max(MAX_ENGINE_SECTIONS, 2 * len(offered)):
-            return None
-        if any(s.kind == "application" and not s.is_live for s in engine):
-            return None  # aiortc supports one data section and cannot stop it
-        return NegotiatedSections(offered, tuple(engine), self.tag or offer.accepted[0].mid)
+        extended = _extend(self, offer)
+        return None if isinstance(extended, str) else extended
 
     def _check_order(self, offer: Offer) -> None:
         for index, old in enumerate(self.client_sections):
@@ -137,6 +125,30 @@ class NegotiatedSections(Struct, frozen=True):
             candidates=offer.transport.candidates,
             identity=offer.transport.identity,
         )
+
+
+def find_obstacle(negotiated: NegotiatedSections, offer: Offer) -> str | None:
+    """Return why the engine cannot apply an offer to the negotiated sections, or None if it can."""
+    extended = _extend(negotiated, offer)
+    return extended if isinstance(extended, str) else None
+
+
+def _extend(negotiated: NegotiatedSections, offer: Offer) -> NegotiatedSections | str:
+    """Return the sections after an offer, or why the engine cannot apply the offer."""
+    live = {section.mid for section in offer.accepted}
+    offered = tuple(MediaEngineSection(s.mid, s.text.kind, s.mid in live) for s in offer.sections)
+    known = {section.mid: section for section in negotiated.engine}
+    if any(section.is_live and known[section.mid] != section for section in offered if section.mid in known):
+        return "the offer uses the mid of an earlier media section again"
+    if negotiated.engine and negotiated.tag not in live:  # browsers then connect again with the same credentials
+        return "the offer ends the media section that has established the transport"
+    engine = [section if section.mid in live else replace(section, is_live=False) for section in negotiated.engine]
+    engine += [section for section in offered if section.is_live and section.mid not in known]
+    if len(engine) > (limit := max(MAX_ENGINE_SECTIONS, 2 * len(offered))):
+        return f"the connection would have had more than {limit} media sections"
+    if any(s.kind == "application" and not s.is_live for s in engine):
+        return "the offer ends the data section"  # the engines support one data section and cannot stop it
+    return NegotiatedSections(offered, tuple(engine), negotiated.tag or offer.accepted[0].mid)
 
 
 def _checked_candidates(candidates: Iterable[str]) -> list[str]:

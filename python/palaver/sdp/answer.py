@@ -33,7 +33,16 @@ def complete_answer(offer: Offer, engine: str) -> str:
     mids = [section.mid for section in offer.accepted if section.mid in answered]
     if offer.group and mids:
         lines.append(f"a=group:BUNDLE {' '.join(mids)}")
+        _copy_candidates(answered, mids[0])
     return _answer_text(lines, offer, answered)
+
+
+def _copy_candidates(answered: dict[str, ParsedMediaSection], tag: str) -> None:
+    """Give the tagged section the engine's candidates, which stay in its first section when the client reorders its group."""
+    tagged, first = answered[tag], next(iter(answered.values()))
+    if not tagged.has("candidate"):
+        candidates = (f"a=candidate:{value}" for value in first.values("candidate"))
+        answered[tag] = tagged.with_body([*split_lines(tagged.body), *candidates])
 
 
 def reject_all(offer: Offer) -> str:
