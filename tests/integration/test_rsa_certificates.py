@@ -1,4 +1,4 @@
-"""DTLS clients with an RSA certificate, at the native media engine."""
+"""Clients with an RSA certificate in both DTLS roles, at the native media engine."""
 
 from __future__ import annotations
 
@@ -9,12 +9,30 @@ import pytest
 from aiortc import RTCCertificate, RTCSessionDescription
 from aiortc.rtcdtlstransport import generate_certificate
 from cryptography.hazmat.primitives.asymmetric import rsa
+from OpenSSL import SSL
 
 from harness.media import LOOPBACK
 from harness.node import running_node
 from harness.waiting import wait_until
 from harness.whip import WHIP_ENABLED, ask, endpoint_url
 from palaver.rtc import peer_connection
+
+REASONS = {
+    "fingerprint": "matches no fingerprint",
+    "key": "signature verification failed",
+    "size": "RSA key of fewer than 2048 bits",
+}
+
+
+class AnyKeyContext(SSL.Context):
+    """Context that serves RSA keys of any size, as mbedTLS does. aiortc would restrict its cipher suites to ECDSA."""
+
+    def __init__(self, method: int) -> None:
+        super().__init__(method)
+        super().set_cipher_list(b"ECDHE:@SECLEVEL=0")
+
+    def set_cipher_list(self, cipher_list: bytes) -> None:
+        pass
 
 
 def with_wrong_secret(key: rsa.RSAPrivateKey) -> rsa.RSAPrivateKey:
@@ -24,11 +42,16 @@ def with_wrong_secret(key: rsa.RSAPrivateKey) -> rsa.RSAPrivateKey:
     return new.private_key(unsafe_skip_rsa_key_validation=True)
 
 
-@pytest.mark.parametrize("fault", [None, "fingerprint", "key"])
-async def test_dtls_accepts_an_rsa_certificate_only_with_a_matching_fingerprint_and_private_key(
-    fault: Literal["fingerprint", "key"] | None, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("fault", [None, "fingerprint", "key", "size"])
+@pytest.mark.parametrize("role", ["actpass", "passive"])
+async def test_dtls_accepts_an_rsa_certificate_only_with_a_matching_fingerprint_and_a_private_key_of_2048_bits(
+    role: str,
+    fault: Literal["fingerprint", "key", "size"] | None,
+    caplog: pytest.LogCaptureFixture,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    key = rsa.generate_private_key(65537, 2048)
+    key = rsa.generate_private_key(65537, 1024 if fault == "size" else 2048)
+    monkeypatch.setattr(SSL, "Context", AnyKeyContext)
     certificate = RTCCertificate(with_wrong_secret(key) if fault == "key" else key, generate_certificate(key))
     connection = peer_connection(addresses=LOOPBACK)
     connection._RTCPeerConnection__certificates = [certificate]  # aiortc has no setting for it
@@ -36,7 +59,7 @@ async def test_dtls_accepts_an_rsa_certificate_only_with_a_matching_fingerprint_
         try:
             connection.addTransceiver("audio", direction="sendonly")
             await connection.setLocalDescription(await connection.createOffer())
-            offer = connection.localDescription.sdp
+            offer = connection.localDescription.sdp.replace("a=setup:actpass", f"a=setup:{role}")
             if fault == "fingerprint":
                 offer = re.sub(r"(a=fingerprint:\S+) ..:..:..:..", r"\1 00:00:00:00", offer)
             reply = await ask(endpoint_url(node, "/whip"), body=offer, token=node.token("camera", "studio"))
@@ -44,8 +67,10 @@ async def test_dtls_accepts_an_rsa_certificate_only_with_a_matching_fingerprint_
             if fault is None:
                 await wait_until(lambda: connection.connectionState == "connected", "the client connects")
             else:
-                reason = {"fingerprint": "matches no fingerprint", "key": "signature verification failed"}[fault]
-                await wait_until(lambda: reason in caplog.text, "the node refuses the certificate")
+                await wait_until(lambda: REASONS[fault] in caplog.text, "the node refuses the certificate")
+                assert re.search(f"was never established: .*{REASONS[fault]}", caplog.text)
                 assert connection.connectionState != "connected"
+                if fault == "size":
+                    await wait_until(lambda: connection.connectionState == "failed", "the client gets an alert")
         finally:
             await connection.close()

@@ -20,7 +20,7 @@
 
 use str0m::RtcConfig;
 use str0m::format::{Codec, CodecConfig, PayloadParams};
-use str0m::media::Pt;
+use str0m::media::{Mid, Pt};
 use str0m::rtp::{Extension, ExtensionMap, ExtensionSerializer, ExtensionValues};
 
 use crate::dependencies::DependencyDescriptor;
@@ -91,6 +91,26 @@ pub(crate) fn negotiable(settings: RtcConfig) -> RtcConfig {
     let opus = settings.codec_config().iter_mut().filter(|format| format.spec().codec == Codec::Opus);
     opus.for_each(|format| format.set_fb_nack(true)); // `sdp/answer.py` removes the line unless the offer has it
     settings
+}
+
+/// Set of RTP payload types.
+#[derive(Clone, Copy)]
+pub(crate) struct PayloadTypeSet(u128);
+
+impl PayloadTypeSet {
+    pub(crate) fn contains(self, pt: Pt) -> bool {
+        self.0.checked_shr(u32::from(*pt)).is_some_and(|bits| bits & 1 == 1)
+    }
+}
+
+/// Return the mid of each media section of an SDP, with the payload types on its m= line.
+pub(crate) fn read_payload_types(sdp: &str) -> impl Iterator<Item = (Mid, PayloadTypeSet)> {
+    sdp.split("\nm=").skip(1).filter_map(|section| {
+        let mut lines = section.lines();
+        let types = lines.next()?.split(' ').skip(3).filter_map(|pt| 1u128.checked_shl(pt.parse().ok()?));
+        let mid = lines.find_map(|line| line.strip_prefix("a=mid:"))?;
+        Some((Mid::from(mid), PayloadTypeSet(types.fold(0, |set, bit| set | bit))))
+    })
 }
 
 /// Return the format in which a subscriber's section receives packets of the format `sent`, if the section has a matching one.

@@ -1,19 +1,18 @@
 //! SRTP keys and peer certificate of a connection. str0m does not expose them, so the DTLS provider of this module reads them. The
-//! provider also accepts RSA certificates of clients (`client_certificates`).
+//! provider also accepts RSA certificates of peers (`rsa_certificates`).
 
 use std::cell::RefCell;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
-use dimpl::crypto::aws_lc_rs::default_provider;
 use dimpl::{Config, Dtls, DtlsCertificate};
 use str0m::crypto::dtls::{
     DtlsCert, DtlsImplError, DtlsInstance, DtlsOutput, DtlsProvider, DtlsVersion, ProtocolVersion, SrtpProfile,
 };
 use str0m::crypto::{CryptoError, CryptoProvider, from_feature_flags};
 
-use crate::client_certificates::{MAX_GROWTH, rewrite_datagram, server_provider};
+use crate::rsa_certificates::{MAX_GROWTH, provider, rewrite_incoming, rewrite_outgoing};
 
 /// SRTP keys exported from DTLS (RFC 5764 § 4.2).
 #[derive(Debug)]
@@ -57,7 +56,7 @@ pub(crate) fn hmac(key: &[u8], parts: &[&[u8]]) -> [u8; 20] {
     CRYPTO.sha1_hmac_provider.sha1_hmac(key, parts)
 }
 
-/// DTLS configurations for both roles. Their crypto providers differ, because only the server rewrites its transcript.
+/// DTLS configurations for both roles. Their crypto providers differ, because each role translates other messages of its transcript.
 #[derive(Clone)]
 struct DtlsConfigs {
     server: Arc<Config>,
@@ -79,7 +78,7 @@ impl DtlsConfigs {
         CONFIGS.with_borrow_mut(|configs| match configs.entry(mtu) {
             Entry::Occupied(known) => Ok(known.get().clone()),
             Entry::Vacant(place) => {
-                let built = Self { server: build(server_provider())?, client: build(default_provider())? };
+                let built = Self { server: build(provider(false))?, client: build(provider(true))? };
                 Ok(place.insert(built).clone())
             }
         })
@@ -126,7 +125,7 @@ impl DtlsProvider for KeyExportingProvider {
 }
 
 impl KeyExportingDtls {
-    /// Poll the server during its handshake, and replace the CertificateRequest in its datagrams.
+    /// Poll the endpoint during its handshake, and add RSA to the messages that it sends.
     fn poll_handshake<'a>(&mut self, buffer: &'a mut [u8]) -> DtlsOutput<'a> {
         let mut scratch = vec![0; buffer.len().saturating_sub(MAX_GROWTH)];
         let copy = |bytes: &[u8], buffer: &'a mut [u8]| -> &'a [u8] {
@@ -134,7 +133,7 @@ impl KeyExportingDtls {
             &buffer[..bytes.len()]
         };
         match self.dtls.poll_output(&mut scratch) {
-            DtlsOutput::Packet(datagram) => DtlsOutput::Packet(copy(&rewrite_datagram(datagram), buffer)),
+            DtlsOutput::Packet(datagram) => DtlsOutput::Packet(copy(&rewrite_outgoing(datagram), buffer)),
             DtlsOutput::PeerCert(certificate) => DtlsOutput::PeerCert(copy(certificate, buffer)),
             DtlsOutput::ApplicationData(data) => DtlsOutput::ApplicationData(copy(data, buffer)),
             DtlsOutput::BufferTooSmall { needed } => DtlsOutput::BufferTooSmall { needed: needed + MAX_GROWTH },
@@ -149,8 +148,7 @@ impl KeyExportingDtls {
 impl DtlsInstance for KeyExportingDtls {
     fn poll_output<'a>(&mut self, buffer: &'a mut [u8]) -> DtlsOutput<'a> {
         let is_client = self.dtls.is_active();
-        let is_past_request = is_client || self.has_keys;
-        let output = if is_past_request { self.dtls.poll_output(buffer) } else { self.poll_handshake(buffer) };
+        let output = if self.has_keys { self.dtls.poll_output(buffer) } else { self.poll_handshake(buffer) };
         if let DtlsOutput::KeyingMaterial(material, profile) = &output {
             let keys = SrtpKeyMaterial { profile: *profile, material: material.to_vec(), is_client };
             let _ = self.keys.srtp.set(keys); // DTLS exports them only once
@@ -169,6 +167,9 @@ impl DtlsInstance for KeyExportingDtls {
     }
 
     fn handle_packet(&mut self, packet: &[u8]) -> Result<(), DtlsImplError> {
+        if !self.has_keys && self.dtls.is_active() {
+            return self.dtls.handle_packet(&rewrite_incoming(packet));
+        }
         self.dtls.handle_packet(packet)
     }
 

@@ -1,6 +1,6 @@
 //! The connection with one peer, on top of str0m. A panic in str0m ends this peer only.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use str0m::change::{SdpAnswer, SdpOffer, SdpPendingOffer};
 use str0m::channel::{ChannelConfig, ChannelId, Reliability};
 use str0m::config::DtlsCert;
 use str0m::error::{ProtoError, SctpError};
-use str0m::format::Codec;
+use str0m::format::{Codec, PayloadParams};
 use str0m::ice::{StunMessage, TransId};
 use str0m::media::{Direction, KeyframeRequestKind, MediaKind, Mid, Pt};
 use str0m::net::{Protocol, Receive, Transmit};
@@ -18,7 +18,7 @@ use str0m::rtp::Ssrc;
 use str0m::{Candidate, IceCreds, Input, Output, Rtc, RtcError};
 
 use crate::applied_sections::AppliedSections;
-use crate::capabilities::{negotiable, outgoing_format};
+use crate::capabilities::{PayloadTypeSet, negotiable, outgoing_format, read_payload_types};
 use crate::data::{
     DataMessage, MAX_BUFFERED_BYTES, MAX_BURST_BYTES, MAX_BURST_TIME, MAX_CHANNELS, MAX_MESSAGE_BYTES, SendFailure,
     SendQueues,
@@ -28,8 +28,10 @@ use crate::fingerprints::Fingerprints;
 use crate::ingress_limit::IngressLimit;
 use crate::keys::{CRYPTO, KeySlot, hmac, with_key_slot};
 use crate::leaky_bucket::LeakyBucket;
+use crate::outbox::TransportTuple;
 use crate::packet::Packet;
 use crate::quality::QUALITY_INTERVAL;
+use crate::rsa_certificates::WEAK_KEY_ALERT;
 use crate::stream::{OutgoingRtpStream, Ssrcs};
 use crate::stun::{DEFAULT_PRIORITY, is_relayed, is_success_response};
 use crate::working_set::{Prefetcher, WorkingSet};
@@ -44,6 +46,10 @@ const MAX_STUN_BYTES: usize = 1024;
 
 /// Time without a connectivity check after which media renew a publisher's ICE session. Other peers check at least every 6 s.
 const CHECK_INTERVAL: Duration = Duration::from_secs(7);
+/// Time after its first data from which a peer's connectivity check shows that the peer checks consent (RFC 7675).
+const CONSENT_DELAY: Duration = Duration::from_secs(2);
+/// Time after its first data from which a peer that does not check consent gets keepalive checks. libpeer waits for 10 s.
+const KEEPALIVE_DELAY: Duration = Duration::from_secs(4);
 
 /// Maximum number of unadvertised local addresses that become candidates. The limit is needed because a host may own a whole IPv6 prefix.
 const MAX_TRANSLATED: usize = 8;
@@ -112,6 +118,8 @@ pub(crate) struct Peer {
     pending: Option<(SdpPendingOffer, String)>,
     /// Media sections of the peer's last offer or answer. Empty after a failure, which may have changed any of them.
     pub(crate) applied: AppliedSections,
+    /// Payload types of each section in the peer's latest SDP. str0m keeps those of the first negotiation.
+    payload_types: HashMap<Mid, PayloadTypeSet>,
     pub(crate) state: Option<State>,
     /// Path in the latest `Event::Path`.
     reported_path: Option<NetworkPath>,
@@ -138,6 +146,10 @@ pub(crate) struct Peer {
     remote_credentials: Option<IceCreds>,
     /// STUN user name of the peer, and the time of its latest connectivity check. None until data have arrived.
     last_check: Option<(String, Instant)>,
+    /// Time of the peer's first data since ICE started or restarted. None before, and once the peer has checked consent.
+    unchecked_since: Option<Instant>,
+    /// Transaction of the node's latest keepalive check, until its response has arrived.
+    keepalive: Option<TransId>,
     /// Arrival time of the latest authentic RTP packet. RTCP sender reports of a peer that has sent no media are ignored.
     pub(crate) last_media: Option<Instant>,
     /// Prefetcher for one of the peer's audio streams. None until the peer has sent audio.
@@ -160,7 +172,7 @@ struct ConnectivityCheck {
     protocol: Protocol,
     from: SocketAddr,
     user: String,
-    /// Whether the peer has yet to nominate the address, and has got no triggered check there.
+    /// Whether the peer has got no triggered check at the address.
     needs_triggered_check: bool,
 }
 
@@ -190,6 +202,7 @@ impl Peer {
             unverified: Some(keys),
             pending: None,
             applied: AppliedSections::default(),
+            payload_types: HashMap::new(),
             state: None,
             reported_path: None,
             reported_paths: 0,
@@ -204,6 +217,8 @@ impl Peer {
             checks: (!is_full_agent).then(Vec::new),
             remote_credentials: None,
             last_check: None,
+            unchecked_since: None,
+            keepalive: None,
             last_media: None,
             prefetcher: None,
             unsent: SendQueues::default(),
@@ -354,8 +369,20 @@ impl Peer {
         }
         let stream = self.egress.streams.get_mut(&mid)?;
         let rtc = &self.rtc;
-        let is_known = |pt: Pt| rtc.media(mid).is_some_and(|media| media.remote_pts().contains(&pt));
-        Some(stream.has_format(packet, || outgoing_format(rtc.codec_config(), packet.format, is_known)))
+        let is_listed = |pt: Pt| self.payload_types.get(&mid).is_none_or(|types| types.contains(pt));
+        let is_known = |pt: Pt| is_listed(pt) && rtc.media(mid).is_some_and(|media| media.remote_pts().contains(&pt));
+        Some(stream.has_format(packet, || {
+            let format = outgoing_format(rtc.codec_config(), packet.format, is_known)?;
+            if format.red().into_iter().chain(format.resend()).all(is_listed) {
+                return Some(format);
+            }
+            Some(PayloadParams::new(format.pt(), format.resend().filter(|&pt| is_listed(pt)), format.spec()))
+        }))
+    }
+
+    /// Limit the payload types that the peer gets to those in its SDP, which has just been applied.
+    pub(crate) fn limit_payload_types(&mut self, sdp: &str) {
+        self.payload_types = read_payload_types(sdp).filter(|(mid, _)| self.egress.streams.contains_key(mid)).collect();
     }
 
     /// Record the share of packets, from 0 to 1, that a section of the peer has lost on the way to the node.
@@ -416,6 +443,7 @@ impl Peer {
         if let Some((_, checked_at)) = &mut self.last_check {
             *checked_at = now;
         }
+        self.unchecked_since.take_if(|since| now >= *since + CONSENT_DELAY);
         if self.checks.is_none() {
             return;
         }
@@ -429,14 +457,15 @@ impl Peer {
         if let Some(known) = checks.iter_mut().find(|check| (check.protocol, check.from) == (protocol, from)) {
             known.user = user;
         } else if checks.len() < MAX_CHECKS {
-            checks.push(ConnectivityCheck { protocol, from, user, needs_triggered_check: !check.use_candidate() });
+            checks.push(ConnectivityCheck { protocol, from, user, needs_triggered_check: true });
         }
     }
 
     /// Return the triggered check (RFC 8445 § 7.3.1.4) that must follow a STUN message of str0m, if that is the response to the first
-    /// check from an address which the peer has not nominated.
+    /// check from an address.
     ///
     /// A lite agent need not send checks. But Pion nominates a pair only when it gets a check there, or else with its timer of 200 ms.
+    /// libpeer closes a connection that has had no check by the end of the DTLS handshake.
     /// str0m responds only to authenticated checks, and ignores the response to the triggered check.
     pub(crate) fn triggered_check(&mut self, response: &Transmit) -> Option<Transmit> {
         let &Transmit { proto, source, destination, .. } = response;
@@ -445,10 +474,34 @@ impl Peer {
         if !is_success_response(&response.contents) || !std::mem::take(&mut check.needs_triggered_check) {
             return None;
         }
+        self.write_check(TransId::new(), TransportTuple { protocol: proto, from: source, to: destination })
+    }
+
+    /// Return a keepalive check if the peer does not check consent itself. Must be called every few seconds.
+    ///
+    /// Small stacks such as libpeer rely on the checks of a full agent, and close the connection without them.
+    pub(crate) fn keepalive_check(&mut self, now: Instant) -> Option<Transmit> {
+        self.unchecked_since.filter(|&since| now >= since + KEEPALIVE_DELAY)?;
+        let transaction = *self.keepalive.insert(TransId::new());
+        self.write_check(transaction, self.egress.route?)
+    }
+
+    /// Return whether a STUN message is the authentic response to the latest keepalive check. Each response counts once.
+    pub(crate) fn accept_keepalive_response(&mut self, bytes: &[u8]) -> bool {
+        let is_answered = |transaction: &mut TransId| {
+            StunMessage::parse(bytes).ok().zip(self.remote_credentials.as_ref()).is_some_and(|(response, remote)| {
+                response.trans_id() == *transaction && response.verify(remote.pass.as_bytes(), hmac)
+            })
+        };
+        self.keepalive.take_if(is_answered).is_some()
+    }
+
+    fn write_check(&mut self, transaction: TransId, route: TransportTuple) -> Option<Transmit> {
+        let TransportTuple { protocol: proto, from: source, to: destination } = route;
         let ufrag = self.ufrag();
         let remote = self.remote_credentials.as_ref()?;
         let user = format!("{}:{ufrag}", remote.ufrag);
-        let check = StunMessage::binding_request(&user, TransId::new(), false, 0, DEFAULT_PRIORITY, false);
+        let check = StunMessage::binding_request(&user, transaction, false, 0, DEFAULT_PRIORITY, false);
         let mut bytes = [0; MAX_STUN_BYTES];
         let length = check.to_bytes(Some(remote.pass.as_bytes()), &mut bytes, hmac).ok()?;
         Some(Transmit { proto, source, destination, contents: bytes[..length].to_vec().into() })
@@ -465,14 +518,23 @@ impl Peer {
             return;
         };
         self.checks = None;
+        self.unchecked_since = Some(now);
         self.simulate_check(user, protocol, from, to, now);
     }
 
-    /// Keep the ICE session of a publisher alive that sends media but no further connectivity checks, such as FFmpeg 8.0.
-    pub(crate) fn renew_session(&mut self, protocol: Protocol, from: SocketAddr, to: SocketAddr, now: Instant) {
+    /// Keep the ICE session of a peer alive that sends no further connectivity checks, but sends media (FFmpeg 8.0) or `has_responded` to a
+    /// keepalive check (libpeer).
+    pub(crate) fn renew_session(
+        &mut self,
+        protocol: Protocol,
+        from: SocketAddr,
+        to: SocketAddr,
+        has_responded: bool,
+        now: Instant,
+    ) {
         let is_due = |(_, checked_at): &mut (String, Instant)| {
             now >= *checked_at + CHECK_INTERVAL
-                && self.last_media.is_some_and(|at| now < at + CHECK_INTERVAL)
+                && (has_responded || self.last_media.is_some_and(|at| now < at + CHECK_INTERVAL))
                 && self.egress.route.is_some_and(|route| (route.protocol, route.to) == (protocol, from))
         };
         if let Some((user, _)) = self.last_check.take_if(is_due) {
@@ -573,6 +635,12 @@ impl Peer {
             }
         }
         Ok(())
+    }
+
+    /// Return the DTLS alert that tells the peer that its key is too short.
+    pub(crate) fn weak_key_alert(&self) -> Option<Transmit> {
+        let TransportTuple { protocol: proto, from: source, to: destination } = self.egress.route?;
+        Some(Transmit { proto, source, destination, contents: WEAK_KEY_ALERT.to_vec().into() })
     }
 
     pub(crate) fn send_close(&mut self) {

@@ -28,6 +28,7 @@ use crate::pipe_channel::{PipeEnd, PipeOutput};
 use crate::pipe_format::{Header, MessageType, PipeId};
 use crate::pipe_receiver::Delivery;
 use crate::quality::Quality;
+use crate::rsa_certificates::{WEAK_KEY_REASON, is_weak_key_error};
 use crate::shard::Shard;
 use crate::shard_pipes::{Content, ShardMessage, ShardPipes};
 use crate::speakers::{ActiveSpeakerDetector, AudioForwardingDecision};
@@ -184,6 +185,7 @@ impl Sfu {
         peer.read_fingerprints(offer)?;
         peer.applied = AppliedSections::default();
         let answer = peer.answer(parsed)?;
+        peer.limit_payload_types(offer);
         peer.applied = applied;
         self.finish_negotiation(id, now);
         Ok(answer)
@@ -215,6 +217,7 @@ impl Sfu {
         let parsed = guarded(|| SdpAnswer::from_sdp_string(&reduced).map_err(RtcError::Sdp))?;
         peer.read_fingerprints(answer)?;
         peer.accept(parsed)?;
+        peer.limit_payload_types(answer);
         peer.applied = applied;
         // A section may have got its source before this answer. Forwarding starts with an allocation, which audio never triggers later.
         if self.tracks.allocate_bandwidth(id, &mut self.peers, now) {
@@ -537,14 +540,18 @@ impl Sfu {
             self.demux.admit(protocol, from, id);
             self.events.extend(peer.note_source(protocol, from, datagram.bytes).map(|path| Event::Path(id, path)));
         }
-        if is_stun(bytes) {
+        if stun::is_success_response(bytes) && !peer.is_full_agent {
+            if peer.accept_keepalive_response(bytes) {
+                peer.renew_session(protocol, from, to, true, now);
+            }
+        } else if is_stun(bytes) {
             if peer.egress.route.is_some_and(|route| route.to != from) {
                 peer.discover_route(); // the peer may be about to change its address
             }
             peer.record_check(protocol, from, bytes, now);
         } else {
             peer.nominate_early(protocol, from, to, now);
-            peer.renew_session(protocol, from, to, now);
+            peer.renew_session(protocol, from, to, false, now);
         }
         let result = peer.handle(input);
         self.drain_output(id, result, now);
@@ -696,6 +703,9 @@ impl Sfu {
                         meter.record_round_trip(stats.rtt);
                         self.events.extend(meter.evaluate().map(|quality| Event::Quality(id, quality)));
                         peer.egress.write_padding(now, &mut self.outbox);
+                        if let Some(check) = peer.keepalive_check(now) {
+                            self.outbox.push(&check);
+                        }
                     }
                     RtcEvent::Closed => final_state = Some(State::Closed),
                     RtcEvent::ChannelOpen(channel, label) => {
@@ -799,8 +809,13 @@ impl Sfu {
 
     /// Remove a peer because of invalid input, and report the error.
     fn fail(&mut self, id: PeerId, error: &RtcError) {
-        if self.peers.get(id).is_some() {
-            self.events.push(Event::Broken(id, error.to_string()));
+        if let Some(peer) = self.peers.get(id) {
+            let is_weak_key = is_weak_key_error(error);
+            if is_weak_key && let Some(alert) = peer.weak_key_alert() {
+                self.outbox.push(&alert);
+            }
+            let reason = if is_weak_key { WEAK_KEY_REASON.to_owned() } else { error.to_string() };
+            self.events.push(Event::Broken(id, reason));
             self.report_state(id, State::Failed);
             self.remove_peer(id);
         }

@@ -796,11 +796,15 @@ fn ice_checks_with_a_wrong_password_do_not_evict_the_address_of_a_peer() {
 impl World {
     /// Return a valid connectivity check of a client.
     fn connectivity_check(&mut self, client: usize) -> Vec<u8> {
+        self.connectivity_check_with(client, false)
+    }
+
+    fn connectivity_check_with(&mut self, client: usize, nominates: bool) -> Vec<u8> {
         let Client { name, password, rtc, .. } = &mut self.clients[client];
         let user = format!("{name}:{}", rtc.direct_api().local_ice_credentials().ufrag);
         let hmac = |key: &[u8], parts: &[&[u8]]| from_feature_flags().sha1_hmac_provider.sha1_hmac(key, parts);
         let mut bytes = [0; 256];
-        let check = StunMessage::binding_request(&user, TransId::new(), true, 0, 1, false);
+        let check = StunMessage::binding_request(&user, TransId::new(), true, 0, 1, nominates);
         let length = check.to_bytes(Some(password.as_bytes()), &mut bytes, hmac).unwrap();
         bytes[..length].to_vec()
     }
@@ -853,6 +857,73 @@ fn the_first_authenticated_check_from_each_address_triggers_a_check_so_that_pion
     assert!(world.seen.contains(&Event::State(0, State::Connected)));
     world.receive(SocketAddr::from(([10, 0, 1, 1], 5002)), &check);
     assert_eq!(world.take_triggered_checks(0), [], "the client has chosen its address");
+}
+
+#[test]
+fn a_client_that_nominates_at_once_and_never_checks_again_gets_checks_and_stays_while_it_responds() {
+    let mut world = World::new(&[None]);
+    let (at, start) = (world.clients[0].at, world.now);
+    let check = world.connectivity_check_with(0, true);
+    world.receive(at, &check);
+    assert_eq!(world.take_triggered_checks(0), [at], "libpeer needs a check before the end of its handshake");
+    world.go_on(Duration::from_secs(1));
+
+    let password = world.clients[0].rtc.direct_api().local_ice_credentials().pass;
+    let hmac = |key: &[u8], parts: &[&[u8]]| from_feature_flags().sha1_hmac_provider.sha1_hmac(key, parts);
+    let mut checked_at = start;
+    for (password, stays) in [(password.as_str(), true), ("another password", false)] {
+        for _ in 0..400 {
+            world.now += Duration::from_millis(100);
+            world.sfu.wake(world.now);
+            let outbox = std::mem::take(&mut world.sfu.outbox);
+            let messages = outbox.iter().filter_map(|(_, bytes)| StunMessage::parse(bytes).ok());
+            for check in messages.filter(StunMessage::is_binding_request) {
+                let (response, mut bytes) = (StunMessage::binding_reply(check.trans_id(), world.node), [0; 256]);
+                let length = response.to_bytes(Some(password.as_bytes()), &mut bytes, hmac).unwrap();
+                world.receive(at, &bytes[..length]);
+                checked_at = world.now;
+            }
+            assert!(!stays || world.now < checked_at + Duration::from_secs(7));
+        }
+        assert_eq!(world.sfu.events.contains(&Event::State(0, State::Failed)), !stays);
+    }
+}
+
+#[test]
+fn a_client_that_checks_consent_gets_no_keepalive_checks() {
+    let mut world = World::new(&[None]);
+    world.go_on(Duration::from_secs(6));
+    for _ in 0..50 {
+        world.now += Duration::from_millis(100);
+        world.sfu.wake(world.now);
+        assert_eq!(world.take_triggered_checks(0), []);
+    }
+}
+
+#[test]
+fn a_subscriber_gets_no_payload_type_that_its_later_offer_has_withdrawn() {
+    let mut world = World::new(&[Some((0, 0)), None, None]);
+    world.clients[0].copies = true;
+    world.subscribe(0, &[2]);
+    world.go_on(Duration::from_secs(1));
+    assert_eq!(world.heard(2).last().map(|packet| *packet.header.payload_type), Some(RED));
+
+    let Client { rtc, mid, .. } = &mut world.clients[2];
+    let mut changes = rtc.sdp_api();
+    changes.set_direction(*mid, Direction::Inactive); // str0m makes no offer without a change
+    changes.set_direction(*mid, Direction::RecvOnly);
+    let offer = changes.apply().unwrap().0.to_sdp_string();
+    let media_line = offer.lines().find(|line| line.starts_with("m=")).unwrap();
+    for (types, expected) in [("111", Some(OPUS)), ("0", None), ("111 63", Some(RED))] {
+        let offer = offer.replace(media_line, &format!("m=audio 9 UDP/TLS/RTP/SAVPF {types}"));
+        let offer =
+            if types == "0" { offer.replace("a=rtcp-mux", "a=rtpmap:0 PCMU/8000\r\na=rtcp-mux") } else { offer };
+        world.sfu.answer(2, &offer, world.now).unwrap();
+        world.go_on(Duration::from_millis(100));
+        world.heard(2);
+        world.go_on(Duration::from_millis(500));
+        assert_eq!(world.heard(2).last().map(|packet| *packet.header.payload_type), expected, "{types}");
+    }
 }
 
 #[test]
