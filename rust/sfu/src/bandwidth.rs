@@ -5,6 +5,9 @@
 //! rises by probing: the stream is briefly padded to the bitrate of the next layer, and the layer changes only after the padding has
 //! arrived at that rate. A failed probe is therefore invisible to the viewer.
 //!
+//! The estimate does not yield to what a lower bitrate cannot cure: the loss of the link itself (`LossMeter`), and a queue that another
+//! flow keeps filled (`StandingQueue`). Beside such a flow, probes measure the link's capacity, and the estimate is about half of it.
+//!
 //! ```text
 //! let stamp = estimator.stamp(now);                   // for each packet, before it is written
 //! estimator.record_sent(size, now);                   // after each packet
@@ -14,8 +17,10 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use crate::loss_meter::{LossCounts, LossMeter};
 use crate::pacer::{PACKET_BITS, PacingLimits};
 use crate::rtcp::CLOCK_PERIOD;
+use crate::standing_queue::{DelaySample, StandingQueue};
 
 const SECOND: i64 = 1_000_000;
 /// Initial estimate in bits per second.
@@ -47,9 +52,6 @@ const SEVERE_DELAY: f64 = 60e3;
 const LASTING_DELAY: f64 = 25e3;
 /// Queueing delay below which the path counts as having no queue, in microseconds.
 const NEGLIGIBLE_DELAY: f64 = 10e3;
-/// Share of packets lost within a second above which the path is congested, if more than `MIN_LOSS_SAMPLE` packets were reported.
-const CONGESTED_LOSS: f64 = 0.1;
-const MIN_LOSS_SAMPLE: u32 = 20;
 /// Time that a reduced rate needs to take effect, in microseconds. Feedback about packets sent within this time causes no reaction.
 const SETTLING_TIME: i64 = SECOND * 2 / 10;
 /// Share of the measured capacity that is used while a queue drains.
@@ -65,6 +67,21 @@ const STABLE_PERIOD: i64 = 20 * SECOND;
 const TRIAL_PERIOD: i64 = 5 * SECOND;
 /// Rate of a probe, relative to the bitrate of the next layer.
 const PROBE_MARGIN: f64 = 1.2;
+/// Share of a link's capacity up to which the estimate rises beside another flow, and the share above which the streams are reduced.
+const FAIR_SHARE: f64 = 0.5;
+const MAX_SHARE: f64 = 0.65;
+/// Share of packets lost within a second above which even a shared queue is congested.
+const MAX_SHARED_LOSS: f64 = 0.3;
+/// Rate of a probe that only checks the share of the link, relative to the bitrate of the streams.
+const SHARE_CHECK_FACTOR: f64 = 1.5;
+/// Maximum interval between two probes beside another flow, in microseconds. Probes are rare there, because they can overflow the queue.
+const SHARED_PROBE_INTERVAL: i64 = 16 * SECOND;
+/// Time after a successful probe in which the higher bitrate lengthens a shared queue until the other flow has slowed down, in microseconds.
+const SHARED_SETTLING_TIME: i64 = 2 * SECOND;
+/// Minimum time between two retransmissions of a packet, in microseconds.
+const MIN_RESEND_INTERVAL: i64 = SECOND / 50;
+/// Link loss above which every repeated NACK is answered.
+const LOSSY_LINK: f64 = 0.03;
 /// Burst allowance of the pacer without congestion. Long enough to send a typical frame of a 30 fps video at once.
 const FRAME_BURST: Duration = Duration::from_millis(25);
 /// Burst allowance of the pacer during a probe, while a queue drains, and for receivers without transport-wide feedback.
@@ -81,8 +98,7 @@ pub(crate) struct BandwidthEstimator {
     transits: VecDeque<(i64, i64)>,
     /// (Arrival time in microseconds by the receiver's clock, size in bytes) of recent packets, for measuring the arrival rate.
     arrived: VecDeque<(i64, u32)>,
-    /// (Time, packets reported, packets lost) of each transport-wide feedback of the last second, for measuring the loss rate.
-    reports: VecDeque<(i64, u32, u32)>,
+    loss: LossMeter,
     estimate: Estimate,
     /// Time of the latest transport-wide feedback, in microseconds since `start`.
     last_feedback: i64,
@@ -90,12 +106,21 @@ pub(crate) struct BandwidthEstimator {
     needed: f64,
     /// Budget last divided among the streams, for detecting a change. None if the receiver had sent no feedback for a second at that time.
     allocated: Option<BitrateBudget>,
-    /// Queueing delay in microseconds.
+    /// Arrival rate within `CALM_RATE_WINDOW` at the latest feedback, in bits per second.
+    calm_rate: f64,
+    /// Queueing delay in microseconds. In a shared queue, only the part that the other flow does not explain.
     delay: f64,
     bad_reports: u32,
     /// Time at which the bandwidth estimate was last reduced, in microseconds since `start`.
     lowered_at: i64,
+    /// Time at which a probe last found the streams within their share of a shared link, in microseconds since `start`.
+    share_checked_at: i64,
+    /// Whether the latest probe found the streams above their share of a shared link.
+    is_over_share: bool,
+    /// Round-trip time including the queue, in microseconds.
+    round_trip: i64,
     suspicion: Option<SuspectedCongestion>,
+    standing_queue: Option<StandingQueue>,
     probe: Option<Probe>,
     /// Burst allowance of the pacer while there is neither a probe nor congestion.
     burst: Duration,
@@ -107,6 +132,8 @@ struct SentPacketInfo {
     size: u32,
     /// Whether the packet has arrived according to the latest report, or None before the first report.
     has_arrived: Option<bool>,
+    /// Time since the previous packet was sent, in microseconds.
+    pause: u32,
 }
 
 /// Bandwidth estimate and the schedule for probing.
@@ -176,7 +203,7 @@ impl BandwidthEstimator {
             base_delays: VecDeque::new(),
             transits: VecDeque::new(),
             arrived: VecDeque::new(),
-            reports: VecDeque::new(),
+            loss: LossMeter::default(),
             estimate: Estimate {
                 rate: INITIAL_ESTIMATE,
                 min_pace: INITIAL_PACE,
@@ -188,10 +215,15 @@ impl BandwidthEstimator {
             last_feedback: -2 * SECOND,
             needed: 0.0,
             allocated: None,
+            calm_rate: 0.0,
             delay: 0.0,
             bad_reports: 0,
             lowered_at: -SECOND,
+            share_checked_at: -SHARED_PROBE_INTERVAL,
+            is_over_share: false,
+            round_trip: 0,
             suspicion: None,
+            standing_queue: None,
             probe: None,
             burst: FRAME_BURST,
         }
@@ -220,26 +252,33 @@ impl BandwidthEstimator {
             self.sent.pop_front();
             self.first += 1;
         }
-        self.sent.push_back(SentPacketInfo { at, size: size as u32, has_arrived: None });
+        let pause = self.sent.back().map_or(LOST_AFTER, |previous| at - previous.at) as u32;
+        self.sent.push_back(SentPacketInfo { at, size: size as u32, has_arrived: None, pause });
     }
 
     /// Return whether a bandwidth probe is running, so that idle time must be filled with padding. Abort a probe without feedback.
     pub(crate) fn is_probing(&mut self, now: Instant) -> bool {
         let now = self.micros(now);
-        if self.probe.take_if(|probe| now > probe.until + SECOND).is_some() {
+        let Some(probe) = self.probe else { return false };
+        let is_shared = self.shared_queue().is_some();
+        if now > probe.until + if is_shared { LOST_AFTER } else { SECOND } {
+            self.probe = None;
             self.back_off(now);
         }
-        self.probe.is_some()
+        // Padding until the feedback has passed a shared queue would overflow the queue.
+        self.probe.is_some() && !(is_shared && now > probe.until)
     }
 
     /// Return the pacer's limits: above the bitrate of the streams, so that key frames pass quickly, but lower while a queue drains.
     pub(crate) fn pace(&self) -> PacingLimits {
         let Estimate { rate, min_pace, .. } = self.estimate;
-        match self.probe {
+        let limits = match self.probe {
             Some(probe) => PacingLimits { rate: probe.rate, burst: SHORT_BURST },
             None if self.suspicion.is_some() => PacingLimits { rate: DRAIN_FACTOR * rate, burst: SHORT_BURST },
             None => PacingLimits { rate: (1.5 * rate.max(self.needed)).max(min_pace), burst: self.burst },
-        }
+        };
+        // The estimate counts what arrives, so the retransmissions for a lossy link come on top.
+        PacingLimits { rate: limits.rate / (1.0 - self.loss.link_loss()), ..limits }
     }
 
     /// Return the pacer's limits for catching up with live video: much faster than normal, as long as feedback shows no congestion.
@@ -253,6 +292,15 @@ impl BandwidthEstimator {
         PacingLimits { rate: rate.max(normal.rate), ..normal }
     }
 
+    /// Return the minimum time between two retransmissions of a packet.
+    ///
+    /// Receivers repeat a NACK about every 100 ms, also while the retransmission still waits in a long queue. Further copies only lengthen
+    /// that queue, unless the link itself loses packets.
+    pub(crate) fn resend_interval(&self) -> Duration {
+        let interval = if self.loss.link_loss() > LOSSY_LINK { 0 } else { self.round_trip * 3 / 4 };
+        Duration::from_micros(interval.clamp(MIN_RESEND_INTERVAL, SECOND) as u64)
+    }
+
     // --- feedback ---
 
     /// Process feedback about packets from sequence number `first` on. `arrivals` has their arrival times by the receiver's clock in
@@ -263,26 +311,31 @@ impl BandwidthEstimator {
         let next = self.next_seq();
         let Some(first) = next.checked_sub(u64::from((next as u16).wrapping_sub(first))) else { return };
         let wraps = self.wraps_before(arrivals);
-        let (mut count, mut lost, mut newest) = (arrivals.len() as u32, 0, 0);
+        let (mut counts, mut newest) = (LossCounts::default(), 0);
+        // The bottleneck is at least as fast as the arrival rate. While a queue stands, other flows can take the room that a pause leaves.
+        let spacing = if self.delay > LASTING_DELAY { f64::INFINITY } else { SECOND as f64 * 8.0 / self.calm_rate };
+        let (mut previous_size, mut repeated) = (0, 0);
         for (number, arrival) in (first..).zip(arrivals) {
             let Some(sent) = number.checked_sub(self.first).and_then(|index| self.sent.get_mut(index as usize)) else {
                 continue;
             };
+            let larger_size = sent.size.max(std::mem::replace(&mut previous_size, sent.size));
             // After a late packet, such as retransmitted audio with its old number, libwebrtc reports all later packets again.
-            if sent.has_arrived.replace(arrival.is_some()) == Some(arrival.is_some()) {
-                count -= 1;
-                continue;
+            match sent.has_arrived.replace(arrival.is_some()) {
+                None => counts.add(arrival.is_none(), f64::from(sent.pause) >= spacing * f64::from(larger_size)),
+                Some(has_arrived) if has_arrived == arrival.is_some() => {
+                    repeated += 1;
+                    continue;
+                }
+                Some(_) => {}
             }
-            let Some(arrival) = *arrival else {
-                lost += 1;
-                continue;
-            };
+            let Some(arrival) = *arrival else { continue };
             let arrival = arrival + wraps;
             newest = newest.max(sent.at);
             self.transits.push_back((arrival, arrival - sent.at));
             self.arrived.push_back((arrival, sent.size));
         }
-        let Some(&(last, _)) = self.arrived.back().filter(|_| count > 0) else { return };
+        let Some(&(last, _)) = self.arrived.back().filter(|_| repeated < arrivals.len()) else { return };
         let recent = if self.probe.is_some() { MIN_RECENT_PACKETS } else { RECENT_PACKETS };
         while self.transits.len() > recent
             || (self.transits.len() > MIN_RECENT_PACKETS
@@ -298,11 +351,39 @@ impl BandwidthEstimator {
         pop_while(&mut self.base_delays, |&(since, _)| since + BASE_DELAY_WINDOW < now);
         let shortest = self.base_delays.iter().map(|&(_, transit)| transit).min().unwrap_or(transit);
         self.delay = (transit - shortest) as f64;
-        self.reports.push_back((now, count, lost));
-        pop_while(&mut self.reports, |&(at, ..)| at + SECOND < now);
+        self.observe_standing_queue(DelaySample { sent: newest, transit }, counts.has_loss(), now);
+        self.round_trip = if newest > 0 { now - newest } else { self.round_trip };
+        self.loss.record(counts, now);
         pop_while(&mut self.arrived, |&(at, _)| at + CALM_RATE_WINDOW < last);
         self.arrived.drain(..self.arrived.len().saturating_sub(MAX_IN_FLIGHT)); // a malicious receiver can make up any arrival times
-        self.update_estimate(newest, now);
+        self.calm_rate = self.arrival_rate(CALM_RATE_WINDOW);
+        self.update_estimate(DelaySample { sent: newest, transit }, now);
+    }
+
+    fn shared_queue(&self) -> Option<&StandingQueue> {
+        self.standing_queue.as_ref().filter(|queue| queue.is_shared())
+    }
+
+    /// Pass a delay sample to the standing queue, and discount the delay that another flow causes.
+    fn observe_standing_queue(&mut self, sample: DelaySample, has_loss: bool, now: i64) {
+        let Some(queue) = &mut self.standing_queue else { return };
+        // A delay that is constant for the whole window belongs to a longer route.
+        let is_level = self.base_delays.len() as i64 >= BASE_DELAY_WINDOW / SECOND
+            && self
+                .base_delays
+                .iter()
+                .all(|&(_, transit)| ((transit - sample.transit).abs() as f64) < NEGLIGIBLE_DELAY);
+        if !queue.record_delay(sample, has_loss) || is_level {
+            if queue.is_shared() {
+                (self.estimate.next_probe, self.estimate.backoff) = (now, INITIAL_BACKOFF);
+            }
+            self.standing_queue = None;
+        } else if queue.is_shared() {
+            if self.probe.is_some() || self.estimate.raised_at.is_some_and(|at| now < at + SHARED_SETTLING_TIME) {
+                queue.accept_delay();
+            }
+            self.delay = queue.excess_delay() as f64;
+        }
     }
 
     /// Return the offset to add to these arrival times because the receiver's clock has wrapped since the first report.
@@ -313,10 +394,14 @@ impl BandwidthEstimator {
         (last - arrival + CLOCK_PERIOD / 2).div_euclid(CLOCK_PERIOD) * CLOCK_PERIOD
     }
 
-    /// Update the estimate after a report. `newest` is the sending time of the latest packet that has arrived.
-    fn update_estimate(&mut self, newest: i64, now: i64) {
-        let (count, loss) = self.loss();
-        let loss = if count > MIN_LOSS_SAMPLE && loss > CONGESTED_LOSS { loss } else { 0.0 };
+    /// Update the estimate after a report.
+    fn update_estimate(&mut self, sample: DelaySample, now: i64) {
+        let newest = sample.sent;
+        let mut loss = self.loss.congestion_loss();
+        // The other flow makes a shared queue overflow every few seconds, and the loss of a probe is part of its result.
+        if self.shared_queue().is_some() && (loss < MAX_SHARED_LOSS || self.probe.is_some()) {
+            loss = 0.0;
+        }
         let packet_time = PACKET_BITS / self.estimate.rate * SECOND as f64;
         let is_slow = self.delay > packet_time + LASTING_DELAY;
         let is_full = self.delay > packet_time + SEVERE_DELAY || loss > 0.0;
@@ -331,31 +416,80 @@ impl BandwidthEstimator {
             } else if newest > self.lowered_at + SETTLING_TIME && (has_grown || loss > 0.0)
                 || is_full && self.has_collapsed()
             {
-                self.lower(loss, true, now);
+                self.handle_congestion(sample, loss, true, now);
             }
         } else if self.probe.is_some() && is_slow || is_full || self.bad_reports >= 2 {
             let is_urgent =
                 is_full && self.probe.is_none() && (loss > 0.0 || self.bad_reports >= 2 || self.is_delay_growing());
-            self.lower(loss, is_urgent, now);
+            self.handle_congestion(sample, loss, is_urgent, now);
         }
         if let Some(probe) = self.probe
             && newest >= probe.until
             && self.bad_reports == 0
         {
             self.probe = None;
-            if self.arrival_rate(PROBE_DURATION - SECOND / 20) > 0.9 * probe.rate {
-                self.estimate.rate = self.estimate.rate.max(probe.rate);
-                self.estimate.raised_at = Some(now);
-            } else {
-                self.back_off(now);
-            }
+            self.finish_probe(probe, now);
         }
-        if self.suspicion.is_none() && self.bad_reports == 0 {
-            self.estimate.rate = self.estimate.rate.max(self.arrival_rate(CALM_RATE_WINDOW));
+        if self.suspicion.is_none() && self.bad_reports == 0 && self.shared_queue().is_none() {
+            self.estimate.rate = self.estimate.rate.max(self.calm_rate);
         }
         if self.estimate.raised_at.is_some_and(|at| now > at + STABLE_PERIOD) {
             (self.estimate.backoff, self.estimate.raised_at) = (INITIAL_BACKOFF, None);
         }
+    }
+
+    /// Cut the estimate, unless the previous cuts have shown that the queue belongs to another flow. In that case, undo the latest cuts.
+    fn handle_congestion(&mut self, sample: DelaySample, loss: f64, is_urgent: bool, now: i64) {
+        if self.probe.is_none() && self.delay > LASTING_DELAY && self.shared_queue().is_none() {
+            match &mut self.standing_queue {
+                Some(queue) => queue.record_cut(),
+                None => self.standing_queue = Some(StandingQueue::new(sample.transit - self.delay as i64, sample)),
+            }
+            if self.shared_queue().is_some() {
+                self.estimate = self.suspicion.take().map_or(self.estimate, |suspicion| suspicion.before);
+                // A probe has to show how much of the link is a fair share, before any stream rises.
+                self.estimate.rate = self.estimate.rate.min(self.needed).max(MIN_ESTIMATE);
+                (self.estimate.next_probe, self.estimate.held_until) = (now, now);
+                (self.share_checked_at, self.is_over_share) = (-SHARED_PROBE_INTERVAL, false);
+                (self.estimate.backoff, self.delay, self.bad_reports) = (INITIAL_BACKOFF, 0.0, 0);
+                return;
+            }
+        }
+        self.lower(loss, is_urgent, now);
+    }
+
+    /// Set the estimate according to the rate at which a probe has arrived.
+    fn finish_probe(&mut self, probe: Probe, now: i64) {
+        let is_success = match self.standing_queue.as_mut().filter(|queue| queue.is_shared()) {
+            None => self.arrival_rate(PROBE_DURATION - SECOND / 20) > 0.9 * probe.rate,
+            Some(queue) => {
+                self.loss.clear_recent();
+                let capacity = queue.finish_measurement(probe.rate - self.needed);
+                let Some(capacity) = capacity else { return self.back_off(now) };
+                self.take_share(capacity, probe, now);
+                FAIR_SHARE * capacity >= probe.rate / PROBE_MARGIN
+            }
+        };
+        if is_success {
+            self.estimate.rate = self.estimate.rate.max(probe.rate);
+            self.estimate.raised_at = Some(now);
+        } else {
+            self.back_off(now);
+        }
+    }
+
+    /// Limit the estimate to a fair share of a link with this capacity. Reduce the streams if two probes in a row find them too large.
+    fn take_share(&mut self, capacity: f64, probe: Probe, now: i64) {
+        let was_over_share = std::mem::replace(&mut self.is_over_share, self.needed > MAX_SHARE * capacity);
+        if !self.is_over_share {
+            self.share_checked_at = now;
+        } else if was_over_share {
+            self.lower(0.0, true, now);
+            self.is_over_share = false;
+        } else {
+            return;
+        }
+        self.estimate.rate = (FAIR_SHARE * capacity).min(probe.rate).max(MIN_ESTIMATE);
     }
 
     /// Return whether the path's capacity has fallen far below an estimate that still admits all streams. This can happen right after a
@@ -391,14 +525,8 @@ impl BandwidthEstimator {
         }
         let transit = self.transits.iter().map(|&(_, transit)| transit).min();
         self.base_delays = transit.map(|transit| (now, transit)).into_iter().collect();
+        self.standing_queue.iter_mut().for_each(StandingQueue::accept_delay);
         (self.suspicion, self.delay, self.bad_reports) = (None, 0.0, 0);
-    }
-
-    /// Return the number of packets reported within the last second, and the share that was lost.
-    fn loss(&self) -> (u32, f64) {
-        let (count, lost) =
-            self.reports.iter().fold((0, 0), |(count, lost), report| (count + report.1, lost + report.2));
-        (count, f64::from(lost) / f64::from(count.max(1)))
     }
 
     /// Return the arrival rate during the last `within` microseconds of the receiver's clock, in bits per second.
@@ -447,12 +575,13 @@ impl BandwidthEstimator {
             is_from_probe,
             is_urgent,
         });
-        self.reports.clear(); // losses before the reduction must not count again
+        self.loss.clear_recent();
     }
 
     fn back_off(&mut self, now: i64) {
         self.estimate.next_probe = now + self.estimate.backoff;
-        self.estimate.backoff = (2 * self.estimate.backoff).min(MAX_BACKOFF);
+        let limit = if self.shared_queue().is_some() { SHARED_PROBE_INTERVAL } else { MAX_BACKOFF };
+        self.estimate.backoff = (2 * self.estimate.backoff).min(limit);
     }
 
     // --- allocation ---
@@ -490,6 +619,12 @@ impl BandwidthEstimator {
         (self.needed, self.estimate.min_pace, self.burst) = (needed, pace, SHORT_BURST);
     }
 
+    /// Return a bitrate to probe for although no stream can rise, if the share of a link beside another flow is due for a check.
+    pub(crate) fn share_check(&self, now: Instant) -> Option<f64> {
+        let is_due = self.shared_queue().is_some() && self.micros(now) > self.share_checked_at + SHARED_PROBE_INTERVAL;
+        is_due.then_some(SHARE_CHECK_FACTOR * self.needed)
+    }
+
     /// Start a probe for a total bitrate of `wanted`, if one is due. Without packets for padding, the estimate is raised at once.
     /// Return whether a probe has started.
     ///
@@ -504,6 +639,11 @@ impl BandwidthEstimator {
         }
         let rate = (PROBE_MARGIN * wanted).max(MIN_ESTIMATE);
         if can_pad {
+            if let Some(queue) = self.standing_queue.as_mut().filter(|queue| queue.is_shared())
+                && !queue.start_measurement(now, now + PROBE_DURATION)
+            {
+                return false;
+            }
             self.probe = Some(Probe { rate, until: now + PROBE_DURATION });
         } else {
             (self.estimate.rate, self.estimate.raised_at) = (self.estimate.rate.max(rate), Some(now));
@@ -584,7 +724,7 @@ mod tests {
         estimator.record_feedback(1, &[None, Some(10), None, Some(20)], now);
         estimator.record_feedback(1, &[Some(30), Some(10), None, Some(20)], now);
         assert_eq!(estimator.arrived.len(), 3);
-        assert_eq!(estimator.reports.iter().map(|report| report.2).sum::<u32>(), 2);
+        assert_eq!(estimator.loss.recent_lost(), 2);
     }
 
     #[test]

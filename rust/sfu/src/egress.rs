@@ -352,11 +352,12 @@ impl Egress {
         budget.rate -= audio;
         budget.may_rise &= may_rise;
         let allocation = bitrate_allocator::allocate(budget, demands);
-        if let Some(next) = allocation.next.filter(|_| may_rise) {
+        let wanted = allocation.next.map(|next| audio + next).or_else(|| self.estimator.share_check(now));
+        if let Some(wanted) = wanted.filter(|_| may_rise) {
             let resumes_video = allocation.counts.contains(&0);
             if !has_feedback {
-                self.loss_control.probe_for(audio + next, now);
-            } else if self.estimator.probe_for(audio + next, resumes_video, self.probe_padding.is_some(), now) {
+                self.loss_control.probe_for(wanted, now);
+            } else if self.estimator.probe_for(wanted, resumes_video, self.probe_padding.is_some(), now) {
                 self.pacer = Pacer::new(now); // a probe starts without credit or debt
             }
         }
@@ -378,8 +379,9 @@ impl Egress {
                     let history = self.audio_history.get_or_insert_with(|| Box::new(AudioHistory::new(now)));
                     return history.request(ssrc, &numbers, now);
                 }
+                let interval = self.estimator.resend_interval();
                 for number in numbers.into_iter().take(MAX_RETRANSMISSIONS.saturating_sub(self.retransmissions.len())) {
-                    self.retransmissions.extend(stream.find_lost(number, now).map(|number| (mid, number)));
+                    self.retransmissions.extend(stream.find_lost(number, interval, now).map(|number| (mid, number)));
                 }
             }
             RtcpFeedbackItem::KeyframeRequest(ssrc) => {

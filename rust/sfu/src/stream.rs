@@ -22,8 +22,6 @@ use crate::working_set::WorkingSet;
 
 /// Number of packets kept for retransmission: 1.5 s of video at 3 Mbit/s.
 const HISTORY: usize = 512;
-/// Minimum time between two retransmissions of a packet. A repeated NACK within this time was sent before the retransmission could arrive.
-const RESEND_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between sender reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of padding packets that announce a stream without media. The first ones may arrive before the session description.
@@ -305,9 +303,10 @@ impl OutgoingRtpStream {
     }
 
     /// Return the extended sequence number of a packet that the receiver has reported as lost, if it can be retransmitted now.
-    pub(crate) fn find_lost(&mut self, number: u16, now: Instant) -> Option<u64> {
+    /// `interval` is the minimum time between two retransmissions of a packet.
+    pub(crate) fn find_lost(&mut self, number: u16, interval: Duration, now: Instant) -> Option<u64> {
         let sent = self.history.get_mut(usize::from(number) % HISTORY)?.as_mut()?;
-        if sent.number as u16 != number || sent.resent_at.is_some_and(|at| now < at + RESEND_INTERVAL) {
+        if sent.number as u16 != number || sent.resent_at.is_some_and(|at| now < at + interval) {
             return None;
         }
         sent.resent_at = Some(now);

@@ -83,6 +83,13 @@ impl Line {
         self.download = Some(Download::new());
     }
 
+    /// Copy the state of the queue and the policer from a line with the same bottleneck. `start` and `other_start` are the same moment by
+    /// the clocks of the two lines.
+    pub(crate) fn copy_backlog(&mut self, start: Instant, other: &Self, other_start: Instant) {
+        self.free = start + other.free.saturating_duration_since(other_start);
+        self.refilled = start + other.refilled.saturating_duration_since(other_start);
+    }
+
     /// Let the download process its acknowledgements and fill its congestion window.
     pub(super) fn run_download(&mut self, now: Instant) {
         let Some(mut download) = self.download.take() else { return };

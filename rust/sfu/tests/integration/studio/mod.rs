@@ -38,8 +38,6 @@ const RIDS: [&str; 3] = ["l", "m", "h"];
 const PATTERN: [u8; 4] = [0, 2, 1, 2];
 /// Maximum payload size of a packet in bytes.
 const PART: usize = 1100;
-/// Time without a new frame after which the viewer requests a key frame.
-const STUCK: Duration = Duration::from_millis(300);
 
 pub(crate) struct Client {
     at: SocketAddr,
@@ -100,6 +98,8 @@ pub(crate) struct Studio {
     begin: Instant,
     /// Whether the viewer sends only STUN, and no feedback.
     pub(crate) is_silent: bool,
+    /// Time without a new frame after which the viewer requests a key frame.
+    pub(crate) patience: Duration,
     /// Screens for the two sections of the viewer.
     screens: [Screen; 2],
     pub(crate) events: Vec<Event>,
@@ -313,6 +313,7 @@ impl Studio {
             from_camera: BTreeMap::new(),
             begin: now,
             is_silent: false,
+            patience: Duration::from_millis(300),
             screens: Default::default(),
             events: Vec::new(),
             next_frame: now,
@@ -611,7 +612,7 @@ impl Studio {
                 screen.seen.push(picture);
                 screen.active = Some(self.now);
             }
-            if !screen.packets.is_empty() && screen.active.is_some_and(|at| self.now > at + STUCK) {
+            if !screen.packets.is_empty() && screen.active.is_some_and(|at| self.now > at + self.patience) {
                 screen.active = Some(self.now);
                 if let Some(stream) = self.viewer.rtc.direct_api().stream_rx_by_mid(mid, None) {
                     stream.request_keyframe(KeyframeRequestKind::Pli);
