@@ -174,7 +174,8 @@ def test_red_audio_is_accepted_in_the_order_that_the_client_prefers(offered: str
 
 @pytest.mark.parametrize(("feedback", "has_nack"), [("111 nack", True), ("* nack", True), ("111 transport-cc", False)])
 def test_opus_is_answered_with_nack_only_if_the_offer_has_it(feedback: str, has_nack: bool) -> None:
-    answer, _ = negotiate(offer(media("opus", f"a=rtcp-fb:{feedback}")))
+    wanted = Offer.parse(offer(media("opus", f"a=rtcp-fb:{feedback}")), CODECS)
+    answer = complete_answer(wanted, engine(offer(media("opus", "a=rtcp-fb:111 nack"))))
     assert ("a=rtcp-fb:111 nack\r\n" in answer) == has_nack
 
 
