@@ -86,8 +86,9 @@ class BandwidthEstimator:
             return
         self._delays.append(self._min_delay)
         self._delayed_intervals = self._delayed_intervals + 1 if self._min_delay - min(self._delays) > QUEUE_MS else 0
+        received = self._bytes * 8000 / elapsed_ms
         if self._delayed_intervals >= CONGESTED_INTERVALS:
-            received = self._bytes * 8000 / elapsed_ms
             self._estimate = max(min(self._estimate, DECREASE * received), MIN_ESTIMATE)
         elif not self._delayed_intervals:
-            self._estimate = min(self._estimate * INCREASE, MAX_ESTIMATE)
+            # An estimate that lags behind the received bitrate would not fall at the next congestion.
+            self._estimate = min(max(self._estimate * INCREASE, received), MAX_ESTIMATE)

@@ -65,7 +65,7 @@ def test_bandwidth_estimator_does_not_take_a_busy_event_loop_for_congestion() ->
 
 
 def test_video_that_continues_after_a_pause_is_not_limited_by_the_estimate_that_caused_the_pause() -> None:
-    """A node pauses a video that exceeds the estimate, tries it again after 4 s, and doubles that time after each failure."""
+    """A node pauses a video that exceeds the estimate, tries it again after 4 s, and waits longer after each failure."""
     line = Line()
     line.send(1e6, 5)
     line.send(1e6, 2, limit=5e5)
@@ -93,3 +93,15 @@ def test_bandwidth_estimator_counts_audio_toward_the_received_bitrate() -> None:
         line.send(1e6, 5, audio=audio)
         line.send(2e6, 2, limit=1e6, audio=audio)
     assert with_audio.estimates[-1] == pytest.approx(2 * alone.estimates[-1], rel=0.05)
+
+
+def test_estimate_follows_a_bitrate_that_arrives_without_delay_and_falls_at_the_next_congestion() -> None:
+    line = Line()
+    line.send(1e6, 5)
+    line.send(4e5, 2, limit=3e5)
+    line.send(1e5, 2, limit=3e5)
+    line.send(1e6, 2)
+    before = line.estimates[-1]
+    assert before > 0.95e6
+    line.send(2e6, 2, limit=1e6)
+    assert line.estimates[-1] < before
