@@ -31,6 +31,8 @@ const INITIAL_PACE: f64 = 2e6;
 const BACKLOG_FACTOR: f64 = 2.5;
 const MIN_BACKLOG_PACE: f64 = 8e6;
 const MAX_BACKLOG_PACE: f64 = 30e6;
+/// Pacing rate for slides, relative to the estimate. The excess lets the arrival rate raise an estimate that is too low.
+const SUSTAINED_FACTOR: f64 = 1.1;
 /// Minimum estimate in bits per second.
 const MIN_ESTIMATE: f64 = 50e3;
 /// Maximum number of sent packets remembered for matching with feedback. Packets older than `LOST_AFTER` are forgotten, too.
@@ -85,7 +87,7 @@ const LOSSY_LINK: f64 = 0.03;
 /// Burst allowance of the pacer without congestion. Long enough to send a typical frame of a 30 fps video at once.
 const FRAME_BURST: Duration = Duration::from_millis(25);
 /// Burst allowance of the pacer during a probe, while a queue drains, and for receivers without transport-wide feedback.
-const SHORT_BURST: Duration = Duration::from_millis(5);
+pub(crate) const SHORT_BURST: Duration = Duration::from_millis(5);
 
 pub(crate) struct BandwidthEstimator {
     start: Instant,
@@ -122,8 +124,6 @@ pub(crate) struct BandwidthEstimator {
     suspicion: Option<SuspectedCongestion>,
     standing_queue: Option<StandingQueue>,
     probe: Option<Probe>,
-    /// Burst allowance of the pacer while there is neither a probe nor congestion.
-    burst: Duration,
 }
 
 #[derive(Clone, Copy)]
@@ -225,7 +225,6 @@ impl BandwidthEstimator {
             suspicion: None,
             standing_queue: None,
             probe: None,
-            burst: FRAME_BURST,
         }
     }
 
@@ -275,10 +274,18 @@ impl BandwidthEstimator {
         let limits = match self.probe {
             Some(probe) => PacingLimits { rate: probe.rate, burst: SHORT_BURST },
             None if self.suspicion.is_some() => PacingLimits { rate: DRAIN_FACTOR * rate, burst: SHORT_BURST },
-            None => PacingLimits { rate: (1.5 * rate.max(self.needed)).max(min_pace), burst: self.burst },
+            None => PacingLimits { rate: (1.5 * rate.max(self.needed)).max(min_pace), burst: FRAME_BURST },
         };
         // The estimate counts what arrives, so the retransmissions for a lossy link come on top.
         PacingLimits { rate: limits.rate / (1.0 - self.loss.link_loss()), ..limits }
+    }
+
+    /// Return the pacer's limits for a burst that takes seconds to send, such as a slide. The normal pace would fill the path's queue.
+    pub(crate) fn sustained_pace(&self) -> PacingLimits {
+        let normal = self.pace();
+        let rate = (SUSTAINED_FACTOR * self.estimate.rate.max(self.needed)).max(self.estimate.min_pace);
+        let rate = rate / (1.0 - self.loss.link_loss());
+        if self.probe.is_some() { normal } else { PacingLimits { rate: rate.min(normal.rate), ..normal } }
     }
 
     /// Return the pacer's limits for catching up with live video: much faster than normal, as long as feedback shows no congestion.
@@ -612,11 +619,6 @@ impl BandwidthEstimator {
                 && self.probe.is_none()
                 && self.micros(now) >= next_probe.max(held_until),
         }
-    }
-
-    /// Set the minimum pacing rate to `pace`, in bits per second, for a receiver that sends no transport-wide feedback.
-    pub(crate) fn set_fixed_pace(&mut self, needed: f64, pace: f64) {
-        (self.needed, self.estimate.min_pace, self.burst) = (needed, pace, SHORT_BURST);
     }
 
     /// Return a bitrate to probe for although no stream can rise, if the share of a link beside another flow is due for a check.

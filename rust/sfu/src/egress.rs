@@ -32,7 +32,7 @@ use crate::working_set::WorkingSet;
 const MAX_RETRANSMISSIONS: usize = 256;
 /// Maximum time that video waits for the pacer. Older video is dropped.
 const MAX_VIDEO_AGE: Duration = Duration::from_secs(1);
-/// Time allowed for sending the packets queued behind a large key frame. Another key frame would take just as long.
+/// Time allowed for sending a slide, or the packets queued behind a large key frame. Another key frame would take just as long.
 const CATCH_UP_TIME: Duration = Duration::from_secs(4);
 /// Time allowed for catching up with live video after a start with cached packets. The video is behind the audio for this time at most.
 const MAX_BACKLOG_TIME: Duration = Duration::from_secs(3);
@@ -40,6 +40,10 @@ const MAX_BACKLOG_TIME: Duration = Duration::from_secs(3);
 const MAX_QUEUE_TIME: Duration = Duration::from_secs(8);
 /// Time after sending a key frame during which key frame requests are ignored, because receivers repeat requests until the frame arrives.
 const KEYFRAME_TRANSIT: Duration = Duration::from_millis(300);
+/// Time in the queue from which a packet shows that the pacer is spreading a burst.
+const NOTICEABLE_WAIT: Duration = Duration::from_millis(50);
+/// Time without a packet after which a video that starts again counts as having been paused.
+const MIN_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Egress {
     /// Route to the peer, or None until ICE has found one.
@@ -55,11 +59,14 @@ pub(crate) struct Egress {
     video_queue: VideoQueue,
     /// Whether the peer has ever been subscribed to a video that was being sent.
     pub(crate) has_video: bool,
+    /// Sections whose video comes in bursts, such as slides. A burst may wait for seconds, and must not fill the path's queue.
+    pub(crate) bursty_sections: Vec<Mid>,
     retransmissions: VecDeque<(Mid, u64)>,
     estimator: BandwidthEstimator,
     pacer: Pacer,
     /// Congestion control for a receiver that sends no transport-wide feedback.
     loss_control: LossBasedRateController,
+    uses_loss_control: bool,
     /// Large recent packet that is repeated as padding for bandwidth probes.
     probe_padding: Option<ProbePadding>,
 }
@@ -88,6 +95,10 @@ struct SectionPacketQueue {
     /// RTP timestamp of the latest key frame. `keyframe_sent` is the time at which a packet of that frame was last sent.
     keyframe: Option<u32>,
     keyframe_sent: Option<Instant>,
+    /// Arrival time of the latest packet that was queued.
+    last_arrival: Instant,
+    /// Time at which a packet was last sent after a wait of more than `NOTICEABLE_WAIT`.
+    delayed_at: Option<Instant>,
     /// State of a start with cached packets, until the section is live.
     catch_up: Option<CatchUp>,
 }
@@ -124,10 +135,12 @@ impl Egress {
             audio_history: None,
             video_queue: VideoQueue::default(),
             has_video: false,
+            bursty_sections: Vec::new(),
             retransmissions: VecDeque::new(),
             estimator: BandwidthEstimator::new(now),
             pacer: Pacer::new(now),
             loss_control: LossBasedRateController::new(),
+            uses_loss_control: false,
             probe_padding: None,
         }
     }
@@ -166,7 +179,12 @@ impl Egress {
             // The rest of the previous layer is useless now, and so are its retransmissions.
             self.video_queue.clear(mid);
             self.retransmissions.retain(|&(other, _)| other != mid);
-            self.streams.get_mut(&mid).into_iter().for_each(|stream| stream.clear_history());
+            if let Some(stream) = self.streams.get_mut(&mid) {
+                stream.clear_history();
+                if self.video_queue.get(mid).is_some_and(|section| packet.arrived > section.last_arrival + MIN_PAUSE) {
+                    self.loss_control.record_resumed(stream.ssrcs.ssrc);
+                }
+            }
         }
         self.video_queue.push(QueuedPacket { mid, packet, forwarding });
     }
@@ -190,7 +208,7 @@ impl Egress {
         if self.video_queue.len == 0 {
             return Vec::new();
         }
-        let late = self.video_queue.waiting().filter(|section| section.is_late(now));
+        let late = self.video_queue.waiting().filter(|section| section.is_late(self.is_bursty(section), now));
         let mids: Vec<Mid> = late.map(|section| section.mid).collect();
         mids.iter().for_each(|&mid| self.video_queue.clear(mid));
         mids
@@ -314,11 +332,26 @@ impl Egress {
     }
 
     fn pace(&self, now: Instant) -> PacingLimits {
-        if self.video_queue.waiting().any(SectionPacketQueue::has_backlog) {
+        if self.uses_loss_control {
+            self.loss_control.pace()
+        } else if self.video_queue.waiting().any(SectionPacketQueue::has_backlog) {
             self.estimator.backlog_pace(now)
+        } else if !self.bursty_sections.is_empty() && self.video_queue.waiting().any(|section| self.is_bursty(section))
+        {
+            self.estimator.sustained_pace()
         } else {
             self.estimator.pace()
         }
+    }
+
+    /// Return whether a section is sending a slide. The receiver may request a key frame while it waits, which would double the wait.
+    fn has_burst_under_way(&self, mid: Mid, now: Instant) -> bool {
+        let section = self.video_queue.get(mid).filter(|section| self.is_bursty(section));
+        section.and_then(|section| section.delayed_at).is_some_and(|at| now < at + KEYFRAME_TRANSIT)
+    }
+
+    fn is_bursty(&self, section: &SectionPacketQueue) -> bool {
+        self.bursty_sections.contains(&section.mid)
     }
 
     /// Keep a large recent packet as padding for bandwidth probes, which then need fewer packets.
@@ -343,10 +376,10 @@ impl Egress {
     ) -> Vec<usize> {
         self.has_video |= !demands.is_empty();
         let has_feedback = self.streams.values().any(|stream| stream.has_transport_feedback());
+        self.uses_loss_control = !has_feedback;
         let mut budget = if has_feedback {
             self.estimator.budget(audio + needed, now)
         } else {
-            self.estimator.set_fixed_pace(audio + needed, self.loss_control.pace());
             self.loss_control.budget(audio + needed, now)
         };
         budget.rate -= audio;
@@ -408,7 +441,9 @@ impl Egress {
                 reactions.has_new_estimate |= self.estimator.has_new_budget(now);
             }
         });
-        reactions.keyframes.retain(|&mid| !self.video_queue.has_keyframe_under_way(mid, now));
+        reactions
+            .keyframes
+            .retain(|&mid| !self.video_queue.has_keyframe_under_way(mid, now) && !self.has_burst_under_way(mid, now));
         reactions.has_retransmissions = !self.retransmissions.is_empty()
             || self.audio_history.as_ref().is_some_and(|history| history.has_pending());
         Some(reactions)
@@ -424,6 +459,8 @@ impl VideoQueue {
                 packets,
                 keyframe: None,
                 keyframe_sent: None,
+                last_arrival: queued.packet.arrived,
+                delayed_at: None,
                 catch_up: None,
             });
             self.sections.len() - 1
@@ -435,6 +472,7 @@ impl VideoQueue {
         if section.packets.is_empty() {
             self.turns.push_back(index);
         }
+        section.last_arrival = queued.packet.arrived;
         section.packets.push_back(queued);
         self.len += 1;
     }
@@ -448,6 +486,9 @@ impl VideoQueue {
         }
         if section.keyframe == Some(queued.packet.time) {
             section.keyframe_sent = Some(now);
+        }
+        if now > queued.packet.arrived + NOTICEABLE_WAIT {
+            section.delayed_at = Some(now);
         }
         if let Some(catch_up) = &mut section.catch_up {
             match catch_up.shift(&queued.packet, now) {
@@ -488,15 +529,15 @@ impl VideoQueue {
 }
 
 impl SectionPacketQueue {
-    /// Return whether the oldest packet has been queued for too long. The limit is higher while the queue catches up after a key frame.
-    fn is_late(&self, now: Instant) -> bool {
+    /// Return whether the oldest packet has been queued for too long. The limit is higher for bursts, and after a key frame.
+    fn is_late(&self, is_bursty: bool, now: Instant) -> bool {
         let Some(oldest) = self.packets.front().map(|queued| queued.packet.arrived) else { return false };
         if let Some(catch_up) = &self.catch_up {
             let limit = if self.has_backlog() { MAX_BACKLOG_TIME } else { MAX_QUEUE_TIME };
             return now >= catch_up.started_at + limit && now >= oldest + MAX_VIDEO_AGE;
         }
-        now >= oldest + MAX_QUEUE_TIME
-            || (now >= oldest + MAX_VIDEO_AGE && !self.has_keyframe_within(CATCH_UP_TIME, now))
+        let max_age = if is_bursty { CATCH_UP_TIME } else { MAX_VIDEO_AGE };
+        now >= oldest + MAX_QUEUE_TIME || (now >= oldest + max_age && !self.has_keyframe_within(CATCH_UP_TIME, now))
     }
 
     /// Return whether the section has sent a cached key frame, and is catching up with the frames after it. The key frame itself keeps the

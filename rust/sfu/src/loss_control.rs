@@ -1,51 +1,101 @@
 //! Loss-based congestion control for receivers that send no transport-wide feedback (RFC 8834 § 7).
 //!
-//! Such receivers report the share of lost packets, and some send their own bandwidth estimate (REMB). On congestion the rate falls to the
-//! received bitrate. The rate rises by trying a higher layer, so viewers notice a failed attempt. Each failure doubles the backoff.
+//! Such receivers report the share of lost packets, and some send their own bandwidth estimate (REMB). On congestion the rate falls below
+//! the received bitrate. Loss that remains after such a cut belongs to the link, and a cut that has not reduced the loss is undone.
+//!
+//! The rate rises by *attempts*, which send more video, so viewers notice a failure. Each failure lengthens the backoff. Attempts are small
+//! near the bitrate at which the link was last congested, and double the bitrate once the link has carried clearly more.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use crate::bandwidth::BitrateBudget;
+use crate::bandwidth::{BitrateBudget, SHORT_BURST};
+use crate::pacer::PacingLimits;
 use crate::rtcp::ReceptionReport;
 
 /// Initial and maximum rate in bits per second, so that a new receiver starts with the highest layers.
 const MAX_RATE: f64 = 10e6;
 const MIN_RATE: f64 = 50e3;
-/// Share of lost packets that means congestion (draft-ietf-rmcat-gcc-02 § 6).
+/// Share of lost packets that means congestion on a link without loss of its own (draft-ietf-rmcat-gcc-02 § 6).
 const CONGESTED_LOSS: f64 = 0.1;
-/// Minimum number of packets for a meaningful loss rate.
-const MIN_LOSS_SAMPLE: u32 = 20;
-/// Approximate interval between receiver reports. Reports within this time after a rate reduction are outdated, and are ignored.
-const REPORT_INTERVAL: Duration = Duration::from_millis(1_000);
+/// Share of lost packets at which an attempt fails on a link without loss of its own. A slight excess already keeps the link's queue full.
+const FAILED_ATTEMPT_LOSS: f64 = 0.04;
+/// Share of lost packets that means congestion on any link.
+const SEVERE_LOSS: f64 = 0.33;
+/// Factor by which two measurements of the same random loss may differ.
+const LOSS_TOLERANCE: f64 = 1.5;
+/// Minimum number of packets for a meaningful loss rate. `CUT_LOSS_SAMPLE` applies to the check of a cut.
+const MIN_LOSS_SAMPLE: f64 = 20.0;
+const CUT_LOSS_SAMPLE: f64 = 100.0;
+/// Minimum number of packets for a loss rate on a link with loss of its own, where smaller samples would often look like congestion.
+const LOSSY_LINK_SAMPLE: f64 = 200.0;
+/// Share of the received bitrate to which a cut reduces the rate, so that the link's queue drains.
+const DRAIN_FACTOR: f64 = 0.85;
+/// Time that a cut needs to take effect. Receiver reports that cover any of this time are outdated, and are ignored.
+const SETTLING_TIME: Duration = Duration::from_millis(500);
+/// Time after a cut in which a REMB is outdated.
+const REMB_INTERVAL: Duration = Duration::from_secs(1);
 /// Share of the sent bitrate below which a REMB means congestion. Without congestion, a REMB just follows the sent bitrate.
 const CONGESTED_REMB: f64 = 0.9;
+/// Time after an attempt or a rise of the REMB in which an unchanged REMB is outdated. A REMB grows only while more media arrive.
+const REMB_DELAY: Duration = Duration::from_secs(3);
 /// Headroom for varying bitrates: the factor by which the allowed rate exceeds a newly tried bitrate, and pacing exceeds the allowed rate.
 const MARGIN: f64 = 1.2;
-/// Time after a rate increase within which congestion counts as a failure of that increase.
+/// Time after an attempt from which a report without congestion allows the next attempt. Without reports, `TRIAL_PERIOD` must pass.
+const ATTEMPT_INTERVAL: Duration = Duration::from_secs(2);
+/// Time after an attempt within which congestion counts as a failure of that attempt.
 const TRIAL_PERIOD: Duration = Duration::from_secs(10);
-/// Time after a rate increase in which an unchanged REMB is outdated. A receiver's estimate grows only while more media arrive.
-const REMB_DELAY: Duration = Duration::from_secs(3);
+/// Factor by which an attempt raises the bitrate after a successful attempt. `FAST_GROWTH` applies on a link that has become wider.
+const SLOW_GROWTH: f64 = 1.3;
+const FAST_GROWTH: f64 = 2.0;
+/// Factor by which the sent bitrate must exceed the link's last known capacity to show that the link has become wider.
+const WIDER_LINK: f64 = 1.4;
 const INITIAL_BACKOFF: Duration = Duration::from_secs(4);
-const MAX_BACKOFF: Duration = Duration::from_secs(64);
+const BACKOFF_GROWTH: f64 = 1.6;
+const MAX_BACKOFF: Duration = Duration::from_secs(32);
 
 pub(crate) struct LossBasedRateController {
     /// Allowed rate in bits per second.
     rate: f64,
     /// Bitrate of the streams that are sent at present, in bits per second.
     needed: f64,
-    /// Highest sequence number reported for each SSRC.
-    highest: HashMap<u32, u32>,
+    /// Bitrate that the link carried at the latest congestion, in bits per second.
+    capacity: f64,
+    /// Share of packets that the link loses without congestion.
+    link_loss: f64,
+    /// Extended highest sequence number reported for each SSRC, and the time of the first report with that number. None after a pause.
+    reported: HashMap<u32, (u32, Option<Instant>)>,
     /// Number of packets covered by receiver reports since the loss rate was last evaluated. `lost` counts the lost ones among them.
-    expected: u32,
+    expected: f64,
     lost: f64,
     /// Latest REMB in bits per second.
     remb: f64,
+    /// Time until which an unchanged REMB is outdated.
+    remb_outdated_until: Option<Instant>,
     lowered_at: Option<Instant>,
-    /// Time of the latest rate increase, and the previous rate to fall back to, in bits per second.
-    raised: Option<(Instant, f64)>,
-    next_probe: Option<Instant>,
+    /// Latest cut for packet loss, until its effect has been measured.
+    unchecked_cut: Option<Cut>,
+    /// Latest attempt, unless a cut has followed.
+    attempt: Option<Attempt>,
+    next_attempt: Option<Instant>,
     backoff: Duration,
+}
+
+#[derive(Clone, Copy)]
+struct Cut {
+    /// Share of lost packets that caused the cut.
+    loss: f64,
+    /// Rate to restore if the loss stays, in bits per second. None if an attempt has just failed at that rate.
+    previous_rate: Option<f64>,
+}
+
+#[derive(Clone, Copy)]
+struct Attempt {
+    at: Instant,
+    /// Bitrate that was sent before the attempt, in bits per second.
+    previous_needed: f64,
+    /// Whether the attempt undoes a cut, on the assumption that the loss belongs to the link.
+    undoes_cut: bool,
 }
 
 impl LossBasedRateController {
@@ -53,81 +103,160 @@ impl LossBasedRateController {
         Self {
             rate: MAX_RATE,
             needed: 0.0,
-            highest: HashMap::new(),
-            expected: 0,
+            capacity: MAX_RATE,
+            link_loss: 0.0,
+            reported: HashMap::new(),
+            expected: 0.0,
             lost: 0.0,
             remb: f64::INFINITY,
+            remb_outdated_until: None,
             lowered_at: None,
-            raised: None,
-            next_probe: None,
+            unchecked_cut: None,
+            attempt: None,
+            next_attempt: None,
             backoff: INITIAL_BACKOFF,
         }
     }
 
+    /// Ignore the next report about new packets of a stream. A receiver notices the packets lost before a pause only when the pause ends.
+    pub(crate) fn record_resumed(&mut self, ssrc: u32) {
+        self.reported.entry(ssrc).and_modify(|(_, since)| *since = None);
+    }
+
     /// Process a report block about one stream.
     pub(crate) fn record_reception(&mut self, reception: &ReceptionReport, now: Instant) {
-        let before = self.highest.insert(reception.ssrc, reception.highest);
-        let count = before.map_or(0, |before| reception.highest.wrapping_sub(before));
-        if count > u32::from(u16::MAX) {
-            return; // the stream has been restarted
-        }
-        self.expected += count;
-        self.lost += f64::from(count) * reception.lost;
-        if self.expected < MIN_LOSS_SAMPLE {
+        if self.reported.get(&reception.ssrc).is_some_and(|&(highest, _)| highest == reception.highest) {
             return;
         }
-        let loss = self.lost / f64::from(self.expected);
-        (self.expected, self.lost) = (0, 0.0);
-        if loss > CONGESTED_LOSS {
-            self.lower(self.needed * (1.0 - loss), now);
+        let previous = self.reported.insert(reception.ssrc, (reception.highest, Some(now)));
+        let Some((before, Some(since))) = previous else { return };
+        // A larger difference means that the stream has been restarted.
+        let Ok(count) = u16::try_from(reception.highest.wrapping_sub(before)) else { return };
+        if self.lowered_at.is_none_or(|at| since >= at + SETTLING_TIME) {
+            self.expected += f64::from(count);
+            self.lost += f64::from(count) * reception.lost;
+            self.evaluate_loss(now);
+        }
+    }
+
+    /// React to the loss rate once the reports cover enough packets.
+    fn evaluate_loss(&mut self, now: Instant) {
+        let loss = self.lost / self.expected;
+        if self.expected < self.sample_size(loss) {
+            return;
+        }
+        (self.expected, self.lost) = (0.0, 0.0);
+        let attempt = self.attempt_on_trial(now);
+        let mut allowed = if attempt.is_some() { FAILED_ATTEMPT_LOSS } else { CONGESTED_LOSS };
+        if let Some(cut) = self.unchecked_cut.take().filter(|cut| loss > cut.loss / 2.0) {
+            match cut.previous_rate {
+                Some(rate) if loss.max(cut.loss) < SEVERE_LOSS && loss < LOSS_TOLERANCE * cut.loss => {
+                    self.link_loss = loss;
+                    return self.start_attempt(rate, true, now);
+                }
+                Some(_) => {}
+                // Only a cut below the earlier bitrate can show whether the remaining loss belongs to the link.
+                None => allowed = 0.0,
+            }
+        }
+        if loss > SEVERE_LOSS.min(LOSS_TOLERANCE * self.link_loss + allowed) {
+            let previous_rate = attempt.is_none().then_some(self.rate);
+            self.lower(self.needed * (1.0 - loss), DRAIN_FACTOR, now);
+            self.unchecked_cut = Some(Cut { loss, previous_rate });
+            return;
+        }
+        if loss < self.link_loss / 2.0 {
+            self.link_loss = (self.link_loss + loss) / 2.0;
+        }
+        if attempt.is_some_and(|attempt| now >= attempt.at + ATTEMPT_INTERVAL) {
+            self.next_attempt = None;
+        }
+    }
+
+    /// Return the number of packets that are needed to trust a measured share of lost packets.
+    fn sample_size(&self, loss: f64) -> f64 {
+        if loss > SEVERE_LOSS + self.link_loss {
+            MIN_LOSS_SAMPLE
+        } else if self.unchecked_cut.is_some() {
+            CUT_LOSS_SAMPLE
+        } else if self.link_loss > FAILED_ATTEMPT_LOSS / 2.0 {
+            LOSSY_LINK_SAMPLE
+        } else {
+            MIN_LOSS_SAMPLE
         }
     }
 
     /// Process the receiver's own estimate (REMB), in bits per second.
     pub(crate) fn record_remb(&mut self, rate: f64, now: Instant) {
-        // A receiver that sees congestion lowers its estimate. After a pause of video, the estimate rises slowly from its old value.
+        // A receiver that sees congestion lowers its estimate. After congestion, the estimate rises slowly from its old value.
         let before = std::mem::replace(&mut self.remb, rate);
-        let is_catching_up =
-            self.raised.is_some_and(|(at, _)| rate > before || (rate == before && now < at + REMB_DELAY));
-        if rate < CONGESTED_REMB * self.needed && !is_catching_up {
-            self.lower(rate, now);
+        if rate > before {
+            self.remb_outdated_until = Some(now + REMB_DELAY);
+        }
+        let is_outdated = (rate >= before && self.remb_outdated_until.is_some_and(|until| now < until))
+            || self.lowered_at.is_some_and(|at| now < at + REMB_INTERVAL);
+        if rate < CONGESTED_REMB * self.needed && !is_outdated {
+            self.lower(rate, 1.0, now);
         }
     }
 
-    fn lower(&mut self, rate: f64, now: Instant) {
-        if self.lowered_at.is_some_and(|at| now < at + REPORT_INTERVAL) {
-            return;
-        }
-        let mut rate = self.rate.min(rate).max(MIN_RATE);
-        match self.raised.take() {
-            Some((at, previous_rate)) if now < at + TRIAL_PERIOD => {
-                self.backoff = (2 * self.backoff).min(MAX_BACKOFF);
-                rate = rate.max(previous_rate);
+    /// Cut the rate to a share of the link's `capacity` in bits per second. After a failed attempt, keep the earlier streams.
+    fn lower(&mut self, capacity: f64, share: f64, now: Instant) {
+        let mut floor = MIN_RATE;
+        if let Some(Attempt { previous_needed, undoes_cut, .. }) = self.attempt_on_trial(now) {
+            self.backoff = self.backoff.mul_f64(BACKOFF_GROWTH).min(MAX_BACKOFF);
+            // The earlier streams need a little headroom, which must not admit the added ones.
+            floor = floor.max((1.05 * previous_needed).min((previous_needed + self.needed) / 2.0));
+            if undoes_cut {
+                self.link_loss = 0.0;
             }
-            _ if self.lowered_at.is_none_or(|at| now >= at + TRIAL_PERIOD) => self.backoff = INITIAL_BACKOFF,
-            _ => {}
+        } else if self.lowered_at.is_none_or(|at| now >= at + TRIAL_PERIOD) {
+            self.backoff = INITIAL_BACKOFF;
         }
-        self.rate = rate;
-        (self.lowered_at, self.next_probe) = (Some(now), Some(now + self.backoff));
+        (self.rate, self.capacity) = (self.rate.min((share * capacity).max(floor)), capacity.max(floor));
+        (self.lowered_at, self.next_attempt) = (Some(now), Some(now + self.backoff));
+        (self.attempt, self.unchecked_cut, self.expected, self.lost) = (None, None, 0.0, 0.0);
+    }
+
+    fn attempt_on_trial(&self, now: Instant) -> Option<Attempt> {
+        self.attempt.filter(|attempt| now < attempt.at + TRIAL_PERIOD)
     }
 
     /// Return the budget for all streams, which take `needed` bits per second at present.
     pub(crate) fn budget(&mut self, needed: f64, now: Instant) -> BitrateBudget {
         self.needed = needed;
-        BitrateBudget { rate: self.rate, may_rise: self.next_probe.is_none_or(|at| now >= at) }
+        let may_rise = self.attempt.is_some() || self.next_attempt.is_none_or(|at| now >= at);
+        BitrateBudget { rate: self.rate, may_rise }
     }
 
-    /// Raise the rate to allow a total bitrate of `wanted` bits per second, unless the backoff is still running.
+    /// Raise the rate to allow a total bitrate of at least `wanted` bits per second, if an attempt is due.
     pub(crate) fn probe_for(&mut self, wanted: f64, now: Instant) {
-        if self.next_probe.is_none_or(|at| now >= at) {
-            (self.raised, self.next_probe) = (Some((now, self.rate)), Some(now + INITIAL_BACKOFF));
-            self.rate = self.rate.max(MARGIN * wanted).min(MAX_RATE);
+        // An attempt would end the check of the latest cut, which needs more time if the loss continues at a low packet rate.
+        let grace = if self.unchecked_cut.is_some() && self.lost > 0.0 { INITIAL_BACKOFF } else { Duration::ZERO };
+        if self.next_attempt.is_some_and(|at| now < at + grace) {
+            return;
         }
+        let growth = if self.attempt.is_none() {
+            1.0
+        } else if self.needed > WIDER_LINK * self.capacity {
+            self.backoff = INITIAL_BACKOFF;
+            FAST_GROWTH
+        } else {
+            SLOW_GROWTH
+        };
+        self.start_attempt(MARGIN * wanted.max(growth * self.needed), false, now);
     }
 
-    /// Return the pacing rate in bits per second.
-    pub(crate) fn pace(&self) -> f64 {
-        (MARGIN * self.rate).min(MAX_RATE)
+    fn start_attempt(&mut self, rate: f64, undoes_cut: bool, now: Instant) {
+        self.rate = self.rate.max(rate).min(MAX_RATE);
+        self.attempt = Some(Attempt { at: now, previous_needed: self.needed, undoes_cut });
+        (self.next_attempt, self.remb_outdated_until) = (Some(now + TRIAL_PERIOD), Some(now + REMB_DELAY));
+        (self.unchecked_cut, self.expected, self.lost) = (None, 0.0, 0.0);
+    }
+
+    /// Return the pacer's limits, which also keep key frames and retransmissions from exceeding the rate by much.
+    pub(crate) fn pace(&self) -> PacingLimits {
+        PacingLimits { rate: (MARGIN * self.rate).min(MAX_RATE).max(MARGIN * self.needed), burst: SHORT_BURST }
     }
 }
 
@@ -154,5 +283,25 @@ mod tests {
         assert!(stays_allowed(&[100e3, 108e3, 117e3, 126e3]));
         assert!(!stays_allowed(&[100e3, 108e3, 90e3]));
         assert!(!stays_allowed(&[100e3; 3]));
+    }
+
+    #[test]
+    fn one_unchanged_remb_between_rising_ones_causes_no_cut() {
+        assert!(stays_allowed(&[100e3, 108e3, 117e3, 126e3, 126e3, 136e3]));
+    }
+
+    #[test]
+    fn packets_lost_before_a_pause_do_not_count_against_the_resumed_stream() {
+        let (mut control, start) = (LossBasedRateController::new(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let report = |highest, lost| ReceptionReport { ssrc: 1, lost, highest, echo: None };
+        control.budget(1e6, start);
+        control.record_reception(&report(100, 0.0), at(0));
+        control.record_resumed(1);
+        control.record_reception(&report(100, 0.0), at(20));
+        control.record_reception(&report(200, 0.25), at(21));
+        assert!(control.budget(1e6, at(21)).rate > 1e6);
+        control.record_reception(&report(300, 0.25), at(22));
+        assert!(control.budget(1e6, at(22)).rate < 1e6);
     }
 }

@@ -315,6 +315,7 @@ impl Tracks {
         let Some(peer) = peers.get(id) else { return false };
         let (mut audio, mut needed) = (0.0, 0.0);
         let (mut sections, mut demands) = (Vec::new(), Vec::new());
+        peer.egress.bursty_sections.clear();
         for (&mid, stream) in &peer.egress.streams {
             let section = Section { peer: id, mid };
             let Some(downtrack) = self.downtracks.get_mut(&section).filter(|downtrack| downtrack.gets_media()) else {
@@ -348,7 +349,10 @@ impl Tracks {
             };
             needed += present.checked_sub(1).map_or(0.0, |top| steps[top].rate);
             let is_speaking = track.is_speaking || self.speaking.contains(&downtrack.source.peer);
-            let rank = 2 * u16::from(downtrack.preference.priority) + u16::from(is_speaking);
+            // Slides come before the cameras of the same priority, because blurred text is useless and sharp slides cost little.
+            let is_bursty = track.choices().any(|layer| layer.meter.is_bursty());
+            peer.egress.bursty_sections.extend(is_bursty.then_some(mid));
+            let rank = 4 * u16::from(downtrack.preference.priority) + 2 * u16::from(is_bursty) + u16::from(is_speaking);
             demands.push(VideoDemand {
                 rank,
                 steps: steps.iter().map(|step| step.rate).collect(),

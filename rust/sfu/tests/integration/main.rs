@@ -8,5 +8,7 @@ mod layers;
 mod lines;
 mod overload;
 mod pipes;
+mod recovery;
 mod shards;
+mod slides;
 mod studio;

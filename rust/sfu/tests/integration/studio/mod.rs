@@ -4,6 +4,7 @@ mod download;
 pub(crate) mod line;
 mod nonces;
 pub(crate) mod origin;
+mod shared_screen;
 mod svc;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ use str0m::{Event as RtcEvent, Input, Output, Rtc};
 use self::line::Line;
 use self::nonces::Nonces;
 use self::origin::{Origin, RECEIVER, SENDER, receiving_end, sending_end};
+use self::shared_screen::SharedScreen;
 pub(crate) use self::svc::SvcMode;
 use self::svc::{SvcDecoder, SvcEncoder};
 
@@ -42,7 +44,7 @@ const PART: usize = 1100;
 pub(crate) struct Client {
     at: SocketAddr,
     pub(crate) rtc: Rtc,
-    /// The camera's section, or the two sections in which the viewer can receive a video.
+    /// The camera's section, or the sections in which the viewer can receive a video.
     mids: Vec<Mid>,
     /// ICE password in the answer of the unit.
     node_password: String,
@@ -100,8 +102,10 @@ pub(crate) struct Studio {
     pub(crate) is_silent: bool,
     /// Time without a new frame after which the viewer requests a key frame.
     pub(crate) patience: Duration,
-    /// Screens for the two sections of the viewer.
-    screens: [Screen; 2],
+    /// Screen for each section of the viewer.
+    screens: Vec<Screen>,
+    /// Second video of the camera's client, once `share_screen` has been called.
+    pub(crate) shared_screen: Option<SharedScreen>,
     pub(crate) events: Vec<Event>,
     /// Time at which the camera captures its next frame.
     pub(crate) next_frame: Instant,
@@ -165,6 +169,47 @@ impl Client {
         rtc.sdp_api().accept_answer(pending, SdpAnswer::from_sdp_string(&answer).unwrap()).unwrap();
         let node_password = answer.lines().find_map(|line| line.strip_prefix("a=ice-pwd:")).unwrap().to_owned();
         Self { at, rtc, mids, node_password }
+    }
+
+    /// Send a VP8 frame in each simulcast layer of a section. `pattern` has the temporal layers of four consecutive frames.
+    fn send_frame(&mut self, mid: Mid, encodings: &mut [Encoding], pattern: &[u8; 4], begin: Instant, now: Instant) {
+        for (layer, encoding) in encodings.iter_mut().enumerate().filter(|(_, encoding)| encoding.is_on) {
+            let is_requested = std::mem::take(&mut encoding.needs_key);
+            let is_key = encoding.key_interval.map_or(is_requested, |frames| encoding.pictures.is_multiple_of(frames));
+            if is_key {
+                encoding.pictures = encoding.pictures.next_multiple_of(4);
+            }
+            let temporal = pattern[usize::from(encoding.pictures % 4)];
+            encoding.bases = encoding.bases.wrapping_add(u8::from(temporal == 0));
+            let [high, low] = (encoding.pictures & 0x7fff).to_be_bytes();
+            encoding.pictures += 1;
+            // Each layer has its own RTP clock.
+            let filmed = (now - begin).as_millis() as u32;
+            let ticks = filmed * 90 + layer as u32 * 1_000_000_000;
+            let rid: Rid = RIDS[layer].into();
+            let size = encoding.size * if is_key { encoding.key_size } else { 1 };
+            let parts = size.div_ceil(PART).max(2);
+            for part in 0..parts - usize::from(encoding.omits_last_packet) {
+                let start = if part == 0 { 0x90 } else { 0x80 };
+                let synced = if temporal == 0 { 0 } else { 0x20 };
+                let mut payload = vec![start, 0xe0, high | 0x80, low, encoding.bases, temporal << 6 | synced];
+                payload.extend([u8::from(!is_key), layer as u8, part as u8]);
+                let [low, high] = encoding.lines.unwrap_or(0).to_le_bytes();
+                let start_code = if encoding.lines.is_some() { [0x9d, 0x01, 0x2a] } else { [0; 3] };
+                payload.extend(start_code.into_iter().chain([low, high, low, high]));
+                payload.extend(filmed.to_be_bytes());
+                let missing = if part == 0 { encoding.first_packet_shorter_by } else { 0 };
+                payload.resize((size / parts - missing).max(payload.len()), 0);
+                let write = RtpWrite::new(VP8.into(), encoding.seq.into(), ticks, now, payload)
+                    .marker(part == parts - 1)
+                    .nackable(true);
+                encoding.seq += 1;
+                let mut api = self.rtc.direct_api();
+                let stream = api.stream_tx_by_mid(mid, Some(rid)).unwrap();
+                encoding.ssrc = *stream.ssrc();
+                stream.write_rtp(write);
+            }
+        }
     }
 
     /// Answer one of the client's own connectivity checks in place of the node.
@@ -314,7 +359,8 @@ impl Studio {
             begin: now,
             is_silent: false,
             patience: Duration::from_millis(300),
-            screens: Default::default(),
+            screens: vec![Screen::default(), Screen::default()],
+            shared_screen: None,
             events: Vec::new(),
             next_frame: now,
             nonces: Nonces::default(),
@@ -338,6 +384,23 @@ impl Studio {
     pub(crate) fn watch_twice(&mut self) {
         let beside = Section { peer: 2, mid: self.viewer.mids[1] };
         self.sfu.subscribe(self.source(), beside, self.now);
+    }
+
+    /// Make the viewer receive `source` in a new section. Return the index of the section.
+    pub(crate) fn watch_in_new_section(&mut self, source: Section) -> usize {
+        let mid =
+            self.renegotiate(|changes| changes.add_media(MediaKind::Video, Direction::RecvOnly, None, None, None));
+        self.viewer.mids.push(mid);
+        self.screens.push(Screen::default());
+        self.sfu.subscribe(source, Section { peer: 2, mid }, self.now);
+        self.screens.len() - 1
+    }
+
+    /// Advance the time by `seconds`. Return the frames that each section of the viewer could show in this time.
+    pub(crate) fn watch_all(&mut self, seconds: f64) -> Vec<Vec<Picture>> {
+        self.screens.iter_mut().for_each(|screen| screen.seen.clear());
+        let first = self.go_on(seconds);
+        [first].into_iter().chain(self.screens[1..].iter_mut().map(|screen| std::mem::take(&mut screen.seen))).collect()
     }
 
     /// Apply an offer of the viewer with the changes that `change` makes, and return the result of `change`.
@@ -442,6 +505,9 @@ impl Studio {
                 self.next_frame += PICTURE;
                 self.film();
             }
+            if let Some(screen) = &mut self.shared_screen {
+                screen.capture(&mut self.camera, self.begin, self.now);
+            }
             self.line.run_download(self.now);
             self.talk();
             self.watch();
@@ -461,43 +527,7 @@ impl Studio {
             }
             return;
         }
-        for (layer, encoding) in self.encodings.iter_mut().enumerate().filter(|(_, encoding)| encoding.is_on) {
-            let is_requested = std::mem::take(&mut encoding.needs_key);
-            let is_key = encoding.key_interval.map_or(is_requested, |frames| encoding.pictures.is_multiple_of(frames));
-            if is_key {
-                encoding.pictures = encoding.pictures.next_multiple_of(4);
-            }
-            let temporal = PATTERN[usize::from(encoding.pictures % 4)];
-            encoding.bases = encoding.bases.wrapping_add(u8::from(temporal == 0));
-            let [high, low] = (encoding.pictures & 0x7fff).to_be_bytes();
-            encoding.pictures += 1;
-            // Each layer has its own RTP clock.
-            let filmed = (self.now - self.begin).as_millis() as u32;
-            let ticks = filmed * 90 + layer as u32 * 1_000_000_000;
-            let rid: Rid = RIDS[layer].into();
-            let size = encoding.size * if is_key { encoding.key_size } else { 1 };
-            let parts = size.div_ceil(PART).max(2);
-            for part in 0..parts - usize::from(encoding.omits_last_packet) {
-                let start = if part == 0 { 0x90 } else { 0x80 };
-                let synced = if temporal == 0 { 0 } else { 0x20 };
-                let mut payload = vec![start, 0xe0, high | 0x80, low, encoding.bases, temporal << 6 | synced];
-                payload.extend([u8::from(!is_key), layer as u8, part as u8]);
-                let [low, high] = encoding.lines.unwrap_or(0).to_le_bytes();
-                let start_code = if encoding.lines.is_some() { [0x9d, 0x01, 0x2a] } else { [0; 3] };
-                payload.extend(start_code.into_iter().chain([low, high, low, high]));
-                payload.extend(filmed.to_be_bytes());
-                let missing = if part == 0 { encoding.first_packet_shorter_by } else { 0 };
-                payload.resize((size / parts - missing).max(payload.len()), 0);
-                let write = RtpWrite::new(VP8.into(), encoding.seq.into(), ticks, self.now, payload)
-                    .marker(part == parts - 1)
-                    .nackable(true);
-                encoding.seq += 1;
-                let mut api = self.camera.rtc.direct_api();
-                let stream = api.stream_tx_by_mid(self.camera.mids[0], Some(rid)).unwrap();
-                encoding.ssrc = *stream.ssrc();
-                stream.write_rtp(write);
-            }
-        }
+        self.camera.send_frame(self.camera.mids[0], &mut self.encodings, &PATTERN, self.begin, self.now);
     }
 
     /// Exchange datagrams until no participant has anything to send.
@@ -590,8 +620,10 @@ impl Studio {
                 }
                 Output::Event(RtcEvent::KeyframeRequest(request)) => {
                     let layer = RIDS.iter().position(|&rid| request.rid == Some(rid.into())).unwrap_or(0);
-                    self.encodings[layer].needs_key = true;
-                    self.encodings[layer].asked += 1;
+                    let screen = self.shared_screen.as_mut().filter(|screen| screen.mid == request.mid);
+                    let encodings = screen.map_or(&mut self.encodings[..], |screen| &mut screen.encodings);
+                    encodings[layer].needs_key = true;
+                    encodings[layer].asked += 1;
                 }
                 Output::Event(RtcEvent::EgressBitrateEstimate(BweKind::Remb { estimate, .. })) => {
                     self.camera_limit = Some(estimate.as_u64());
