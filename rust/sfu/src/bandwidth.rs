@@ -308,6 +308,11 @@ impl BandwidthEstimator {
         Duration::from_micros(interval.clamp(MIN_RESEND_INTERVAL, SECOND) as u64)
     }
 
+    /// Return the share of packets that the link loses at any bitrate.
+    pub(crate) fn link_loss(&self) -> f64 {
+        self.loss.link_loss()
+    }
+
     // --- feedback ---
 
     /// Process feedback about packets from sequence number `first` on. `arrivals` has their arrival times by the receiver's clock in

@@ -38,6 +38,10 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(4);
 const MAX_BACKLOG_TIME: Duration = Duration::from_secs(3);
 /// Hard limit on the time that a video packet stays queued, even behind a key frame. Bounds the size of the queue.
 const MAX_QUEUE_TIME: Duration = Duration::from_secs(8);
+/// Loss of a link from which audio with RED gets a second redundant copy. A retransmission comes too late for most jitter buffers.
+const SECOND_COPY_LOSS: f64 = 0.015;
+/// Loss from which a connection without video counts as congested, so that a second copy would add to the loss.
+const MAX_AUDIO_LOSS: f64 = 0.25;
 /// Time after sending a key frame during which key frame requests are ignored, because receivers repeat requests until the frame arrives.
 const KEYFRAME_TRANSIT: Duration = Duration::from_millis(300);
 /// Time in the queue from which a packet shows that the pacer is spreading a burst.
@@ -264,6 +268,9 @@ impl Egress {
         let (mut stamp, ends_frame) = (self.estimator.stamp(now), forwarding.marker || packet.is_audio());
         // Only video adapts to the estimate, and the reports about audio alone would be nearly half as many as its packets.
         stamp.seq.take_if(|_| !self.has_video);
+        if self.has_video && packet.is_audio() {
+            stream.is_link_lossy = self.estimator.link_loss() > SECOND_COPY_LOSS;
+        }
         let history = self.audio_history.as_mut().filter(|_| packet.is_audio());
         let repeats_previous = packet.repeats_previous() && stream.has_redundancy();
         let written =
@@ -423,6 +430,9 @@ impl Egress {
             RtcpFeedbackItem::Reception(reception) => {
                 if let Some((_, stream)) = by_ssrc(streams, reception.ssrc) {
                     stream.is_ssrc_known = true;
+                    // Without video, there is no transport-wide feedback that tells the link's loss from congestion.
+                    stream.is_link_lossy =
+                        !self.has_video && (SECOND_COPY_LOSS..MAX_AUDIO_LOSS).contains(&reception.lost);
                     self.quality.record_downlink(reception.lost);
                     self.quality.record_round_trip(reception.round_trip(now));
                     if !stream.has_transport_feedback() {

@@ -17,6 +17,10 @@ const G722_CLOCK: u32 = 8_000;
 const RED_BLOCK_HEADER: usize = 4;
 /// Maximum number of lost packets that are restored from one packet. Browsers send one redundant copy, and LiveKit's server two.
 const MAX_RESTORED: usize = 3;
+/// Maximum age of a redundant copy, in units of the RTP clock. Its field has 14 bits (RFC 2198 § 3).
+const MAX_RED_AGE: u32 = (1 << 14) - 1;
+/// Maximum size of an audio payload to which the engine has added a redundant copy, in bytes.
+const MAX_RED_BYTES: usize = 1_000;
 
 #[derive(Clone)]
 pub(crate) struct Packet {
@@ -178,6 +182,29 @@ impl Packet {
         restored
     }
 
+    /// Return the header fields (age and length) and the content of the packet's redundant copy, if it has exactly one.
+    fn single_copy(&self) -> Option<(u32, &[u8])> {
+        let end = self.primary_offset?;
+        let &[0x80..=0xff, a, b, c, 0..=0x7f, ..] = &self.payload[..] else { return None };
+        Some((u32::from_be_bytes([0, a, b, c]), &self.payload[RED_BLOCK_HEADER + 1..end]))
+    }
+
+    /// Append the payload to `out`, with the redundant copy of the preceding packet as a second copy. Append nothing and return false
+    /// unless both packets have one copy, `previous` directly precedes this packet, and the result fits.
+    pub(crate) fn write_with_older_copy(&self, previous: &Self, out: &mut Vec<u8>) -> bool {
+        let (Some(_), Some((fields, copy))) = (self.single_copy(), previous.single_copy()) else { return false };
+        let age = (fields >> 10).saturating_add(self.time.wrapping_sub(previous.time));
+        let follows = previous.source == self.source && previous.seq + 1 == self.seq;
+        let fits = age <= MAX_RED_AGE && self.payload.len() + RED_BLOCK_HEADER + copy.len() <= MAX_RED_BYTES;
+        if !(follows && fits && previous.payload[0] == self.payload[0]) {
+            return false;
+        }
+        let (headers, blocks) = self.payload.split_at(RED_BLOCK_HEADER + 1);
+        let header = (u32::from(self.payload[0]) << 24 | age << 10 | copy.len() as u32).to_be_bytes();
+        [&header[..], headers, copy, blocks].into_iter().for_each(|part| out.extend_from_slice(part));
+        true
+    }
+
     /// Return whether the packet completes a frame.
     pub(crate) fn ends_frame(&self) -> bool {
         self.marker || self.is_audio()
@@ -256,6 +283,23 @@ mod tests {
         let packet = Packet { primary_offset, payload: payload.into(), ..Packet::frame(0, 10_000, Instant::now()) };
         let restored = packet.restore_previous().into_iter().map(|copy| (copy.seq, copy.time, copy.payload.to_vec()));
         assert_eq!(restored.collect::<Vec<_>>(), [(97, 7_120, vec![2, 2]), (99, 9_040, vec![4])]);
+    }
+
+    #[test]
+    fn a_second_redundant_copy_is_taken_only_from_the_directly_preceding_packet() {
+        let packet = |number: u8, time: u32| {
+            let payload = [&(0xef << 24 | 960 << 10 | 1_u32).to_be_bytes()[..], &[111, number - 1, number]].concat();
+            let primary_offset = red_primary_offset(&payload, 111);
+            Packet { primary_offset, payload: payload.into(), ..Packet::frame(number.into(), time, Instant::now()) }
+        };
+        let (latest, mut payload) = (packet(5, 20_000), Vec::new());
+        assert!(!latest.write_with_older_copy(&packet(3, 18_080), &mut payload), "a packet is missing");
+        assert!(!latest.write_with_older_copy(&packet(4, 1_000), &mut payload), "the copy is from before a silence");
+        assert!(latest.write_with_older_copy(&packet(4, 19_040), &mut payload));
+        let extended = Packet { primary_offset: red_primary_offset(&payload, 111), payload: payload.into(), ..latest };
+        let restored = extended.restore_previous().into_iter().map(|copy| (copy.time, copy.payload.to_vec()));
+        assert_eq!(restored.collect::<Vec<_>>(), [(18_080, vec![3]), (19_040, vec![4])]);
+        assert_eq!(extended.payload[extended.primary_offset.unwrap()..], [5]);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The RTP stream that one section of a subscriber receives: continuous numbering, header extensions and retransmissions.
 
 use std::borrow::Cow;
+use std::mem;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -67,6 +68,10 @@ pub(crate) struct OutgoingRtpStream {
     padding: Option<(Pt, u8)>,
     /// Whether the receiver has sent a report about this SSRC, after which packets no longer need the `mid` extension.
     pub(crate) is_ssrc_known: bool,
+    /// Whether audio with RED gets a second redundant copy, because the receiver's link loses packets.
+    pub(crate) is_link_lossy: bool,
+    /// Latest audio packet with RED while `is_link_lossy`.
+    previous_audio: Option<Arc<Packet>>,
 }
 
 #[derive(Clone, Copy)]
@@ -133,6 +138,8 @@ impl OutgoingRtpStream {
             reported_at: None,
             padding: None,
             is_ssrc_known: false,
+            is_link_lossy: false,
+            previous_audio: None,
         }
     }
 
@@ -236,18 +243,23 @@ impl OutgoingRtpStream {
             FixedHeader { marker, pt, number: rewritten.seq as u16, time: rewritten.time, ssrc: self.ssrcs.ssrc };
         let (mut header, length) = self.header(&fixed, packet.audio_level, stamp, !self.is_ssrc_known);
         scratch.clear();
-        scratch.extend_from_slice(payload);
+        let wants_copy = self.is_link_lossy && format.red == Some(pt);
+        let previous = mem::replace(&mut self.previous_audio, wants_copy.then(|| Arc::clone(&packet)));
+        if !(wants_copy && previous.is_some_and(|previous| packet.write_with_older_copy(&previous, scratch))) {
+            scratch.extend_from_slice(payload);
+        }
+        let size = scratch.len();
         rewritten.patch.apply(scratch);
         if packet.padding > 0 {
             // The last byte of the padding is its length (RFC 3550 § 5.1).
             header[0] |= HAS_PADDING;
-            scratch.resize(payload.len() + usize::from(packet.padding) - 1, 0);
+            scratch.resize(size + usize::from(packet.padding) - 1, 0);
             scratch.push(packet.padding);
         }
         let header = self.add_dependencies(&header[..length], &packet, rewritten.frame, layers);
         encryptor.encrypt_rtp(&header, self.ssrcs.ssrc, rewritten.seq, scratch, out);
         self.packets = self.packets.wrapping_add(1);
-        self.octets = self.octets.wrapping_add(payload.len() as u32);
+        self.octets = self.octets.wrapping_add(size as u32);
         let kept = (format.rtx.is_some() && self.ssrcs.rtx.is_some()).then_some(rewritten.seq);
         if kept.is_some() {
             if self.history.is_empty() {

@@ -117,6 +117,18 @@ fn a_listener_gets_retransmissions_of_audio_that_was_lost_in_bursts() {
 }
 
 #[test]
+fn audio_with_red_gets_a_second_copy_only_while_the_link_loses_packets() {
+    let mut call = Call::new(LISTENER, true, false);
+    let Client { rtc, mid, .. } = &mut call.world.clients[LISTENER];
+    rtc.direct_api().stream_rx_by_mid(*mid, None).unwrap().suppress_nack(true);
+    for (loss, size) in [(0.0, 85), (0.1, 129), (0.0, 85)] {
+        call.line.loss = loss;
+        call.run(600);
+        assert_eq!(call.world.heard(LISTENER).last().map(|packet| packet.payload.len()), Some(size), "loss {loss}");
+    }
+}
+
+#[test]
 fn a_speaker_is_asked_for_lost_audio_only_if_its_offer_has_nack() {
     for retransmits in [true, false] {
         let mut call = Call::new(SPEAKER, false, retransmits);
