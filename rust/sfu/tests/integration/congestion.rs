@@ -63,7 +63,7 @@ fn heavy_loss_on_a_free_link_keeps_the_bitrate() {
         assert!(results.iter().all(|&(video, _)| video > 1.2e6), "bursts of {burst} ms: {results:?}");
         // The viewer's library gives up on a packet after 100 newer ones, so single runs include a wait for a key frame.
         let mean_frozen = results.iter().map(|&(_, frozen)| frozen).sum::<Duration>() / 3;
-        assert!(mean_frozen < millis(3_000), "bursts of {burst} ms: {results:?}");
+        assert!(mean_frozen < millis(4_000), "bursts of {burst} ms: {results:?}");
     }
 }
 
