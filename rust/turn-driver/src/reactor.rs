@@ -21,7 +21,7 @@ use palaver_turn::{Client, Destination, DropReason, Event, Now, Outbox, Path, Re
 use socket2::Socket;
 
 use crate::engine_sockets::{EngineSockets, wildcard_for};
-use crate::stream::{Cipher, Scratch, Stream};
+use crate::stream::{Cipher, Stream};
 use crate::streams::Streams;
 use crate::wakeups::WakeupCoalescer;
 
@@ -88,7 +88,7 @@ pub(crate) struct Reactor {
     /// IPv4 and IPv6 socket that send to other servers, and are never read. Each is opened for its first packet.
     forwarders: [Option<ParentOnly<DatagramSocket>>; 2],
     engine_sockets: EngineSockets,
-    scratch: Scratch,
+    scratch: Vec<u8>,
     started: Instant,
     now: Now,
     is_stopping: bool,
@@ -133,7 +133,7 @@ impl Reactor {
             local,
             forwarders: [None, None],
             engine_sockets: EngineSockets::default(),
-            scratch: Scratch::default(),
+            scratch: Vec::new(),
             started: Instant::now(),
             now: Now { monotonic: 0.0, unix: 0 },
             is_stopping: false,

@@ -29,13 +29,6 @@ pub trait Cipher: Send {
     fn close(&mut self, output: &mut Vec<u8>);
 }
 
-/// Buffers that all streams share, so that an idle stream has none.
-#[derive(Default)]
-pub(crate) struct Scratch {
-    pub(crate) plaintext: Vec<u8>,
-    output: Vec<u8>,
-}
-
 /// Connection of one client. After an error of any method, the caller must drop it.
 pub(crate) struct Stream {
     pub(crate) client: Client,
@@ -99,15 +92,15 @@ impl Stream {
 
     /// Send messages in as few writes as possible. Return how many relayed packets were dropped because the queue is full.
     ///
+    /// `output` is a buffer that all streams share, so that an idle stream has none.
     /// Each message gets a TLS record of its own, because coturn's client reads only the first message of a record.
     pub(crate) fn send<'a>(
         &mut self,
         registry: &Registry,
         messages: impl Iterator<Item = &'a [u8]>,
-        scratch: &mut Scratch,
+        output: &mut Vec<u8>,
     ) -> io::Result<usize> {
         let mut dropped = 0;
-        let output = &mut scratch.output;
         output.clear();
         for message in messages {
             if self.unsent.len() >= MAX_QUEUE_BYTES && !is_response(message) {
