@@ -3,8 +3,9 @@
 //! Such receivers report the share of lost packets, and some send their own bandwidth estimate (REMB). On congestion the rate falls below
 //! the received bitrate. Loss that remains after such a cut belongs to the link, and a cut that has not reduced the loss is undone.
 //!
-//! The rate rises by *attempts*, which send more video, so viewers notice a failure. Each failure lengthens the backoff. Attempts are small
-//! near the bitrate at which the link was last congested, and double the bitrate once the link has carried clearly more.
+//! The rate rises by *attempts*, which send more video, so viewers notice a failure. Loss or a longer round trip is a failure, and
+//! each failure lengthens the backoff. Attempts are small near the bitrate at which the link was last congested, and double the bitrate
+//! once the link has carried clearly more.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -20,6 +21,10 @@ const MIN_RATE: f64 = 50e3;
 const CONGESTED_LOSS: f64 = 0.1;
 /// Share of lost packets at which an attempt fails on a link without loss of its own. A slight excess already keeps the link's queue full.
 const FAILED_ATTEMPT_LOSS: f64 = 0.04;
+/// Share of lost packets that means congestion while the link's queue is long.
+const FULL_QUEUE_LOSS: f64 = 0.02;
+/// Rise of the round-trip time that shows a long queue. Reports show a queue seconds before they show loss.
+const LONG_QUEUE: Duration = Duration::from_millis(80);
 /// Share of lost packets that means congestion on any link.
 const SEVERE_LOSS: f64 = 0.33;
 /// Factor by which two measurements of the same random loss may differ.
@@ -68,6 +73,11 @@ pub(crate) struct LossBasedRateController {
     /// Number of packets covered by receiver reports since the loss rate was last evaluated. `lost` counts the lost ones among them.
     expected: f64,
     lost: f64,
+    /// Shortest round-trip time so far, and the two latest ones, the newer first. A single long one may be jitter.
+    min_round_trip: Duration,
+    round_trips: [Duration; 2],
+    /// Round-trip time before the latest series of attempts, until a cut has drained their queue.
+    base_round_trip: Option<Duration>,
     /// Latest REMB in bits per second.
     remb: f64,
     /// Time until which an unchanged REMB is outdated.
@@ -108,6 +118,9 @@ impl LossBasedRateController {
             reported: HashMap::new(),
             expected: 0.0,
             lost: 0.0,
+            min_round_trip: Duration::MAX,
+            round_trips: [Duration::ZERO; 2],
+            base_round_trip: None,
             remb: f64::INFINITY,
             remb_outdated_until: None,
             lowered_at: None,
@@ -128,6 +141,9 @@ impl LossBasedRateController {
         if self.reported.get(&reception.ssrc).is_some_and(|&(highest, _)| highest == reception.highest) {
             return;
         }
+        if let Some(round_trip) = reception.round_trip(now) {
+            self.record_round_trip(round_trip, now);
+        }
         let previous = self.reported.insert(reception.ssrc, (reception.highest, Some(now)));
         let Some((before, Some(since))) = previous else { return };
         // A larger difference means that the stream has been restarted.
@@ -139,6 +155,26 @@ impl LossBasedRateController {
         }
     }
 
+    /// End an attempt that has lengthened the link's queue, which delays speech.
+    fn record_round_trip(&mut self, round_trip: Duration, now: Instant) {
+        self.min_round_trip = self.min_round_trip.min(round_trip);
+        self.round_trips = [round_trip, self.round_trips[0]];
+        if !self.base_round_trip.is_some_and(|base| self.has_queue_above(base)) {
+            return;
+        }
+        if let Some(attempt) = self.attempt_on_trial(now) {
+            self.lower(attempt.previous_needed, 1.0, now);
+        } else if self.lowered_at.is_none_or(|at| now >= at + ATTEMPT_INTERVAL) {
+            // One more cut drains a queue that the attempt has left. A queue that stays after that belongs to another flow.
+            self.base_round_trip = None;
+            self.lower(self.needed, DRAIN_FACTOR, now);
+        }
+    }
+
+    fn has_queue_above(&self, base: Duration) -> bool {
+        self.round_trips.iter().all(|round_trip| round_trip.saturating_sub(base) > LONG_QUEUE)
+    }
+
     /// React to the loss rate once the reports cover enough packets.
     fn evaluate_loss(&mut self, now: Instant) {
         let loss = self.lost / self.expected;
@@ -147,7 +183,11 @@ impl LossBasedRateController {
         }
         (self.expected, self.lost) = (0.0, 0.0);
         let attempt = self.attempt_on_trial(now);
-        let mut allowed = if attempt.is_some() { FAILED_ATTEMPT_LOSS } else { CONGESTED_LOSS };
+        let mut allowed = match attempt {
+            _ if self.has_queue_above(self.min_round_trip) => FULL_QUEUE_LOSS,
+            Some(_) => FAILED_ATTEMPT_LOSS,
+            None => CONGESTED_LOSS,
+        };
         if let Some(cut) = self.unchecked_cut.take().filter(|cut| loss > cut.loss / 2.0) {
             match cut.previous_rate {
                 Some(rate) if loss.max(cut.loss) < SEVERE_LOSS && loss < LOSS_TOLERANCE * cut.loss => {
@@ -168,7 +208,8 @@ impl LossBasedRateController {
         if loss < self.link_loss / 2.0 {
             self.link_loss = (self.link_loss + loss) / 2.0;
         }
-        if attempt.is_some_and(|attempt| now >= attempt.at + ATTEMPT_INTERVAL) {
+        let is_queue_short = self.base_round_trip.is_none_or(|base| self.round_trips[0] <= base + LONG_QUEUE / 2);
+        if is_queue_short && attempt.is_some_and(|attempt| now >= attempt.at + ATTEMPT_INTERVAL) {
             self.next_attempt = None;
         }
     }
@@ -239,7 +280,10 @@ impl LossBasedRateController {
         let growth = if self.attempt.is_none() {
             1.0
         } else if self.needed > WIDER_LINK * self.capacity {
-            self.backoff = INITIAL_BACKOFF;
+            // `capacity` may be too low, so only a successful doubling ends the backoff.
+            if self.needed > FAST_GROWTH * WIDER_LINK * self.capacity {
+                self.backoff = INITIAL_BACKOFF;
+            }
             FAST_GROWTH
         } else {
             SLOW_GROWTH
@@ -249,6 +293,9 @@ impl LossBasedRateController {
 
     fn start_attempt(&mut self, rate: f64, undoes_cut: bool, now: Instant) {
         self.rate = self.rate.max(rate).min(MAX_RATE);
+        if self.attempt_on_trial(now).is_none() {
+            self.base_round_trip = Some(self.round_trips[0].max(self.round_trips[1]));
+        }
         self.attempt = Some(Attempt { at: now, previous_needed: self.needed, undoes_cut });
         (self.next_attempt, self.remb_outdated_until) = (Some(now + TRIAL_PERIOD), Some(now + REMB_DELAY));
         (self.unchecked_cut, self.expected, self.lost) = (None, 0.0, 0.0);
@@ -270,7 +317,9 @@ mod tests {
         control.budget(1e6, now);
         control.record_remb(100e3, now);
         now += INITIAL_BACKOFF;
+        control.budget(80e3, now);
         control.probe_for(1e6, now);
+        control.budget(1e6, now);
         for &estimate in estimates {
             now += Duration::from_secs(1);
             control.record_remb(estimate, now);
