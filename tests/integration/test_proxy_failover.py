@@ -144,7 +144,7 @@ async def test_new_connections_reach_the_healthy_node_while_another_is_frozen(
             assert response.status == 201
 
     async def page(url: str, name: str) -> None:
-        async with await retry_if_refused(lambda: http.get(url), name) as response:
+        async with await retry_if_refused(lambda: http.get(url, headers={"Accept": "text/html"}), name) as response:
             assert "demo-bundle.js" in await response.text()
 
     async def open_idle_connection(url: str) -> None:
