@@ -76,6 +76,7 @@ def merge_rooms(
     room.role_revocations.merge(remote.room.role_revocations)
     room.standings.merge(remote.room.standings, room.departed.reasons, remote.departed)
     room.standings.trim({*room.peer_of, *(record.identity for record in remote.participants)}, manager.wall())
+    manager.index.note_standings(room)
     with room.muting(by=EXTERNAL_ACTOR):
         room.mutes.merge(remote.room.mutes)
     room.set_lock(merge_locks(room.lock, remote.room.lock), by=EXTERNAL_ACTOR)

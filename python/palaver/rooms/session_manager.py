@@ -170,6 +170,8 @@ class RoomIndex:
         """Rooms for which a recording was requested, by name. Includes rooms whose recording has ended."""
         self.staffed: dict[str, Room] = {}
         """Rooms that the agent dispatcher must check for jobs, by name. Includes rooms whose agents have finished."""
+        self.with_standings: dict[str, Room] = {}
+        """Rooms that may remember promotions or admissions of participants who have left, by name."""
         self._joined = IdentityIndex()
         self._unjoined = IdentityIndex()
         """Sessions that have authenticated and are in no room."""
@@ -181,6 +183,11 @@ class RoomIndex:
         self._by_age.add((room.log.epoch, room.id))
         self._sizes[room.id] = 0
         self._by_size.add((0, room.id))
+        self.note_standings(room)
+
+    def note_standings(self, room: Room) -> None:
+        if room.standings.by_identity:
+            self.with_standings[room.id] = room
 
     def close(self, room: Room) -> None:
         self._names.remove(room.id)
@@ -188,6 +195,7 @@ class RoomIndex:
         self._by_size.remove((-self._sizes.pop(room.id), room.id))
         self.recorded.pop(room.id, None)
         self.staffed.pop(room.id, None)
+        self.with_standings.pop(room.id, None)
 
     def record(self, room: Room, id: str, status: Mix | None = None, store: S3Store | None = None) -> None:
         """Request a recording of the room under this id, and index the room so that the node starts a recorder."""
@@ -406,7 +414,7 @@ class SessionManager:
 
     def _withdraw_standings(self, identity: str, scope: str) -> None:
         """End the standings of a banned or revoked identity in the rooms that it has left. An empty `scope` is all rooms."""
-        for room in filter(None, [self.rooms.get(scope)] if scope else self.rooms.values()):
+        for room in filter(None, [self.rooms.get(scope)] if scope else self.index.with_standings.values()):
             if identity in room.standings.by_identity and identity not in room.peer_of:
                 room.withdraw_standing(identity, self.wall())
 
@@ -681,6 +689,7 @@ class SessionManager:
         room.term_history = {str(epoch): 0}
         room.call = call
         self._apply_plan(room)
+        self.index.note_standings(room)
         if plan is not None and room.plan is None:
             room.start_with(plan)
         room.report_start()
@@ -739,6 +748,7 @@ class SessionManager:
         room, participant = session.room, session.participant
         if room is not None and participant is not None:
             room.remember_standing(participant, reason, self.wall())
+            self.index.note_standings(room)
             room.remove(participant, reason, by, cause)
             self.index.remove_session(session)
             for listener in self.leave_listeners:

@@ -131,13 +131,22 @@ class Standings(Struct):
                 self.by_identity[identity] = Standing(standing.peer, standing.until) if is_unconfirmed else standing
 
     def trim(self, present: Container[str], now: float) -> None:
-        """Drop expired standings and, beyond MAX_STANDINGS, the oldest. Promotions are dropped last."""
+        """Drop expired standings and, beyond MAX_STANDINGS, the oldest. Promotions are dropped last.
+
+        A ban can end thousands of sessions, so each call only visits the start of the table, which is in the order of age.
+        """
+        table = self.by_identity
         oldest = now - RETURN_SECONDS  # a withdrawal must outlast the standing that another side of a partition has
-        kept = {name: entry for name, entry in self.by_identity.items() if entry.until > oldest or name in present}
-        if (excess := len(kept) - MAX_STANDINGS) > 0:
-            for name in sorted(kept, key=lambda name: kept[name].promotion is not None)[:excess]:
-                del kept[name]
-        self.by_identity = kept
+        expired = []
+        for name, entry in table.items():
+            if entry.until > oldest:
+                break
+            if name not in present:
+                expired.append(name)
+        for name in expired:
+            del table[name]
+        while len(table) > MAX_STANDINGS:
+            del table[next((name for name, entry in table.items() if entry.promotion is None), next(iter(table)))]
 
     def _put(self, identity: str, standing: Standing) -> None:
         self.by_identity.pop(identity, None)
