@@ -15,7 +15,14 @@ import pytest
 from harness.program_import import ROOT, import_program
 
 release_check, dist = import_program("release_check"), import_program("dist")
-HELPER_PROGRAMS = {"broadcast_distance.py", "broadcast_members.py", "durations.py", "link_floor.py", "program.py"}
+HELPER_PROGRAMS = {
+    "broadcast_distance.py",
+    "broadcast_members.py",
+    "durations.py",
+    "impaired_viewer.py",
+    "link_floor.py",
+    "program.py",
+}
 """Programs in benches/ that only make or a benchmark starts."""
 
 
