@@ -109,8 +109,10 @@ class Transport:
             producer.source = None if producer.mid is None else sources[producer.mid]
 
     def _assign_consumers(self, downtracks: Mapping[str, OutgoingSection]) -> None:
+        former: dict[Consumer, str] = {}
         for consumer in self.consumers.values():
             if consumer.mid is not None and downtracks.get(consumer.mid) is not consumer.downtrack:
+                former[consumer] = consumer.mid
                 consumer.mid, consumer.downtrack = None, None
         in_use = self._sections_in_use = {
             consumer.mid: consumer.sync_group for consumer in self.consumers.values() if consumer.mid is not None
@@ -119,10 +121,12 @@ class Transport:
             return
         sections, streams = self.outgoing_sections(), self.connection.streams
         free = sections.keys() - in_use.keys()
-        for consumer in waiting:
+        # A browser keeps its receivers when a new BUNDLE tag replaces the connection, so consumers keep their mids.
+        kept = {consumer: mid for consumer, mid in former.items() if mid in free and sections[mid] == consumer.kind}
+        for consumer in (*kept, *(consumer for consumer in waiting if consumer not in kept)):
             if not free:
                 break
-            mid = find_section(consumer.kind, consumer.sync_group, sections, streams, in_use)
+            mid = kept.get(consumer) or find_section(consumer.kind, consumer.sync_group, sections, streams, in_use)
             if mid is not None:
                 free.remove(mid)
                 join_stream(mid, consumer.sync_group, streams, in_use)
