@@ -1752,7 +1752,7 @@ class TurnStats(TypedDict):
     packets: dict[str, int]
     """Relayed packets by direction: "from_client", "to_client"."""
     bytes: dict[str, int]
-    """Their payload, by direction."""
+    """Payload of the relayed packets in bytes, by direction."""
     drops: dict[str, int]
     """Dropped packets by reason: "malformed", "no_allocation", "no_permission", "unreachable" (not an engine or an allocation of
     the room; normal during ICE), "bandwidth", "slow_reader", "socket", "reply_limit", "bad_signature" (from another server)."""

@@ -41,7 +41,7 @@ class Promotion(Struct, frozen=True, array_like=True):
 
 
 class Standing(Struct, frozen=True, array_like=True):
-    """What a room remembers of one identity."""
+    """Promotion and admission that a room remembers for one identity."""
 
     peer: str
     """Peer id of the identity's latest session."""

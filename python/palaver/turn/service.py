@@ -74,7 +74,7 @@ class ClusterNode(NamedTuple):
 
 
 class _SavedState(Struct):
-    """What keeps credentials valid, and revoked ones invalid, across a restart."""
+    """Key and revocations, which keep credentials valid and revoked ones invalid across a restart."""
 
     key: TurnKey
     revocations: list[TurnRevocation]
