@@ -144,11 +144,20 @@ export class Transport {
   /** Rejects when the connection is closed. */
   readonly #closed = new Promise<never>((_, reject) => (this.#rejectClosed = reject));
 
-  /** `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. */
-  constructor(readonly client: Palaver, readonly name: string, to?: string, readonly isStereo = (_section: number) => false) {
+  /**
+   * `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. `iceServers`
+   * apply until the first ICE restart.
+   */
+  constructor(
+    readonly client: Palaver,
+    readonly name: string,
+    to?: string,
+    readonly isStereo = (_section: number) => false,
+    iceServers = client.iceServers,
+  ) {
     this.#closed.catch(() => {}); // avoids an unhandled rejection when no operation is pending
     this.address = to ? { transport: name, to } : { transport: name };
-    this.pc = new RTCPeerConnection({ iceServers: client.iceServers, bundlePolicy: "max-bundle" });
+    this.pc = new RTCPeerConnection({ iceServers, bundlePolicy: "max-bundle" });
     this.pc.onicecandidate = ({ candidate }) => {
       if (candidate?.candidate) this.#localCandidates.push(candidate.toJSON());
       else if (!candidate) this.#isGathered = true;

@@ -107,8 +107,11 @@ export declare class Transport {
     generation: number;
     /** Whether the next offer must restart ICE, because the connection has lost its path. */
     needsRestart: boolean;
-    /** `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. */
-    constructor(client: Palaver, name: string, to?: string, isStereo?: (_section: number) => boolean);
+    /**
+     * `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. `iceServers`
+     * apply until the first ICE restart.
+     */
+    constructor(client: Palaver, name: string, to?: string, isStereo?: (_section: number) => boolean, iceServers?: RTCIceServer[]);
     /** Apply the client's current STUN and TURN servers to the connection, for the next ICE gathering. */
     updateIceServers(): void;
     /** Create and send an offer, and return the node's reply. Roll the offer back if the node refuses. Reject if the connection closes. */

@@ -58,13 +58,13 @@ class Transport {
     #remoteCandidates = [];
     #rejectClosed = () => { };
     #closed = new Promise((_, reject) => (this.#rejectClosed = reject));
-    constructor(client, name, to, isStereo = (_section) => false) {
+    constructor(client, name, to, isStereo = (_section) => false, iceServers = client.iceServers) {
         this.client = client;
         this.name = name;
         this.isStereo = isStereo;
         this.#closed.catch(() => { });
         this.address = to ? { transport: name, to } : { transport: name };
-        this.pc = new RTCPeerConnection({ iceServers: client.iceServers, bundlePolicy: "max-bundle" });
+        this.pc = new RTCPeerConnection({ iceServers, bundlePolicy: "max-bundle" });
         this.pc.onicecandidate = ({ candidate }) => {
             if (candidate?.candidate)
                 this.#localCandidates.push(candidate.toJSON());

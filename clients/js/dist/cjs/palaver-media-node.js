@@ -8,6 +8,8 @@ const palaver_simulcast_js_1 = require("./palaver-simulcast.js");
 const palaver_subscriptions_js_1 = require("./palaver-subscriptions.js");
 const palaver_viewer_js_1 = require("./palaver-viewer.js");
 const callCounts = new WeakMap();
+const DIRECT_MS = 1500;
+const BUILT_IN_TURN_USER = /^\d+:[0-9a-f]{8}:[0-9a-f]{24}:[0-9a-f]{24}$/;
 const GATHER_MS = 50;
 const LIMITS_BY_UNIT = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
 const SHARPNESS = { screen: 1.5 };
@@ -54,6 +56,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     #failures = 0;
     #lossyCarrier = null;
     #wasConnected = false;
+    #needsTurn = false;
     #send = null;
     #recv = [];
     #refusedAt = {};
@@ -238,7 +241,10 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             this.#closeReceiver(index);
     }
     #createTransport(name) {
-        const transport = new palaver_call_js_1.Transport(this.client, name, undefined, () => name.startsWith("recv"));
+        const servers = this.client.iceServers.filter(({ username = "" }) => this.#needsTurn || !BUILT_IN_TURN_USER.test(username));
+        const transport = new palaver_call_js_1.Transport(this.client, name, undefined, () => name.startsWith("recv"), servers);
+        if (servers.length < this.client.iceServers.length)
+            this.#fallBackToTurn(transport);
         this.#carryLossy(transport);
         transport.pc.onconnectionstatechange = () => {
             const states = this.#transports
@@ -255,6 +261,21 @@ class MediaNodeCall extends palaver_call_js_1.Call {
                 this.#restartIce(transport);
         };
         return transport;
+    }
+    #fallBackToTurn(transport) {
+        const { pc } = transport;
+        const onAnswer = () => {
+            if (!transport.isAnswered)
+                return;
+            pc.removeEventListener("signalingstatechange", onAnswer);
+            setTimeout(() => {
+                if (!this.#transports.includes(transport) || ["connected", "completed", "closed"].includes(pc.iceConnectionState))
+                    return;
+                this.#needsTurn = true;
+                this.#restartIce(transport);
+            }, DIRECT_MS);
+        };
+        pc.addEventListener("signalingstatechange", onAnswer);
     }
     #carryLossy(transport) {
         if (!this.#lossyCarrier)

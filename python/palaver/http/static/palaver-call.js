@@ -79,14 +79,17 @@ export class Transport {
     #rejectClosed = () => { };
     /** Rejects when the connection is closed. */
     #closed = new Promise((_, reject) => (this.#rejectClosed = reject));
-    /** `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. */
-    constructor(client, name, to, isStereo = (_section) => false) {
+    /**
+     * `to` is the remote peer in a peer-to-peer call. `isStereo` selects, by index, the audio sections that may receive stereo. `iceServers`
+     * apply until the first ICE restart.
+     */
+    constructor(client, name, to, isStereo = (_section) => false, iceServers = client.iceServers) {
         this.client = client;
         this.name = name;
         this.isStereo = isStereo;
         this.#closed.catch(() => { }); // avoids an unhandled rejection when no operation is pending
         this.address = to ? { transport: name, to } : { transport: name };
-        this.pc = new RTCPeerConnection({ iceServers: client.iceServers, bundlePolicy: "max-bundle" });
+        this.pc = new RTCPeerConnection({ iceServers, bundlePolicy: "max-bundle" });
         this.pc.onicecandidate = ({ candidate }) => {
             if (candidate?.candidate)
                 this.#localCandidates.push(candidate.toJSON());

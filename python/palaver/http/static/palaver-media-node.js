@@ -7,6 +7,10 @@ import { DEFAULT_LIMITS, fitsInOffer, MAX_PER_KIND, nextStep, spareSections, Sub
 import { unwatchSize, watchSize } from "./palaver-viewer.js";
 /** Number of calls that each client has created. The count makes transport names unique, since the node identifies transports by name. */
 const callCounts = new WeakMap();
+/** Time that ICE has to reach the SFU directly before the node's TURN server is used, in milliseconds. */
+const DIRECT_MS = 1500;
+/** Pattern of a user name for a node's built-in TURN server. */
+const BUILT_IN_TURN_USER = /^\d+:[0-9a-f]{8}:[0-9a-f]{24}:[0-9a-f]{24}$/;
 /** Time for which new producers are gathered, so that they share one offer, in ms. */
 const GATHER_MS = 50;
 /** Name of each limit by the word with which a refusal of the node counts. */
@@ -68,6 +72,8 @@ export class MediaNodeCall extends Call {
     #lossyCarrier = null;
     /** Whether any connection of this call has ever succeeded. */
     #wasConnected = false;
+    /** Whether a connection has failed to reach the SFU directly, so that new ones use the node's TURN server from their start. */
+    #needsTurn = false;
     #send = null;
     /** Receiving connections. A closed one leaves a gap, because the index determines the name. */
     #recv = [];
@@ -271,8 +277,12 @@ export class MediaNodeCall extends Call {
             this.#closeReceiver(index);
     }
     #createTransport(name) {
+        // Each allocation costs the node a TLS handshake, and most clients need none.
+        const servers = this.client.iceServers.filter(({ username = "" }) => this.#needsTurn || !BUILT_IN_TURN_USER.test(username));
         // A receiving section may carry speech first and the audio of a screen later. Mono packets stay mono.
-        const transport = new Transport(this.client, name, undefined, () => name.startsWith("recv"));
+        const transport = new Transport(this.client, name, undefined, () => name.startsWith("recv"), servers);
+        if (servers.length < this.client.iceServers.length)
+            this.#fallBackToTurn(transport);
         this.#carryLossy(transport);
         transport.pc.onconnectionstatechange = () => {
             // Scrolling opens further receiving connections, which must not make the whole call look as if it were connecting.
@@ -290,6 +300,22 @@ export class MediaNodeCall extends Call {
                 this.#restartIce(transport);
         };
         return transport;
+    }
+    /** Restart ICE with the node's TURN server if a connection has found no direct path within DIRECT_MS of its first answer. */
+    #fallBackToTurn(transport) {
+        const { pc } = transport;
+        const onAnswer = () => {
+            if (!transport.isAnswered)
+                return;
+            pc.removeEventListener("signalingstatechange", onAnswer);
+            setTimeout(() => {
+                if (!this.#transports.includes(transport) || ["connected", "completed", "closed"].includes(pc.iceConnectionState))
+                    return;
+                this.#needsTurn = true;
+                this.#restartIce(transport);
+            }, DIRECT_MS);
+        };
+        pc.addEventListener("signalingstatechange", onAnswer);
     }
     /** Add the data channel for lossy messages to a connection, unless another connection of the call has the channel. */
     #carryLossy(transport) {
