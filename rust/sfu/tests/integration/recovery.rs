@@ -8,6 +8,7 @@ use crate::studio::{Picture, Studio, layers};
 fn watch_eight_cameras() -> Studio {
     let mut studio = Studio::with_plain_viewer([600, 0, 0]);
     studio.line.delay = Duration::from_millis(20);
+    studio.line.spares_stun = true;
     studio.watch_twice();
     for _ in 2..8 {
         studio.watch_in_new_section(studio.source());

@@ -47,6 +47,8 @@ pub(crate) struct Line {
     pub(crate) under_way: BTreeMap<(Instant, u32), Vec<u8>>,
     pub(crate) on_the_way_back: BTreeMap<(Instant, u32), Vec<u8>>,
     sent_back: u32,
+    /// Whether STUN messages bypass the bottleneck. The simulated viewer ends its ICE session if it loses some responses.
+    pub(crate) spares_stun: bool,
     /// Maximum queueing delay so far.
     pub(crate) waited: Duration,
 }
@@ -70,6 +72,7 @@ impl Line {
             refilled: now,
             download: None,
             sent: 0,
+            spares_stun: false,
             departures: Vec::new(),
             under_way: BTreeMap::new(),
             on_the_way_back: BTreeMap::new(),
@@ -108,7 +111,8 @@ impl Line {
         if self.loses > 0 && self.sent.is_multiple_of(self.loses) {
             return;
         }
-        if let Some(departure) = self.enqueue(bytes.len(), now) {
+        let departure = if self.spares_stun && bytes[0] < 4 { Some(now) } else { self.enqueue(bytes.len(), now) };
+        if let Some(departure) = departure {
             let due = departure + self.delay + self.next_jitter();
             self.under_way.insert((due, self.sent), bytes.to_vec());
         }
