@@ -161,64 +161,64 @@ bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minute
 
 PAGE_BENCHES := servers gateway people rooms overload claims media small-calls turn networks regions calls livekit agents broadcasts cluster core start
 
-bench-page: $(VENV)/.release ## measure all of docs/internals/benchmarks.md and rewrite it, in about 110 minutes (needs root, ip, nft, go, node, chromium)
+bench-page: $(VENV)/.release ## measure all benchmarks of the manual and rewrite their tables, in about 110 minutes (needs root, ip, nft, go, node, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
 	$(MEASURE) $(BIN)/pytest $(SIGNALING_BENCHES) --benchmark-columns=min,median,mean,ops --benchmark-disable-gc $(ARGS)
 
-bench-gateway: $(VENV)/.release ## compare the gateway with relays in C and Go, and with PeerJS; writes docs/internals/benchmarks.md
+bench-gateway: $(VENV)/.release ## compare the gateway with relays in C and Go, and with PeerJS; writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/compare_gateway.py $(ARGS)
 
-bench-servers: $(VENV)/.release ## compare a node with Centrifugo and LiveKit's server (needs root, ip, nft, go; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/internals/benchmarks.md
+bench-servers: $(VENV)/.release ## compare a node with Centrifugo and LiveKit's server (needs root, ip, nft, go; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/compare_servers.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
-bench-media: $(VENV)/.release ## compare the native media engine with pion and Janus; ARGS=--write writes docs/internals/benchmarks.md
+bench-media: $(VENV)/.release ## compare the native media engine with pion and Janus; ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/compare_media.py $(ARGS)
 
-bench-small-calls: $(VENV)/.release ## measure many audio calls of two on several threads, and video calls of four; ARGS=--write writes docs/internals/benchmarks.md
+bench-small-calls: $(VENV)/.release ## measure many audio calls of two on several threads, and video calls of four; ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/small_calls.py $(ARGS)
 
-bench-turn: $(VENV)/.release ## compare the cost of a packet at the TURN server with coturn, and measure what the server adds to a direct call (needs turnserver, root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
+bench-turn: $(VENV)/.release ## compare the cost of a packet at the TURN server with coturn, and measure what the server adds to a direct call (needs turnserver, root, ip, nft, chromium); ARGS=--write writes docs/benchmarks/
 	$(MEASURE) sh -ec '$(BIN)/python benches/turn_relay.py "$$@"; $(BIN)/python benches/turn_setup.py "$$@"' - $(ARGS)
 
-bench-networks: $(VENV)/.release ## measure calls in Chromium with delay, loss, congestion and changing addresses (needs root, ip, nft, chromium, go, npm); ARGS=--write writes docs/internals/benchmarks.md
+bench-networks: $(VENV)/.release ## measure calls in Chromium with delay, loss, congestion and changing addresses (needs root, ip, nft, chromium, go, npm); ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/real_networks.py $(ARGS)
 
-bench-regions: $(VENV)/.release ## measure traffic, failures and delay of a room with media in several regions (needs root, ip, nft, chromium); ARGS=--write writes docs/internals/benchmarks.md
+bench-regions: $(VENV)/.release ## measure traffic, failures and delay of a room with media in several regions (needs root, ip, nft, chromium); ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/regions.py $(ARGS)
 
-bench-broadcasts: $(VENV)/.release ## compare broadcasts with Zenoh and ZeroMQ, and measure their latency, memory and rate over a distance (which needs root, ip, nft); ARGS=--write writes docs/internals/benchmarks.md
+bench-broadcasts: $(VENV)/.release ## compare broadcasts with Zenoh and ZeroMQ, and measure their latency, memory and rate over a distance (which needs root, ip, nft); ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/broadcasts.py $(ARGS)
 
-bench-cluster: $(VENV)/.release ## compare delivery of broadcasts and detection of crashes with Serf (crashes need root, ip, nft); ARGS=--write writes docs/internals/benchmarks.md and gossip.md
+bench-cluster: $(VENV)/.release ## compare delivery of broadcasts and detection of crashes with Serf (crashes need root, ip, nft); ARGS=--write writes docs/benchmarks/ and docs/internals/gossip.md
 	$(MEASURE) $(BIN)/python benches/compare_cluster.py $(ARGS)
 
-bench-rooms: $(VENV)/.release ## measure the pause after a killed node, and the cost of rooms that span nodes; ARGS=--write writes docs/internals/benchmarks.md
+bench-rooms: $(VENV)/.release ## measure the pause after a killed node, and the cost of rooms that span nodes; ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/compare_rooms.py $(ARGS)
 
-bench-claims: $(VENV)/.release ## measure how many new rooms wait for a paused node, and their messages at 4 and 32 nodes; ARGS=--write writes docs/internals/benchmarks.md
+bench-claims: $(VENV)/.release ## measure how many new rooms wait for a paused node, and their messages at 4 and 32 nodes; ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/new_rooms.py $(ARGS)
 
-bench-people: $(VENV)/.release ## measure the cost of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/internals/benchmarks.md
+bench-people: $(VENV)/.release ## measure the cost of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/people.py $(ARGS)
 
-bench-overload: $(VENV)/.release ## measure the loss of a busy node, a rush of calls, a full media thread and a stalled node (needs root, node, npm, nats-server); ARGS=--write writes docs/internals/benchmarks.md
+bench-overload: $(VENV)/.release ## measure the loss of a busy node, a rush of calls, a full media thread and a stalled node (needs root, node, npm, nats-server); ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/overload.py $(ARGS)
 
-bench-agents: $(VENV)/.release ## measure a caller's silence after the worker of a voice agent is killed or frozen; ARGS=--write writes docs/internals/benchmarks.md
+bench-agents: $(VENV)/.release ## measure a caller's silence after the worker of a voice agent is killed or frozen; ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/voice_takeover.py $(ARGS)
 
-bench-calls: $(VENV)/.release ## measure the cost of filling calls of 2, 4 and 25 people; ARGS=--write writes docs/internals/benchmarks.md
+bench-calls: $(VENV)/.release ## measure the cost of filling calls of 2, 4 and 25 people; ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/call_setup.py $(ARGS)
 
-bench-livekit: $(VENV)/.release ## compare the cost of a join by LiveKit's protocol and by Palaver's; ARGS=--write writes docs/internals/benchmarks.md
+bench-livekit: $(VENV)/.release ## compare the cost of a join by LiveKit's protocol and by Palaver's; ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/livekit_joins.py $(ARGS)
 
-bench-start: $(VENV)/.release ## measure the duration of the first `make run`, and the speed of its node; ARGS=--write writes docs/internals/benchmarks.md
+bench-start: $(VENV)/.release ## measure the duration of the first `make run`, and the speed of its node; ARGS=--write writes docs/benchmarks.md
 	$(MEASURE) $(BIN)/python benches/first_start.py $(ARGS)
 
-bench-core: $(VENV)/.release ## compare the native core with foca, chitchat, memberlist and plain Python; writes docs/internals/benchmarks.md
+bench-core: $(VENV)/.release ## compare the native core with foca, chitchat, memberlist and plain Python; writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/compare_core.py --write $(ARGS)
 
 sim: $(VENV)/.release ## simulate clusters with many seeds and check their figures; ARGS=--write writes docs/internals/gossip.md

@@ -1,7 +1,7 @@
 """Cost, rate, latency and memory of broadcasts among real processes on loopback, beside Zenoh, ZeroMQ and plain TLS.
 
     make bench-broadcasts                    # some minutes; prints the table
-    make bench-broadcasts ARGS=--write       # and writes it to docs/internals/benchmarks.md
+    make bench-broadcasts ARGS=--write       # and writes it to docs/benchmarks/
     make bench-broadcasts ARGS="--only cost" # measures one part
 
 A run fails if a member that keeps reading misses a message, or gets one twice or out of order.

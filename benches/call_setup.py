@@ -1,7 +1,7 @@
 """Benchmark of a node's processor time for filling a call, and of the wait that this causes in another room.
 
 make bench-calls                                            # prints the table
-make bench-calls ARGS="--write"                             # and puts it into docs/internals/benchmarks.md
+make bench-calls ARGS="--write"                             # and puts it into docs/benchmarks/
 make bench-calls ARGS="--earlier ../old/.venv/bin/python"   # compares with the node of another checkout
 make bench-calls ARGS="--sizes 50 100 --protocols palaver --wait-size 0"
 """

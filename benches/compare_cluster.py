@@ -1,7 +1,7 @@
 """Comparison of a palaver cluster with one of Serf: delivery of broadcasts, time to detect a crash, and cost of a node.
 
     make bench-cluster                       # some minutes; prints the tables
-    make bench-cluster ARGS="--write"        # and writes them to docs/internals/benchmarks.md and gossip.md, with a plot
+    make bench-cluster ARGS="--write"        # and writes them to docs/benchmarks/ and docs/internals/gossip.md, with a plot
     make bench-cluster ARGS="--only delivery"
 
 Delivery: one of five members on loopback sends 300 messages a second, as broadcasts or as user events of Serf.

@@ -1,7 +1,7 @@
 """Comparison of the native core with other libraries, and its growth with the size of a cluster.
 
 All programs take turns on one machine for several rounds, and the table has the medians. `--write` puts the table into
-docs/internals/benchmarks.md.
+docs/benchmarks/.
 """
 
 import json

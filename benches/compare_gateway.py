@@ -1,6 +1,6 @@
 """Comparison of the gateway with other servers: CPU time of the server per message, with all features of Palaver enabled.
 
-    make bench-gateway                                   # some minutes; writes docs/internals/benchmarks.md
+    make bench-gateway                                   # some minutes; writes docs/benchmarks/
     make bench-gateway ARGS="--dry"                      # only prints it
     make bench-gateway ARGS="--only relay --rivals Go"   # one workload, and servers with this text in their names
     make bench-gateway ARGS="--only tls"                 # the cost of TLS, in about three minutes

@@ -1,7 +1,7 @@
 """Comparison of the native media engine with pion, Janus and the kernel's floor: cost of packets, receivers and meetings.
 
     make bench-media                        # some minutes; prints the table
-    make bench-media ARGS="--write"         # and puts it into docs/internals/benchmarks.md
+    make bench-media ARGS="--write"         # and puts it into docs/benchmarks/
     make bench-media ARGS="--only meeting"  # a part of it
     make bench-media ARGS=--quick           # checks that all parts run, on a busy machine too
 

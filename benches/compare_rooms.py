@@ -1,7 +1,7 @@
 """Benchmarks of rooms that span nodes: the effect of a failed node on clients, and the cost of a second node.
 
     make bench-rooms                     # some minutes; prints the table
-    make bench-rooms ARGS="--write"      # and puts it into docs/internals/benchmarks.md
+    make bench-rooms ARGS="--write"      # and puts it into docs/benchmarks/
     make bench-rooms ARGS="--only relay" # one row
     make bench-rooms ARGS="--only workers --write"   # the table of workers, in four minutes
 

@@ -1,7 +1,7 @@
 """Comparison of a node with Centrifugo and with LiveKit's server, with the same clients and in alternating rounds.
 
     make bench-servers                                      # prints the table
-    make bench-servers ARGS=--write                         # and puts it into docs/internals/benchmarks.md
+    make bench-servers ARGS=--write                         # and puts it into docs/benchmarks/
     make bench-servers ARGS="--only rooms-of-4 --short"     # one part, with fewer rounds
     make bench-servers EARLIER=../old/.venv/bin/python      # adds an earlier release, and the parts `loop` and `floor`
 

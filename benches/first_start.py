@@ -1,7 +1,7 @@
 """Benchmark of the first `make run` in a fresh clone: its duration, and the message rate of the node that it starts.
 
     make bench-start                                  # some minutes; prints the table
-    make bench-start ARGS="--write"                   # and puts it into docs/internals/benchmarks.md
+    make bench-start ARGS="--write"                   # and puts it into docs/benchmarks.md
     make bench-start ARGS="HEAD 596ca38 --starts 3"   # commits by turns
 
 The clone has no compiled files. Packages and crates come from the caches of pip and cargo, or from their registries.

@@ -1,7 +1,7 @@
 """Benchmark of a node's processor time for a join by LiveKit's protocol, compared with a join by Palaver's protocol.
 
 make bench-livekit                  # a minute; prints the table
-make bench-livekit ARGS="--write"   # and puts it into docs/internals/benchmarks.md
+make bench-livekit ARGS="--write"   # and puts it into docs/benchmarks/
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Benchmark of how a new room depends on the other nodes: joins while one node is paused, and messages as the cluster grows.
 
 make bench-claims                  # prints the table
-make bench-claims ARGS="--write"   # and puts it into docs/internals/benchmarks.md
+make bench-claims ARGS="--write"   # and puts it into docs/benchmarks/
 """
 
 from __future__ import annotations

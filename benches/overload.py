@@ -2,7 +2,7 @@
 
     make bench-overload                                           # all runs; prints the tables
     make bench-overload ARGS="loss:freeze,sfu rush:2"             # two runs
-    make bench-overload ARGS="--write"                            # and puts the rows into docs/internals/benchmarks.md
+    make bench-overload ARGS="--write"                            # and puts the rows into docs/benchmarks/
     make bench-overload ARGS="--earlier ../old/.venv/bin/python"  # measures the nodes and clients of another release
 
 A run is a case, optionally with a colon and variants that are separated by commas.
@@ -38,7 +38,7 @@ import overload_rush
 from cpu_quota import MIN_CORES
 from loaded_node import print_progress
 from overload_lab import CLIENTS, Installation, Result, Setup
-from page import BAR_MISSED, BENCHMARKS, ROOT, Check, Section, describe_origin, has_missed_bar, options, terminal_table
+from page import BAR_MISSED, ROOT, Check, Section, describe_origin, find_page, has_missed_bar, options, terminal_table
 from program import Skipped
 
 from palaver.bench.load_test import raise_file_limit
@@ -122,11 +122,12 @@ def rush_chart(rows: Sequence[Result]) -> str:
     return line_plot("Calls that a node sets up in a rush", x, y, series)
 
 
-def write(case: str, row: Result, page: Path = BENCHMARKS) -> None:
+def write(case: str, row: Result, page: Path | None = None) -> None:
     """Put a row into the section of its case, unless the row is in doubt."""
     if not row.is_published:
         return
     name, head = f"overload-{case}", CASES[case].head
+    page = page or find_page(name)
     rows = merged_rows(page.read_text(), name, head, row)
     notes = f"![calls that are set up against offered calls]({CHART})" if case == "rush" else ""
     Section(name, describe_origin("bench-overload"), rows, notes, head, page).write()

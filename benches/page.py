@@ -20,7 +20,7 @@ from typing import Final, NamedTuple, Protocol
 from palaver.version import VERSION
 
 ROOT = Path(__file__).parent.parent
-BENCHMARKS = ROOT / "docs" / "internals" / "benchmarks.md"
+BENCHMARK_PAGES: Final = (ROOT / "docs" / "benchmarks.md", *sorted((ROOT / "docs" / "benchmarks").glob("*.md")))
 HEAD: Final = ("", "Palaver", "baseline", "ratio")
 BAR_MISSED: Final = 3
 """Exit status of a benchmark that ran to its end with `--check-bars` and missed a bar."""
@@ -156,6 +156,14 @@ def has_missed_bar(rows: Sequence[TableRow]) -> bool:
     return any(row.check.verdict == MISSED for row in rows)
 
 
+def find_page(section: str) -> Path:
+    """Return the page of benchmarks that has the marks of a section. Raise ValueError if no page has them."""
+    for page in BENCHMARK_PAGES:
+        if f"<!-- {section} -->\n" in page.read_text():
+            return page
+    raise ValueError(f"no page of benchmarks has the mark <!-- {section} -->")
+
+
 class Section(NamedTuple):
     """Results of a benchmark, which a page of the manual has between the marks `<!-- name -->` and `<!-- /name -->`."""
 
@@ -166,15 +174,17 @@ class Section(NamedTuple):
     notes: str = ""
     """Markdown that follows the table."""
     head: Sequence[str] = HEAD
-    page: Path = BENCHMARKS
+    page: Path | None = None
+    """Page with the marks, unless it is one of `BENCHMARK_PAGES`."""
 
     def write(self) -> None:
         """Replace the text between the marks. Raise ValueError if the page lacks them."""
         begin, end = f"<!-- {self.name} -->\n", f"\n<!-- /{self.name} -->"
-        before, rest = self.page.read_text().split(begin)
+        page = self.page or find_page(self.name)
+        before, rest = page.read_text().split(begin)
         _, after = f"\n{rest}".split(end)
         text = f"{self.origin}\n\n{published_table(self.rows, self.head)}\n\n{self.notes}".strip()
-        self.page.write_text(f"{before}{begin}{text}{end}{after}")
+        page.write_text(f"{before}{begin}{text}{end}{after}")
 
 
 def options(about: str) -> argparse.ArgumentParser:

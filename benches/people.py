@@ -1,7 +1,7 @@
 """Benchmark of participants who are mostly silent: the cost of a thousand for one node, and for a cluster whose rooms span nodes.
 
     make bench-people                    # some minutes; prints the table
-    make bench-people ARGS="--write"     # and writes docs/internals/benchmarks.md and docs/load-testing.md
+    make bench-people ARGS="--write"     # and writes docs/benchmarks/ and docs/load-testing.md
 
 The workloads are presets of `palaver bench`, with TLS. Real processes communicate over loopback: nodes share core 0,
 clients are on core 1.

@@ -1,7 +1,7 @@
 """Benchmark of video and audio over networks with a long delay, packet loss or low bandwidth, and over changing networks.
 
     make bench-networks                                    # prints both tables
-    make bench-networks ARGS="--write"                     # and puts them into docs/internals/benchmarks.md
+    make bench-networks ARGS="--write"                     # and puts them into docs/benchmarks/
     make bench-networks ARGS="--only poor --write"         # one table
     make bench-networks ARGS="--only drop,palaver --runs 1"  # one call of one row and column
 

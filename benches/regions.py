@@ -1,7 +1,7 @@
 """Benchmark of rooms whose media use nodes in several regions: traffic between nodes, a killed node, and delay.
 
     make bench-regions                       # some minutes; prints the table
-    make bench-regions ARGS="--write"        # and puts it into docs/internals/benchmarks.md
+    make bench-regions ARGS="--write"        # and puts it into docs/benchmarks/
     make bench-regions ARGS="--only delay"   # one part
     make bench-regions ARGS="--earlier"      # with a node of the last release in each cluster
 

@@ -1,7 +1,7 @@
 """Cost of many small calls at one node: audio calls of two on one to four media threads, and video calls of four with TLS.
 
     make bench-small-calls                      # prints the table
-    make bench-small-calls ARGS=--write         # and puts it into docs/internals/benchmarks.md
+    make bench-small-calls ARGS=--write         # and puts it into docs/benchmarks/
     make bench-small-calls ARGS="--only audio"  # a part of it
 
 Real peer connections communicate over loopback: all threads of the nodes on one core, and the callers on the other.

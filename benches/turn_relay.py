@@ -1,7 +1,7 @@
 """Benchmark of the processor time for a packet that a node's TURN server relays, compared with coturn.
 
 make bench-turn                  # a minute and a half; prints the table
-make bench-turn ARGS="--write"   # and puts it into docs/internals/benchmarks.md
+make bench-turn ARGS="--write"   # and puts it into docs/benchmarks/
 
 A UDP socket that returns every packet takes the place of the media engine, which would cost more than either server.
 """

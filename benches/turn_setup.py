@@ -1,7 +1,7 @@
 """Benchmark of a node's processor time for the set-up and the end of a direct call, with and without its TURN server on offer.
 
 make bench-turn                  # prints the table
-make bench-turn ARGS="--write"   # and puts it into docs/internals/benchmarks.md
+make bench-turn ARGS="--write"   # and puts it into docs/benchmarks/
 
 Browsers allocate at a TURN server before they know whether they need it, so the callers are real ones: Chromium with its
 default settings, behind a home router, 40 ms from the nodes.

@@ -1,7 +1,7 @@
 """Benchmark of the silence that a caller hears when the worker of her voice agent is killed or frozen in mid-sentence.
 
 make bench-agents                  # some minutes; prints the table
-make bench-agents ARGS="--write"   # and puts it into docs/internals/benchmarks.md
+make bench-agents ARGS="--write"   # and puts it into docs/benchmarks/
 make bench-agents ARGS="--quick"   # one takeover of each kind, to check that the benchmark works
 """
 

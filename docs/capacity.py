@@ -27,12 +27,12 @@ def row(people: int) -> tuple[float, ...]:
     """Return the number of processes, joins per second, maximum joins per second, cores, and memory in GiB."""
     processes = ceil(people / AT_ONE_PROCESS)
     measured, share = ("1,000 people at one node", people / 1000)
-    join = figure("internals/benchmarks.md", "CPU per join, with TLS", 1) / 1e6
+    join = figure("benchmarks/signaling.md", "CPU per join, with TLS", 1) / 1e6
     if processes > 1:
         measured, share = ("15,000 people at a cluster", people / AT_ONE_PROCESS)
-        join *= figure("internals/benchmarks.md", "replicated join", 3)
-    cores = share * figure("internals/benchmarks.md", measured, 1)
-    memory = people * figure("internals/benchmarks.md", measured, 1, index=1) / 1024**2
+        join *= figure("benchmarks/failures.md", "replicated join", 3)
+    cores = share * figure("benchmarks/signaling.md", measured, 1)
+    memory = people * figure("benchmarks/signaling.md", measured, 1, index=1) / 1024**2
     memory += processes * figure("internals/gossip.md", "memory per node, whole process", 1) / 1024
     return processes, people / STAY_SECONDS, processes / join, cores, memory
 
@@ -55,12 +55,10 @@ def table() -> str:
 
 def video_table() -> str:
     lines, people = [VIDEO_HEAD, ["---"] * len(VIDEO_HEAD)], PEOPLE[0]
-    empty = figure("internals/benchmarks.md", "memory of a node without calls", 1)
+    empty = figure("benchmarks/media.md", "memory of a node without calls", 1)
     for layer in ("360p", "720p"):
         measured = f"person in a video call of four, {layer}"
-        percent, memory, *megabits = (
-            people * figure("internals/benchmarks.md", measured, 1, index) for index in range(4)
-        )
+        percent, memory, *megabits = (people * figure("benchmarks/media.md", measured, 1, index) for index in range(4))
         cores = [rounded(percent / 100), str(ceil(percent / 100 / PLANNED_LOAD))]
         rates = [f"{rounded(rate / 1000)} Gbit/s" for rate in megabits]
         lines.append([f"three tiles of {layer}", *cores, f"{rounded((empty + memory) / 1024)} GiB", *rates])

@@ -122,7 +122,7 @@ GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("protocol.md", "tables"): tables,
     ("load-testing.md", "table"): capacity.table,
     ("load-testing.md", "video"): capacity.video_table,
-    ("internals/benchmarks.md", "headlines"): headlines.table,
+    ("benchmarks.md", "headlines"): headlines.table,
     ("../README.md", "figures"): headlines.readme_table,
     ("settings.md", "live"): live_settings,
     ("settings.md", "settings"): all_settings,

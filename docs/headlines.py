@@ -1,4 +1,4 @@
-"""Headline figures of the README and of docs/internals/benchmarks.md, copied from the tables that the benchmarks write."""
+"""Headline figures of the README and of docs/benchmarks.md, copied from the tables that the benchmarks write."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from math import ceil, floor, log2
 from pathlib import Path
 from typing import Final, NamedTuple
 
-PAGE: Final = Path(__file__).parent / "internals" / "benchmarks.md"
-CHART: Final = PAGE.with_suffix(".svg")
+DOCS: Final = Path(__file__).parent
+CHART: Final = DOCS / "benchmarks.svg"
 
 
 class Headline(NamedTuple):
@@ -84,10 +84,13 @@ IN_README: Final = (
 
 
 def section_of(headline: Headline) -> tuple[str, str]:
-    """Return the anchor of the chapter that contains the section of a headline, and the text of the section."""
-    before, rest = PAGE.read_text("utf-8").split(f"<!-- {headline.section} -->\n")
+    """Return the link from docs/ to the chapter that contains the section of a headline, and the text of the section."""
+    mark = f"<!-- {headline.section} -->\n"
+    (page,) = (page for page in DOCS.glob("benchmarks/*.md") if mark in page.read_text("utf-8"))
+    before, rest = page.read_text("utf-8").split(mark)
     heading = before.rpartition("\n## ")[2].partition("\n")[0]
-    return heading.lower().replace(" ", "-"), rest.partition(f"<!-- /{headline.section} -->")[0]
+    anchor = heading.lower().replace(" ", "-")
+    return f"benchmarks/{page.name}#{anchor}", rest.partition(f"<!-- /{headline.section} -->")[0]
 
 
 def measurements(headline: Headline) -> Iterator[Measurement]:
@@ -109,7 +112,7 @@ def table() -> str:
     """Return the table at the top of the page."""
     lines = ["|  | Palaver | baseline | ratio |", "|---|---|---|---|"]
     for headline in COMPARED:
-        title, above = f"[{headline.title}](#{section_of(headline)[0]})", ""
+        title, above = f"[{headline.title}]({section_of(headline)[0]})", ""
         for figure, baseline, ratio in measurements(headline):
             lines.append(f"| {title} | {'' if figure == above else figure} | {baseline} | {ratio} |")
             title, above = "", figure
@@ -120,9 +123,9 @@ def readme_table() -> str:
     """Return the table of the README, with the rivals of each figure divided into faster and slower ones."""
     lines = ["|  | Palaver | faster than Palaver | slower than Palaver | processor |", "|---|---|---|---|---|"]
     for headline in IN_README:
-        anchor, text = section_of(headline)
+        chapter, text = section_of(headline)
         if rows := list(measurements(headline)):
-            link = f"[{headline.title}](docs/internals/benchmarks.md#{anchor})"
+            link = f"[{headline.title}](docs/{chapter})"
             rivals = [row for row in rows if row.ratio and not row.baseline.startswith("Palaver")]
             faster = "; ".join(row.baseline for row in rivals if float(row.ratio) >= 1)
             slower = "; ".join(row.baseline for row in rivals if float(row.ratio) < 1)

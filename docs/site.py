@@ -27,12 +27,13 @@ PAGES = {
 
 MOVED = {
     "capacity": "load-testing",
+    "internals/benchmarks": "benchmarks",
     "internals/conformance": "internals/reliability",
     "internals/files": "architecture",
-    "internals/measuring": "internals/benchmarks",
+    "internals/measuring": "benchmarks",
     "trying": "installing",
 }
-"""Current pages of the site by former page, for links from elsewhere."""
+"""Current pages of the site by former page, for links from elsewhere. A former page may remain in docs/ as a pointer."""
 
 _LINK = re.compile(r"(?<=\]\()(?![a-z]+:|#)([^)#\s]+)")
 
@@ -93,10 +94,16 @@ def redirect(site: Path, former: str, current: str) -> None:
     )
 
 
+def list_manual() -> list[Path]:
+    """Return the pages in docs/, without the pointers that former pages have left."""
+    pointers = {DOCS / f"{former}.md" for former in MOVED}
+    return sorted(set(DOCS.rglob("*.md")) - pointers)
+
+
 def main(site: Path) -> None:
     with TemporaryDirectory() as work:
         pages = Pages(Path(work) / "pages")
-        for each in (*PAGES, *sorted(DOCS.rglob("*.md"))):
+        for each in (*PAGES, *list_manual()):
             pages.lay_out(each)
         shutil.copy(DOCS / "site.toml", work)
         subprocess.run(

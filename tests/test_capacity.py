@@ -15,8 +15,8 @@ DOCS = Path(__file__).parent.parent / "docs"
 capacity = import_program("capacity", "docs")
 
 
-def measured(row: str, column: int = 1) -> float:
-    return capacity.figure("internals/benchmarks.md", row, column)
+def measured(page: str, row: str, column: int = 1) -> float:
+    return capacity.figure(f"benchmarks/{page}.md", row, column)
 
 
 def sentences(page: str) -> str:
@@ -36,7 +36,7 @@ def test_the_capacity_table_matches_the_current_benchmark_figures() -> None:
 
 
 def test_documented_audience_with_media_is_the_largest_that_received_packets() -> None:
-    audiences = re.findall(r"\| CPU per packet, ([\d,]+) receivers", sentences("internals/benchmarks.md"))
+    audiences = re.findall(r"\| CPU per packet, ([\d,]+) receivers", sentences("benchmarks/media.md"))
     largest = max(int(audience.replace(",", "")) for audience in audiences)
     assert f"with {largest:,} who receive" in sentences("../README.md")
     assert f"is {largest:,} receivers of one video" in sentences("webinars.md")
@@ -45,7 +45,9 @@ def test_documented_audience_with_media_is_the_largest_that_received_packets() -
 @pytest.mark.parametrize("page", ["../README.md", "clusters.md", "settings.md"])
 def test_documented_saving_of_workers_without_replicas_matches_the_benchmark_ratios(page: str) -> None:
     def share(work: str) -> float:
-        return measured(f"{work} at 2 workers, without", 3) / measured(f"{work} at 2 workers, with replicas", 3)
+        return measured("signaling", f"{work} at 2 workers, without", 3) / measured(
+            "signaling", f"{work} at 2 workers, with replicas", 3
+        )
 
     assert "saves a third of the cost of a relay, but nothing on a join" in sentences(page)
     shares = [share("relay"), share("join of a new room"), share("join of a reopened room")]
@@ -55,7 +57,7 @@ def test_documented_saving_of_workers_without_replicas_matches_the_benchmark_rat
 def test_documented_pause_after_a_media_node_failure_matches_the_benchmark_and_the_link_timeout() -> None:
     text = sentences("guarantees.md")
     (freeze,) = re.findall(r"froze for ([\d.]+) s", text)
-    assert float(freeze) == pytest.approx(measured("media node killed: longest freeze"), abs=0.1)
+    assert float(freeze) == pytest.approx(measured("media", "media node killed: longest freeze"), abs=0.1)
     assert f"after `cluster.link_timeout_seconds` ({ClusterSettings().link_timeout_seconds:g} s)" in text
 
 

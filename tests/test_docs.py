@@ -200,7 +200,7 @@ def test_every_documented_test_file_exists(page: Path) -> None:
     ("page", "name"),
     [
         ("../README.md", "figures"),
-        ("internals/benchmarks.md", "headlines"),
+        ("benchmarks.md", "headlines"),
         ("settings.md", "live"),
         ("settings.md", "settings"),
         ("building-on.md", "packages"),

@@ -41,8 +41,8 @@ def test_readme_deploys_a_node_with_the_tested_commands_of_the_page_for_one_serv
 
 
 def test_performance_figures_in_the_readme_match_the_benchmarks_page() -> None:
-    measured = (ROOT / "docs/internals/benchmarks.md").read_text("utf-8")
-    rows = re.findall(r"^\| \[.+\]\(docs/internals/benchmarks.md#([\w-]+)\) \|(.+)\|.+\|$", README, re.MULTILINE)
+    measured = "\n".join(page.read_text("utf-8") for page in (ROOT / "docs/benchmarks").glob("*.md"))
+    rows = re.findall(r"^\| \[.+\]\(docs/benchmarks/\w+\.md#([\w-]+)\) \|(.+)\|.+\|$", README, re.MULTILINE)
     sections = {each.partition("\n")[0].lower().replace(" ", "-"): each for each in measured.split("\n## ")}
     assert len(rows) == len(import_program("headlines", "docs").IN_README)
     for anchor, figures in rows:

@@ -17,6 +17,8 @@ def test_documentation_site_builds_with_all_pages_valid_links_and_a_search_index
     assert done.returncode == 0, done.stdout + done.stderr  # --strict: a link without a page is an error
     menu = (ROOT / "docs/site.toml").read_text()
     for page in (ROOT / "docs").rglob("*.md"):
+        if "This page has moved to" in page.read_text():
+            continue
         assert f'"{page.relative_to(ROOT / "docs")}"' in menu, f"{page.name} has no place in docs/site.toml"
     for page in filter(Path.is_file, (tmp_path / "site").rglob("index.html")):  # an example's page is a folder
         if moved := re.search(r'http-equiv="refresh" content="0; url=([^"]+)"', page.read_text()):

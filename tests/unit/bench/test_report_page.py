@@ -82,21 +82,30 @@ def test_benchmark_verdict_infers_from_goal_and_threshold_whether_higher_is_bett
     assert page.check_bars(figure, bars).verdict == verdict
 
 
-@pytest.mark.parametrize("name", ["benchmarks.md", "gossip.md"])
-def test_manual_contains_no_benchmark_thresholds_or_verdicts(name: str) -> None:
-    text = page.BENCHMARKS.with_name(name).read_text("utf-8")
+@pytest.mark.parametrize(
+    "path", [*page.BENCHMARK_PAGES, page.ROOT / "docs/internals/gossip.md"], ids=lambda path: path.stem
+)
+def test_manual_contains_no_benchmark_thresholds_or_verdicts(path: Path) -> None:
+    text = path.read_text("utf-8")
     assert re.findall(r"\| \**(?:bar|goal|goal met|met|missed|miss|pass)\** \||wanted a core", text) == []
 
 
+def test_every_section_that_a_benchmark_writes_is_on_a_page_of_the_manual() -> None:
+    programs = "".join(path.read_text("utf-8") for path in (page.ROOT / "benches").glob("*.py"))
+    names = set(re.findall(r'Section\(\s*"([\w-]+)"', programs)) - {"serf", "simulated"}  # these two name their page
+    assert {page.find_page(name) for name in names} == set(page.BENCHMARK_PAGES)
+
+
 def test_headline_figures_in_the_docs_follow_the_table_that_a_benchmark_writes(
-    manual: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    manual.write_text(f"# Benchmarks\n{WRITTEN}", "utf-8")
-    monkeypatch.setattr(headlines, "PAGE", manual)
+    (tmp_path / "benchmarks").mkdir()
+    (tmp_path / "benchmarks/media.md").write_text(f"# Benchmarks\n{WRITTEN}", "utf-8")
+    monkeypatch.setattr(headlines, "DOCS", tmp_path)
     compared = [headlines.Headline("packet", "media", "CPU per packet"), headlines.Headline("gone", "media", "skipped")]
     monkeypatch.setattr(headlines, "COMPARED", compared)
     assert headlines.table().splitlines()[2:] == [
-        "| [packet](#media-node) | 8 µs | pion: 32 µs | 0.25 |",
+        "| [packet](benchmarks/media.md#media-node) | 8 µs | pion: 32 µs | 0.25 |",
         "|  |  | floor: 2 µs | 4.00 |",
     ]
     texts = list(ElementTree.fromstring(headlines.chart()).itertext())
@@ -104,7 +113,7 @@ def test_headline_figures_in_the_docs_follow_the_table_that_a_benchmark_writes(
 
 
 def test_readme_names_faster_rivals_and_shows_the_figure_that_was_measured_beside_a_rival(
-    manual: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     lines = (
         "# Benchmarks\n\n## Gateway\n\n<!-- gateway -->",
@@ -113,8 +122,9 @@ def test_readme_names_faster_rivals_and_shows_the_figure_that_was_measured_besid
         "|  | 8 µs | Go: 32 µs | 0.25 (0.20 to 0.30) |",
         "|  |  | C: 2 µs | 4.00 |",
     )
-    manual.write_text("\n".join(lines), "utf-8")
-    monkeypatch.setattr(headlines, "PAGE", manual)
+    (tmp_path / "benchmarks").mkdir()
+    (tmp_path / "benchmarks/signaling.md").write_text("\n".join(lines), "utf-8")
+    monkeypatch.setattr(headlines, "DOCS", tmp_path)
     monkeypatch.setattr(headlines, "IN_README", [headlines.Headline("relay", "gateway", "relay")])
     head, _, row = (line.split(" | ")[1:4] for line in headlines.readme_table().splitlines())
     assert head == ["Palaver", "faster than Palaver", "slower than Palaver"]
@@ -130,5 +140,6 @@ def test_every_headline_figure_is_on_the_benchmark_page_and_its_chart_is_up_to_d
 
 def test_make_bench_page_runs_every_benchmark_that_the_manual_reports() -> None:
     (targets,) = re.findall(r"^PAGE_BENCHES := (.+)$", (page.ROOT / "Makefile").read_text(), re.MULTILINE)
-    commands = re.findall(r"-->\n`make bench-(\w+)`", page.BENCHMARKS.read_text("utf-8"))
+    manual = "".join(path.read_text("utf-8") for path in page.BENCHMARK_PAGES)
+    commands = re.findall(r"-->\n`make bench-(\w+)`", manual)
     assert len(commands) > 10 and set(commands) <= set(targets.split())
