@@ -75,6 +75,7 @@ impl World {
     }
 
     fn on_shard(shard: Shard, voices: &[Option<(u64, u32)>]) -> Self {
+        crate::randomness::seed_thread();
         let now = Instant::now();
         let node = SocketAddr::from(([10, 0, 0, 1], 7883));
         let sfu = Sfu::new(vec![Candidate::host(node, "udp").unwrap()], shard).unwrap();

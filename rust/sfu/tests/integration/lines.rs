@@ -101,7 +101,8 @@ fn connection_quality_is_reported_once_and_then_after_loss_or_delay_in_either_di
     studio.camera_loses = 10;
     studio.go_on(14.0);
     assert!((7..=16).contains(&qualities(&studio, camera).last().unwrap().loss), "{:?}", qualities(&studio, camera));
-    (studio.camera_loses, studio.line.loses, studio.line.delay) = (0, 10, millis(150));
+    // The simulated viewer counts retransmitted packets as received, so it reports only a part of this loss.
+    (studio.camera_loses, studio.line.loss, studio.line.delay) = (0, 0.2, millis(150));
     studio.go_on(20.0);
     assert!(qualities(&studio, camera).last().unwrap().loss < 2, "{:?}", qualities(&studio, camera));
     let reports = qualities(&studio, viewer);

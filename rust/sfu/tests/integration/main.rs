@@ -8,6 +8,7 @@ mod layers;
 mod lines;
 mod overload;
 mod pipes;
+mod randomness;
 mod recovery;
 mod shards;
 mod slides;

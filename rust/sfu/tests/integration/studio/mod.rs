@@ -312,6 +312,7 @@ impl Studio {
         key_interval: Option<u16>,
         camera_at: CameraAt,
     ) -> Self {
+        crate::randomness::seed_thread();
         let now = Instant::now();
         let node = SocketAddr::from(([10, 0, 0, 1], 7883));
         let new_sfu = |shard: &Shard| Sfu::new(vec![Candidate::host(node, "udp").unwrap()], shard.clone()).unwrap();
