@@ -307,8 +307,11 @@ class SignalingPlane:
         keys = load_keys(settings.auth)
 
         def apply() -> None:
+            has_other_keys = settings.auth.keys != self._settings.auth.keys
             self._settings.replace(settings)
             self.verifier.configure(settings.auth, keys)
+            if has_other_keys:
+                self.auth.token_expiry.renew_dispatched()
             self.admission.configure()
             self.messages.fast_paths.configure()
 

@@ -502,6 +502,11 @@ class TokenVerifier:
             return None
         return viewer_claims(cached[0], viewer_id) if viewer_id else cached[0]
 
+    def can_sign(self, key_id: str) -> bool:
+        """Return whether `auth.keys` has a secret with this id."""
+        key = self._keys.get(key_id)
+        return key is not None and key.algorithm == "HS256"
+
     def can_renew(self, claims: Claims) -> bool:
         """Return whether `reissue` would extend the token's lifetime, which `auth.renewal_seconds` limits."""
         next_end = max(claims.expires_at + 1, self._wall())  # tokens expire on whole seconds
@@ -513,8 +518,7 @@ class TokenVerifier:
         For a participant in a room, the new token lasts as long as the old one did, but at most `auth.renewal_seconds` beyond the
         expiry of the application's original token. For other clients, the expiry time stays the same.
         """
-        key = self._keys.get(claims.key_id)
-        if key is None or key.algorithm != "HS256":
+        if not self.can_sign(claims.key_id):
             return None
         issued_at, expires_at = claims.issued_at, claims.expires_at
         if is_in_room:
@@ -546,7 +550,7 @@ class TokenVerifier:
             **({"aud": self._settings.audience} if self._settings.audience else {}),
             **top_level,
         }
-        return jwt.encode(payload, key.material, algorithm="HS256")
+        return jwt.encode(payload, self._keys[claims.key_id].material, algorithm="HS256")
 
     def add_claims(self, token: str, claims: Mapping[str, object]) -> str | None:
         """Return a token with claims added or replaced, or None unless a current secret of this node has signed the token."""
@@ -764,6 +768,12 @@ def claims_to_renew(token: Claims, room: Room | None) -> Claims:
     return overrides.claims
 
 
+def _is_dispatched(claims: Claims, room: Room) -> bool:
+    """Return whether a token belongs to the room's requested recorder, or to the agent that holds one of the room's jobs."""
+    job = room.jobs.get(claims.identity)
+    return room.recording.is_requested_recorder(claims) or (job is not None and 0 < claims.job == job.number)
+
+
 RENEWAL_SECONDS: Final = 1.0
 """Minimum time between renewals of a token, in seconds."""
 
@@ -820,6 +830,14 @@ class TokenExpiryManager:
             timer = self.sessions.timers.call_at(session.renews_at, partial(self._renew_or_end, session))
             session.set_token_timers([timer])
 
+    def renew_dispatched(self) -> None:
+        """Renew the tokens of dispatched recorders and agents now: a token of a removed key allows no reconnect."""
+        for room in self.sessions.rooms.values():
+            for identity in (room.recording.requested_id, *room.jobs):
+                if (participant := room.find_participant(identity)) is not None:
+                    participant.session.renews_at = self.clock()
+                    self.schedule(participant.session)
+
     def _schedule_expiry(self, session: SignalingSession) -> None:
         if session.claims is not None:
             end = self.clock() + self._remaining_seconds(session.claims, self.settings.auth.leeway_seconds)
@@ -844,11 +862,29 @@ class TokenExpiryManager:
             if sink is not None:
                 sink.close(code, str(error))
             return
-        renewed = self.verifier.reissue(claims_to_renew(claims, room)) if self.verifier.can_renew(claims) else None
+        renewal = self._replace_removed_key(claims_to_renew(claims, room), room)
+        renewed = self.verifier.reissue(renewal) if self.verifier.can_renew(claims) else None
         if renewed is not None:
             claims = self.verifier.verify(renewed)
             self.apply_claims(session, claims)
         room.notify(events.YouToken(int(claims.expires_at), renewed), to=participant.peer)
+
+    def _replace_removed_key(self, claims: Claims, room: Room) -> Claims:
+        """Return the claims with a current secret in place of a removed one, if the node has dispatched their holder.
+
+        A removed key may have leaked, so no claim proves that the node has issued the token. The room's state decides, and the
+        new token is only good for the recording or job in this room.
+        """
+        if self.verifier.can_sign(claims.key_id) or not _is_dispatched(claims, room):
+            return claims
+        try:
+            key_id, _ = signing_key(self.settings.auth)
+        except LookupError:
+            return claims
+        grants = replace(
+            claims.grants, room=room.id, room_admin=False, room_list=False, room_create=False, chaos=False, diag=False
+        )
+        return replace(claims, key_id=key_id, grants=grants, role="participant")
 
     def _expire(self, session: SignalingSession) -> None:
         """Close a session's connection and block its media. Within the grace period, the client can resume with a new token."""

@@ -15,7 +15,7 @@ from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.rooms.replica import restore_room, take_snapshot
 from palaver.signaling.administration import OPERATOR
 from palaver.signaling.bans import BanRecord
-from palaver.signaling.tokens import mint_for_room
+from palaver.signaling.tokens import NO_RENEWAL_LIMIT, mint_for_room
 
 EPOCH = 1_700_000_000
 
@@ -166,7 +166,6 @@ def test_newer_token_from_the_issuer_resets_the_renewal_limit() -> None:
     assert alice.closed is None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("holder", ["recorder", "guest", "moved guest"])
 def test_session_that_the_node_has_authorized_outlasts_renewal_seconds_and_a_takeover_but_not_a_ban(
     holder: str,
@@ -196,6 +195,72 @@ def test_session_that_the_node_has_authorized_outlasts_renewal_seconds_and_a_tak
     assert attached.closed is not None and not room.participants
 
 
+def replace_keys(stage: Stage, keys: dict[str, str]) -> None:
+    stage.plane.prepare(node_settings(auth={"leeway_seconds": 0.0, "keys": keys}))()
+    stage.advance(0.1)
+
+
+def dispatch(stage: Stage, holder: str) -> tuple[str, dict[str, object]]:
+    """Request a recording or an agent's job, and return the identity and grants of the holder's token."""
+    room = stage.plane.sessions.rooms["room"]
+    if holder == "agent":
+        return stage.plane.sessions.jobs.request(room, "helper").id, {"agent": True, "job": 1 << 50}
+    room.recording.request("recorder")
+    return "recorder", {"hidden": True, "recorder": True}
+
+
+@pytest.mark.parametrize("key_id", ["next", KEY_ID])
+@pytest.mark.parametrize("holder", ["recorder", "agent"])
+def test_dispatched_recorder_or_agent_can_resume_and_stays_after_its_key_is_replaced(
+    stage: Stage, alice: Client, holder: str, key_id: str
+) -> None:
+    identity, grants = dispatch(stage, holder)
+    client = stage.enter_with(identity, room="room", **grants)
+    replace_keys(stage, {key_id: SECRET[::-1]})
+    (pushed,) = client.take("youToken")
+    client.lose()
+    again = stage.connect(bearer=pushed["token"])
+    assert again.resume(client)["resumed"] is True
+    stage.advance(3601)
+    assert again.closed is None
+
+
+@pytest.mark.parametrize("holder", ["recorder", "agent"])
+def test_token_for_a_removed_key_is_replaced_only_for_the_recording_or_job(
+    stage: Stage, alice: Client, holder: str
+) -> None:
+    identity, grants = dispatch(stage, holder)
+    expected = stage.plane.verifier.verify(stage.token(identity, room="room", **grants))
+    client = stage.enter_with(identity, "owner", roomCreate=True, roomList=True, chaos=True, diag=True, **grants)
+    replace_keys(stage, {"next": SECRET[::-1]})
+    (pushed,) = client.take("youToken")
+    claims = stage.plane.verifier.verify(pushed["token"])
+    assert (claims.role, claims.grants) == (expected.role, expected.grants)
+
+
+@pytest.mark.parametrize("grants", [{}, {"recorder": True}, {"agent": True}])
+def test_session_of_a_removed_key_ends_with_its_token_whatever_the_claims_say(
+    stage: Stage, alice: Client, grants: dict[str, bool]
+) -> None:
+    dispatch(stage, "recorder")
+    client = stage.enter_with("mallory", orig_exp=NO_RENEWAL_LIMIT, **grants)
+    replace_keys(stage, {"next": SECRET[::-1]})
+    stage.advance(3590)
+    assert client.closed is None
+    stage.advance(11)
+    assert client.closed == (4005, "the token has expired")
+
+
+def test_invited_guest_stays_after_all_keys_are_replaced(stage: Stage) -> None:
+    invitation = stage.plane.administration.invite("room", CreateInvitation(), OPERATOR)
+    guest = stage.connect()
+    guest.join(token=f"{invitation.code}~first-guest")
+    replace_keys(stage, {"next": SECRET[::-1]})
+    stage.advance(90_000)
+    assert guest.closed is None
+
+
+@pytest.mark.slow
 def test_renewal_seconds_zero_allows_unlimited_token_renewals() -> None:
     stage = Stage(node_settings(auth={"renewal_seconds": 0.0}))
     alice = stage.connect()
