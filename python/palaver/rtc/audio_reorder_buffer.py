@@ -13,7 +13,10 @@ from aiortc.rtp import RtpPacket
 from aiortc.utils import uint16_add
 
 MAX_REORDERING: Final = 8
-"""Number of packets by which a missing packet may be overtaken before it counts as lost."""
+"""Number of packets that may arrive after a missing packet before it counts as lost. The other packets of a burst of loss do not
+count, because the node can request a retransmission only when the burst is over."""
+MAX_GAP: Final = 50
+"""Distance in sequence numbers beyond which a missing packet counts as lost at once: one second of Opus."""
 
 
 class AudioReorderBuffer:
@@ -33,7 +36,8 @@ class AudioReorderBuffer:
         self._pending[number] = JitterFrame(packet.payload, packet.timestamp)
         frames = []
         for _, pending in sorted((uint16_add(pending, -expected), pending) for pending in self._pending):
-            if pending != expected and (number not in self._pending or uint16_add(number, -expected) <= MAX_REORDERING):
+            is_lost = len(self._pending) > MAX_REORDERING or uint16_add(number, -expected) > MAX_GAP
+            if pending != expected and not (is_lost and number in self._pending):
                 break
             frames.append(self._pending.pop(pending))
             expected = uint16_add(pending, 1)

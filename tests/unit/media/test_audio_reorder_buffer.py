@@ -12,6 +12,8 @@ from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer
     ("arrived", "released"),
     [
         pytest.param([1, 2, *range(4, 13), 3], [1, 2, *range(4, 13)], id="too late"),
+        pytest.param([1, *range(12, 20), *range(2, 12)], [*range(1, 20)], id="retransmitted burst"),
+        pytest.param([1, *range(12, 21)], [1, *range(12, 21)], id="lost burst"),
         pytest.param([1, 3, 3, 2, 2, 4], [1, 2, 3, 4], id="reordered and repeated"),
         pytest.param([1, 3, 5, 2, 4], [1, 2, 3, 4, 5], id="two gaps"),
         pytest.param([65534, 0, 65535, 1], [65534, 65535, 0, 1], id="wraparound"),
