@@ -1,15 +1,21 @@
-"""Repair of lost audio between Chromium and the Python client, which has no RED."""
+"""Repair of lost audio between Chromium and the Python client, which has no RED, in both directions."""
 
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 
 import pytest
 
+from harness.browser import KEPT
 from harness.limited_udp_proxy import limited_udp_proxy
-from harness.meeting_page import Meeting
+from harness.livekit.client import HERE
+from harness.livekit.scenarios import livekit_url
+from harness.meeting_page import ROOM, SILENT, Meeting
+from harness.npm import installed
 from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS
+from palaver.rtc.patterns import TestTone
 
 FRAME_SAMPLES = 960
 
@@ -24,6 +30,24 @@ ONLY = {
     "NACK": _EDITED_ANSWERS.replace("EDIT", '/SAVPF 63 111/g, "SAVPF 111 63"'),
 }
 """Scripts that leave a speaker one means of repair."""
+
+_LISTEN_WITH_LIVEKIT = """async ([url, token]) => {
+    const room = new LivekitClient.Room();
+    room.on("trackSubscribed", (track) => document.body.append(track.attach()));
+    await room.connect(url, token);
+}"""
+# Returns the share of concealed samples in the next two seconds that are played, and the number of NACKs in that time.
+_MEASURE_PLAYBACK = """async () => {
+    for (let first; ; await new Promise((done) => setTimeout(done, 100))) {
+        const reports = await Promise.all(kept.map((pc) => pc.getStats()));
+        const all = reports.flatMap((report) => [...report.values()]);
+        const audio = all.find(({ type, kind, totalAudioEnergy }) => type === "inbound-rtp" && kind === "audio" && totalAudioEnergy);
+        first ??= audio;
+        const added = (name) => (audio[name] ?? 0) - (first[name] ?? 0);
+        if (audio && added("totalSamplesReceived") >= 96000)
+            return [added("concealedSamples") / added("totalSamplesReceived"), added("nackCount")];
+    }
+}"""
 
 
 @pytest.mark.parametrize("repair", ["RED", *for_release("NACK")])
@@ -48,3 +72,25 @@ async def test_a_listener_without_red_decodes_every_frame_of_a_speaker_with_a_lo
             time = (await track.recv()).pts
             in_a_row = in_a_row + 1 if time == previous + FRAME_SAMPLES else 0
             previous = time
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("client", ["palaver", "livekit-client"])
+async def test_chromium_plays_retransmitted_audio_on_a_lossy_downlink(meeting: Meeting, client: str) -> None:
+    node = await meeting.node(media={"engine": "native"}, doors={"livekit": True})
+    line = await meeting.enter_context(limited_udp_proxy(node.node.media.port))
+    await (await meeting.bot("bot")).publish(TestTone())
+    if client == "palaver":
+        page = (await meeting.join("anna", scripts=[SILENT, KEPT, line.script])).page
+    else:
+        page = await meeting.page(scripts=[KEPT, line.script])
+        library = Path(installed("livekit-client/dist/livekit-client.umd.js", HERE)).read_text()
+        await page.evaluate(f"() => {{ {library}\n}}")
+        await page.evaluate(_LISTEN_WITH_LIVEKIT, [livekit_url(node), node.token("anna", ROOM)])
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        await page.evaluate(_MEASURE_PLAYBACK)
+        line.lost_every = 7
+        # Without repair, about a tenth is concealed. The jitter buffer may have to grow before retransmissions come in time.
+        concealed, requests = 1, 0
+        while concealed > 0.02 or requests < 8:
+            concealed, requests = await page.evaluate(_MEASURE_PLAYBACK)
