@@ -50,13 +50,6 @@ async def renegotiate_in_every_way(node: RunningNode, evaluate: Callable[[str, s
     await check("the first offers")
 
     await run("anna", "publish", "camera")
-    first = (await run("anna", "mids"))[0]
-    await run("anna", "stop", "anna microphone")
-    await check("the stop of the BUNDLE-tagged section")
-    await run("anna", "publish", "microphone")
-    assert await run("anna", "tag") == (await run("anna", "mids"))[0] != first
-    await check("a new BUNDLE tag on the recycled first m-line")
-
     await run("lena", "publish", "microphone")
     await run("lena", "publish", "camera")
     sections = [await run("anna", "subscribe", f"lena {source}") for source in DEVICES]
@@ -116,6 +109,13 @@ async def renegotiate_in_every_way(node: RunningNode, evaluate: Callable[[str, s
     await run("anna", "subscribe", "ben screenAudio")
     await check("a track added after the ICE restarts")
     assert await run("anna", "encodings", "anna camera") == 2
+
+    first = (await run("anna", "mids"))[0]
+    await run("anna", "stop", "anna microphone")
+    await check("the stop of the BUNDLE-tagged section")
+    await run("anna", "publish", "microphone")
+    assert await run("anna", "tag") == (await run("anna", "mids"))[0] != first
+    await check("a new BUNDLE tag on the recycled first m-line")
 
 
 async def test_chromium_plays_all_tracks_after_each_kind_of_renegotiation(meeting: Meeting) -> None:

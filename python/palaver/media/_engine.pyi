@@ -273,6 +273,12 @@ class Engine:
         """
 
     def accept(self, request: int, peer: int, answer: str) -> None: ...
+    def export_state(self, request: int, peer: int, mids: Sequence[str]) -> None:
+        """Request the state that the replacement of a connection needs, as text. `mids` are the incoming sections."""
+
+    def import_state(self, peer: int, state: str) -> None:
+        """Give a new connection the result of `export_state`, after its first answer and before the peer gets that answer."""
+
     def subscribe(self, source: tuple[int, str], subscriber: tuple[int, str]) -> None:
         """Forward the media of the section `source` to an outgoing section, in place of any other. Sections are (peer, mid)."""
 

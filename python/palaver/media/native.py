@@ -329,10 +329,14 @@ class AsyncEngineWrapper:
         self._requests[number] = peer, reply
         try:
             method(number, peer, *arguments)
-            sdp = await reply
-            return replace_candidates(sdp, self.changed_candidates) if self.changed_candidates else sdp
+            return await reply
         finally:
             del self._requests[number]
+
+    async def negotiate(self, method: Callable[..., None], peer: int, *arguments: Any) -> str:
+        """Request an offer or answer, and return the SDP with the node's present candidates."""
+        sdp = await self.request(method, peer, *arguments)
+        return replace_candidates(sdp, self.changed_candidates) if self.changed_candidates else sdp
 
     def close_peer(self, peer: int) -> None:
         if (connection := self._peers.pop(peer, None)) is not None:
@@ -537,7 +541,7 @@ class NativeConnection(MediaConnection):
         negotiated = self._negotiated.extend(offer)
         assert negotiated is not None, "the caller has checked can_answer"
         description = negotiated.description(offer, simulcast=True)
-        answer = await self._engine.request(self._engine.engine.answer, self.peer, description.text)
+        answer = await self._engine.negotiate(self._engine.engine.answer, self.peer, description.text)
         self._check_open()
         for section in description.sections:
             if section.kind != "application":
@@ -546,10 +550,24 @@ class NativeConnection(MediaConnection):
         self._store_negotiation(negotiated, description)
         return complete_answer(offer, answer)
 
+    async def take_over(self, old: MediaConnection) -> None:
+        assert isinstance(old, NativeConnection), "the connections of a transport belong to one engine"
+        if not self._is_current_peer(old.identity):
+            return
+        # A sendrecv section carries media both ways only if an earlier offer has given it the other direction.
+        for mid, source in old.sources.items():
+            if mid not in self.sources and mid in self.downtracks and self.downtracks[mid].kind == source.kind:
+                self.sources[mid] = _IncomingSection(self._engine.engine, source.kind, (self.peer, mid))
+        for mid, downtrack in old.downtracks.items():
+            if mid not in self.downtracks and mid in self.sources and self.sources[mid].kind == downtrack.kind:
+                self.downtracks[mid] = _OutgoingSection(downtrack.kind, (self.peer, mid))
+        state = await self._engine.request(self._engine.engine.export_state, old.peer, [*self.sources])
+        self._engine.engine.import_state(self.peer, state)
+
     async def _make_offer(self, kinds: Sequence[str], restarts_ice: bool) -> str:
         if not self._negotiated.is_plain:
             raise MediaUnavailable("this transport has media sections that only its client can offer")
-        offer = await self._engine.request(self._engine.engine.offer, self.peer, kinds, restarts_ice)
+        offer = await self._engine.negotiate(self._engine.engine.offer, self.peer, kinds, restarts_ice)
         self._check_open()
         description = Description.parse(offer, max_sections=MAX_NATIVE_SECTIONS)
         for section in self._new_sections(description):

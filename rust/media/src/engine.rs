@@ -141,6 +141,15 @@ impl Engine {
         self.request_reply(request, peer, move |sfu, now| sfu.accept(peer, &answer, now).map(|()| String::new()))
     }
 
+    fn export_state(&self, request: u64, peer: PeerId, mids: Vec<String>) -> PyResult<()> {
+        let mids: Vec<Mid> = mids.iter().map(|mid| Mid::from(mid.as_str())).collect();
+        self.request_reply(request, peer, move |sfu, _| Ok(sfu.export_state(peer, &mids)))
+    }
+
+    fn import_state(&self, peer: PeerId, state: String) -> PyResult<()> {
+        self.submit(peer, move |reactor| reactor.sfu.import_state(peer, &state))
+    }
+
     fn subscribe(&self, source: (PeerId, String), subscriber: (PeerId, String)) -> PyResult<()> {
         let (source, subscriber) = (to_section(source), to_section(subscriber));
         self.submit(subscriber.peer, move |reactor| reactor.sfu.subscribe(source, subscriber, Instant::now()))

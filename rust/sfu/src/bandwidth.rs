@@ -240,8 +240,13 @@ impl BandwidthEstimator {
         TransportSequenceStamp { seq: Some(self.next_seq() as u16), time: time as u32 & 0xff_ffff }
     }
 
-    fn next_seq(&self) -> u64 {
+    pub(crate) fn next_seq(&self) -> u64 {
         self.first + self.sent.len() as u64
+    }
+
+    /// Set the first transport-wide sequence number. Must be called before any packet is sent.
+    pub(crate) fn start_numbers_at(&mut self, number: u16) {
+        self.first = (1 << 16) + u64::from(number); // feedback may begin at an earlier number, across the wraparound
     }
 
     /// Record a sent packet of `size` bytes that carried the transport-wide sequence number of `stamp`.

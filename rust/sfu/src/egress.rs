@@ -66,7 +66,7 @@ pub(crate) struct Egress {
     /// Sections whose video comes in bursts, such as slides. A burst may wait for seconds, and must not fill the path's queue.
     pub(crate) bursty_sections: Vec<Mid>,
     retransmissions: VecDeque<(Mid, u64)>,
-    estimator: BandwidthEstimator,
+    pub(crate) estimator: BandwidthEstimator,
     pacer: Pacer,
     /// Congestion control for a receiver that sends no transport-wide feedback.
     loss_control: LossBasedRateController,

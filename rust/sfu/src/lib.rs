@@ -37,6 +37,7 @@ mod frames;
 #[cfg(test)]
 #[path = "../../lab/fuzz/checks/srtp.rs"]
 mod fuzz;
+mod handover;
 mod ingress_limit;
 mod keyframe_cache;
 mod keyframes;

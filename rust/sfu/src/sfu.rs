@@ -9,7 +9,7 @@ use foldhash::HashSet;
 use str0m::change::{SdpAnswer, SdpOffer};
 use str0m::config::DtlsCert;
 use str0m::crypto::from_feature_flags;
-use str0m::media::{MediaKind, Pt};
+use str0m::media::{MediaKind, Mid, Pt};
 use str0m::net::{Protocol, Receive};
 use str0m::rtp::{RtpPacket, Ssrc};
 use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, RtcError};
@@ -17,6 +17,7 @@ use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, Rtc
 use crate::applied_sections::AppliedSections;
 use crate::data::{Admission, DataChannels, DataMessage};
 use crate::downtrack::{LayerPreference, LayerStatus};
+use crate::handover;
 use crate::outbox::{Outbox, TransportTuple};
 use crate::overload::{LoadSample, OverloadController};
 use crate::packet::{AudioLevel, Packet};
@@ -225,6 +226,18 @@ impl Sfu {
         }
         self.finish_negotiation(id, now);
         Ok(())
+    }
+
+    /// Return the state that the replacement of a connection needs, or nothing for an unknown peer. `mids` are the incoming sections.
+    pub fn export_state(&mut self, id: PeerId, mids: &[Mid]) -> String {
+        self.peers.get(id).map(|peer| handover::export(peer, mids)).unwrap_or_default()
+    }
+
+    /// Give a new connection the result of `export_state`. Must be called after its first answer, and before the peer gets that answer.
+    pub fn import_state(&mut self, id: PeerId, state: &str) {
+        if let Some(peer) = self.peers.get(id) {
+            handover::import(peer, state);
+        }
     }
 
     fn add_peer(&mut self, id: PeerId, peer: Peer, now: Instant) {
