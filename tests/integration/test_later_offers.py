@@ -119,3 +119,21 @@ async def test_section_carries_media_in_the_direction_of_the_latest_offer(node, 
     assert answer.consumers == {"consumer": "0"} and "a=sendonly" in answer.sdp
     answer, _ = await negotiate(node, offer(media("opus", "a=sendonly")))
     assert node._producers["r", "microphone"].source is not None and "a=recvonly" in answer.sdp
+
+
+async def test_section_that_carries_both_directions_keeps_them_on_a_new_connection(node):
+    node.produce(HANDLE, "screen", "video", "1", False)
+    node.consume(HANDLE, "consumer", "other", "video", False)
+    both = media("VP8", "a=sendrecv", FEEDBACK)
+    answer, _ = await negotiate(node, FIRST, offer(AUDIO, both), offer(NO_AUDIO, both, bundle="1"))
+    assert answer.consumers == {"consumer": "1"}
+    assert node._producers["r", "screen"].source is not None
+
+
+async def test_new_connection_continues_the_transport_wide_sequence_numbers(node):
+    async def next_number_after(sdp):
+        _, connection = await negotiate(node, sdp)
+        return int(await node._engine.request(node._engine.engine.export_state, connection.peer, []))
+
+    numbers = [await next_number_after(sdp) for sdp in (FIRST, WITHOUT_TAG, restarted(RECYCLED_TAG))]
+    assert numbers[0] < numbers[1] < numbers[2]
