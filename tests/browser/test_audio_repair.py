@@ -41,7 +41,7 @@ _MEASURE_PLAYBACK = """async () => {
     for (let first; ; await new Promise((done) => setTimeout(done, 100))) {
         const reports = await Promise.all(kept.map((pc) => pc.getStats()));
         const all = reports.flatMap((report) => [...report.values()]);
-        const audio = all.find(({ type, kind, totalAudioEnergy }) => type === "inbound-rtp" && kind === "audio" && totalAudioEnergy);
+        const audio = all.find(({ type, totalAudioEnergy }) => type === "inbound-rtp" && totalAudioEnergy > 0);
         first ??= audio;
         const added = (name) => (audio[name] ?? 0) - (first[name] ?? 0);
         if (audio && added("totalSamplesReceived") >= 96000)
