@@ -1,7 +1,7 @@
 """Build of the documentation as a website with search: python docs/site.py site.
 
 The pages are the Markdown files of the repository. Links work in both places: each linked file outside docs/, such as a settings
-file or a source file, gets a page on the website.
+file or a source file, gets a page on the website. reference.py adds the Python reference.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ from os.path import relpath
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import reference
+
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 PAGES = {
@@ -22,8 +24,12 @@ PAGES = {
     ROOT / "CONTRIBUTING.md": "contributing.md",
     ROOT / "SECURITY.md": "security.md",
     ROOT / "examples/README.md": "examples.md",
+    DOCS / "README.md": "manual.md",
 }
-"""Paths on the website for pages outside docs/."""
+"""Paths on the website for pages outside docs/, and for the manual's index, which would replace the start page."""
+
+REFERENCES = {ROOT / "python/palaver/core/_native.pyi": "python/core.md"}
+"""Pages of the Python reference that stand in for a linked source file."""
 
 MOVED = {
     "capacity": "load-testing",
@@ -47,6 +53,8 @@ class Pages:
 
     def lay_out(self, source: Path) -> str:
         """Write the page of a file unless it exists, and return the path of the page."""
+        if source in REFERENCES:
+            return REFERENCES[source]
         place = self._place(source)
         if source not in self._done:
             self._done.add(source)
@@ -57,6 +65,12 @@ class Pages:
             else:
                 target.write_text(self._page(source, place))
         return place
+
+    def add(self, place: str, text: str) -> None:
+        """Write a page that has no file in the repository."""
+        target = self._folder / place
+        target.parent.mkdir(exist_ok=True)
+        target.write_text(text)
 
     def _place(self, source: Path) -> str:
         if source in PAGES:
@@ -105,7 +119,11 @@ def main(site: Path) -> None:
         pages = Pages(Path(work) / "pages")
         for each in (*PAGES, *list_manual()):
             pages.lay_out(each)
-        shutil.copy(DOCS / "site.toml", work)
+        for package, names in reference.read_packages().items():
+            pages.add(f"python/{package.removeprefix('palaver.')}.md", reference.render_page(package, names))
+            reference.copy_source(package, Path(work) / "source")
+        for name in ("site.toml", "stub_overloads.py"):
+            shutil.copy(DOCS / name, work)
         subprocess.run(
             [sys.executable, "-m", "zensical", "build", "--strict", "--config-file", "site.toml"], cwd=work, check=True
         )

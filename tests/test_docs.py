@@ -22,6 +22,8 @@ from palaver.app import RunningNode
 from palaver.cli.app import build_app
 from palaver.client import placement
 from palaver.doors.livekit.section_map import NegotiationPacer
+from palaver.node.health import ISSUE_RULES
+from palaver.protocol.errors import REASONS
 from palaver.settings import LimitSettings, LiveSettings, Settings, read
 from palaver.settings.describe import all_settings
 
@@ -31,6 +33,7 @@ PAGES = [
     *sorted((ROOT / "docs").rglob("*.md")),
     ROOT / "examples/README.md",
 ]
+TROUBLESHOOTING = ROOT / "docs/troubleshooting.md"
 GROUPS = {each.group for each in all_settings()}
 SETTINGS = {each.path for each in all_settings()}
 OTHERS = {
@@ -144,6 +147,38 @@ def test_every_documented_toml_snippet_is_valid_configuration(page: Path, tmp_pa
             assert [each for each in map(str, problems) if re.search("unknown|is not TOML|must be an? ", each)] == []
 
 
+def test_index_of_the_manual_leads_to_every_page() -> None:
+    def linked(index: Path) -> set[Path]:
+        return {(index.parent / link).resolve() for link in re.findall(r"\]\(([^)#]+)", index.read_text("utf-8"))}
+
+    index = ROOT / "docs/README.md"
+    pages = {page.resolve() for page in PAGES if "This page has moved to" not in page.read_text("utf-8")}
+    assert pages - linked(index) - linked(ROOT / "docs/benchmarks.md") == {
+        index.resolve(),
+        (ROOT / "README.md").resolve(),
+    }
+
+
+def test_troubleshooting_page_quotes_only_messages_of_the_product() -> None:
+    files = [*(ROOT / "python/palaver").rglob("*.py"), ROOT / "clients/meeting/demo-words-en.js"]
+    source = "".join(file.read_text("utf-8") for file in files)
+    page = re.sub(r"^```.*?^```", "", TROUBLESHOOTING.read_text("utf-8"), flags=re.DOTALL | re.MULTILINE)
+    quoted = re.findall(r'"([^"]+)"', page)
+    assert len(quoted) > 15
+    assert [text for text in quoted if text not in source] == []
+
+
+def test_troubleshooting_page_names_only_existing_health_issues_and_error_reasons() -> None:
+    page = TROUBLESHOOTING.read_text("utf-8")
+    issues = " ".join(re.findall(r"health issues? ((?:`\w+`(?:, | and | or )?)+)", page))
+    refusals = page.partition("## A join is refused")[2].partition("\n## ")[0]
+    reasons = " ".join(re.findall(r"^\| (`[^|]+)", refusals, re.MULTILINE))
+    for text, known in ((issues, ISSUE_RULES), (reasons, REASONS)):
+        names = set(re.findall(r"\w+(?=`)", text))
+        assert len(names) > 5
+        assert names - known.keys() == set()
+
+
 def description(path: str) -> str:
     return next(setting.description for setting in all_settings() if setting.path == path)
 
@@ -168,10 +203,9 @@ def test_documented_sdp_sizes_are_those_that_the_clients_plan() -> None:
     (constant,) = re.findall(r"const OFFER_BYTES = \{(.+)\}", source)
     browser = sizes(**{name: int(size) for name, size in re.findall(r"(\w+): (\d+)", constant)})
     assert browser in description("limits.sdp_bytes")
-    assert browser in (ROOT / "docs/browser-client.md").read_text("utf-8")
-    assert sizes(placement.OTHER_BYTES, **placement.SECTION_BYTES) in (ROOT / "docs/python-client.md").read_text(
-        "utf-8"
-    )
+    page = (ROOT / "docs/limits.md").read_text("utf-8")
+    assert f"The browser client plans an SDP of {browser}" in page
+    assert f"The Python client plans {sizes(placement.OTHER_BYTES, **placement.SECTION_BYTES)}" in page
 
 
 def test_livekit_negotiations_are_paced_at_the_documented_share_of_the_byte_rate() -> None:
