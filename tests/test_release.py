@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 
@@ -27,11 +28,18 @@ def test_python_package_cargo_workspace_npm_package_helm_chart_and_changelog_hav
     assert set(said.values()) == {said["pyproject.toml"]}
 
 
+def test_every_earlier_release_in_the_changelog_has_a_date_and_begins_with_its_upgrade_steps() -> None:
+    _, newest, *earlier = (ROOT / release.CHANGELOG).read_text().split("\n## ")
+    assert newest.partition("\n")[0].endswith(release.UNRELEASED)
+    assert all(re.match(r"[\d.]+ \(\d{4}-\d\d-\d\d\)\n", text) for text in earlier)
+    assert all(text.partition("\n### ")[2].startswith("Upgrading") for text in earlier[:-1])
+
+
 def test_beginning_a_release_updates_the_version_in_all_files(tree: Path) -> None:
     before = release.versions(tree)[release.CHANGELOG]
-    release.begin("10.20.30", tree)
+    release.begin("10.20.30", "2030-01-02", tree)
     assert set(release.versions(tree).values()) == {"10.20.30"}
-    assert f"\n## 10.20.30\n\n## {before}\n" in (tree / release.CHANGELOG).read_text()
+    assert f"\n## 10.20.30 (unreleased)\n\n## {before} (2030-01-02)\n" in (tree / release.CHANGELOG).read_text()
     for name in release.PLACES:
         assert (tree / name).read_text().replace("10.20.30", before) == (ROOT / name).read_text()
 

@@ -1,7 +1,7 @@
 """Version of the source tree: prints the version, or starts the next release.
 
 python tools/release.py           # prints the version, or fails if two files disagree
-python tools/release.py 0.4.0     # after 0.3.0 is out: sets the version, and adds a heading to the changelog
+python tools/release.py 0.4.0     # after 0.3.0 is out: sets the version, dates 0.3.0 in the changelog, and adds a heading
 
 Before setting the version, the program stores the public interface and the state files of 0.3.0 in tests/compat. The tests check
 all later releases for compatibility with these files. This step needs the Python of `make tools`, and half a minute.
@@ -35,7 +35,9 @@ PLACES: Final = {
 }
 """Files that contain the version, with a regular expression that matches all its occurrences."""
 CHANGELOG: Final = "CHANGELOG.md"
-HEADING: Final = re.compile(r"^## (.*)", re.MULTILINE)
+HEADING: Final = re.compile(r"^## (\S+)", re.MULTILINE)
+UNRELEASED: Final = "(unreleased)"
+"""End of the newest heading of the changelog, where the others have their date."""
 
 
 def versions(root: Path = ROOT) -> dict[str, str]:
@@ -45,8 +47,8 @@ def versions(root: Path = ROOT) -> dict[str, str]:
     return {name: ", ".join(sorted(set(found))) or "none" for name, found in said.items()}
 
 
-def begin(version: str, root: Path = ROOT) -> None:
-    """Write the version to all files, and add its heading to the changelog."""
+def begin(version: str, previous_date: str, root: Path = ROOT) -> None:
+    """Write the version to all files, add its heading to the changelog, and date the previous release there."""
 
     def changed(found: re.Match[str]) -> str:
         return found[0].replace(found[1], version)
@@ -55,7 +57,8 @@ def begin(version: str, root: Path = ROOT) -> None:
         path = root / name
         path.write_text(re.sub(where, changed, path.read_text(), flags=re.MULTILINE))
     changelog = root / CHANGELOG
-    changelog.write_text(HEADING.sub(rf"## {version}\n\n\g<0>", changelog.read_text(), count=1))
+    dated = changelog.read_text().replace(UNRELEASED, f"({previous_date})", 1)
+    changelog.write_text(HEADING.sub(rf"## {version} {UNRELEASED}\n\n\g<0>", dated, count=1))
 
 
 def note() -> None:
@@ -74,8 +77,9 @@ def main() -> None:
             sys.exit(f"palaver: {version} is not a version: give three numbers, such as 0.3.0")
         if version in HEADING.findall((ROOT / CHANGELOG).read_text()):
             sys.exit(f"palaver: {CHANGELOG} already has {version}")
+        date = subprocess.check_output(["git", "log", "-1", "--format=%cs"], cwd=ROOT, text=True).strip()
         note()
-        begin(version)
+        begin(version, date)
     said = versions()
     if len(set(said.values())) > 1:
         sys.exit("\n".join(f"{name}: {version}" for name, version in said.items()))
