@@ -46,7 +46,8 @@ pub(crate) fn allocate(budget: BitrateBudget, demands: &[VideoDemand]) -> Alloca
         } else {
             (count == 0 || budget.may_rise) && new_total * HEADROOM <= budget.rate
         };
-        let is_modest = count == 0 && step <= equal_share;
+        // Without headroom, a video whose bitrate is near its share would resume and pause with each measurement.
+        let is_modest = count == 0 && step * if demand.present == 0 { HEADROOM } else { 1.0 } <= equal_share;
         if fits || is_modest || is_first {
             (counts[index], total) = (count + 1, new_total);
         } else {

@@ -4,10 +4,11 @@
 //! the received bitrate. Loss that remains after such a cut belongs to the link, and a cut that has not reduced the loss is undone.
 //!
 //! The rate rises by *attempts*, which send more video, so viewers notice a failure. Loss or a longer round trip is a failure, and
-//! each failure lengthens the backoff. Attempts are small near the bitrate at which the link was last congested, and double the bitrate
-//! once the link has carried clearly more.
+//! each failure lengthens the backoff. Attempts double the bitrate once the link has carried clearly more than at its latest congestion.
+//! After two failures the link counts as *narrow*: near its capacity, attempts are small and stop at the first sign of a queue.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use crate::bandwidth::{BitrateBudget, SHORT_BURST};
@@ -27,6 +28,10 @@ const FULL_QUEUE_LOSS: f64 = 0.02;
 const LONG_QUEUE: Duration = Duration::from_millis(80);
 /// Share of lost packets that means congestion on any link.
 const SEVERE_LOSS: f64 = 0.33;
+/// Rise of the mean round-trip time that shows that a narrow link has no room for another attempt.
+const FULL_LINK_QUEUE: Duration = Duration::from_millis(10);
+/// Maximum age of the sender report behind a round-trip time. Sender reports go out once a second, but a full queue drops many.
+const MAX_ECHO_AGE: Duration = Duration::from_millis(1_600);
 /// Factor by which two measurements of the same random loss may differ.
 const LOSS_TOLERANCE: f64 = 1.5;
 /// Minimum number of packets for a meaningful loss rate. `CUT_LOSS_SAMPLE` applies to the check of a cut.
@@ -36,6 +41,9 @@ const CUT_LOSS_SAMPLE: f64 = 100.0;
 const LOSSY_LINK_SAMPLE: f64 = 200.0;
 /// Share of the received bitrate to which a cut reduces the rate, so that the link's queue drains.
 const DRAIN_FACTOR: f64 = 0.85;
+/// Time after a cut in which the pacer stays below the rate, and its share of the rate. Retransmissions would keep the link's queue full.
+const DRAIN_TIME: Duration = Duration::from_secs(2);
+const DRAIN_PACE: f64 = 0.9;
 /// Time that a cut needs to take effect. Receiver reports that cover any of this time are outdated, and are ignored.
 const SETTLING_TIME: Duration = Duration::from_millis(500);
 /// Time after a cut in which a REMB is outdated.
@@ -46,18 +54,25 @@ const CONGESTED_REMB: f64 = 0.9;
 const REMB_DELAY: Duration = Duration::from_secs(3);
 /// Headroom for varying bitrates: the factor by which the allowed rate exceeds a newly tried bitrate, and pacing exceeds the allowed rate.
 const MARGIN: f64 = 1.2;
-/// Time after an attempt from which a report without congestion allows the next attempt. Without reports, `TRIAL_PERIOD` must pass.
+/// Time after an attempt from which a report without congestion allows the next attempt. Otherwise `TRIAL_PERIOD` or the backoff must pass.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(2);
 /// Time after an attempt within which congestion counts as a failure of that attempt.
 const TRIAL_PERIOD: Duration = Duration::from_secs(10);
 /// Factor by which an attempt raises the bitrate after a successful attempt. `FAST_GROWTH` applies on a link that has become wider.
 const SLOW_GROWTH: f64 = 1.3;
 const FAST_GROWTH: f64 = 2.0;
+/// Factor by which an attempt raises the bitrate on a narrow link, and the bitrates at which it applies, as multiples of the capacity.
+const CAUTIOUS_GROWTH: f64 = 1.1;
+const NEAR_CAPACITY: Range<f64> = 0.7..1.5;
 /// Factor by which the sent bitrate must exceed the link's last known capacity to show that the link has become wider.
 const WIDER_LINK: f64 = 1.4;
-const INITIAL_BACKOFF: Duration = Duration::from_secs(4);
-const BACKOFF_GROWTH: f64 = 1.6;
-const MAX_BACKOFF: Duration = Duration::from_secs(32);
+/// `WIDER_LINK` for a narrow link, whose capacity repeated cuts may have underestimated.
+const WIDER_NARROW_LINK: f64 = 2.0;
+/// Time from a cut to the next attempt, by the number of failed attempts. One failure is common during a short congestion.
+const BACKOFFS: [Duration; 4] =
+    [Duration::from_secs(4), Duration::from_millis(6_400), Duration::from_secs(16), Duration::from_secs(32)];
+/// Number of failed attempts from which a link counts as narrow.
+const NARROW_LINK_FAILURES: usize = 2;
 
 pub(crate) struct LossBasedRateController {
     /// Allowed rate in bits per second.
@@ -76,6 +91,8 @@ pub(crate) struct LossBasedRateController {
     /// Shortest round-trip time so far, and the two latest ones, the newer first. A single long one may be jitter.
     min_round_trip: Duration,
     round_trips: [Duration; 2],
+    /// Exponential average of the round-trip time.
+    mean_round_trip: Duration,
     /// Round-trip time before the latest series of attempts, until a cut has drained their queue.
     base_round_trip: Option<Duration>,
     /// Latest REMB in bits per second.
@@ -88,7 +105,10 @@ pub(crate) struct LossBasedRateController {
     /// Latest attempt, unless a cut has followed.
     attempt: Option<Attempt>,
     next_attempt: Option<Instant>,
-    backoff: Duration,
+    /// Number of failed attempts since the link was last wide, as an index into `BACKOFFS`.
+    failures: usize,
+    /// Whether the latest budget was within `DRAIN_TIME` after a cut.
+    is_draining: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -120,6 +140,7 @@ impl LossBasedRateController {
             lost: 0.0,
             min_round_trip: Duration::MAX,
             round_trips: [Duration::ZERO; 2],
+            mean_round_trip: Duration::ZERO,
             base_round_trip: None,
             remb: f64::INFINITY,
             remb_outdated_until: None,
@@ -127,7 +148,8 @@ impl LossBasedRateController {
             unchecked_cut: None,
             attempt: None,
             next_attempt: None,
-            backoff: INITIAL_BACKOFF,
+            failures: 0,
+            is_draining: false,
         }
     }
 
@@ -141,7 +163,9 @@ impl LossBasedRateController {
         if self.reported.get(&reception.ssrc).is_some_and(|&(highest, _)| highest == reception.highest) {
             return;
         }
-        if let Some(round_trip) = reception.round_trip(now) {
+        if let Some(round_trip) = reception.round_trip(now)
+            && reception.echo_age(now).is_some_and(|age| self.is_echo_current(age, now))
+        {
             self.record_round_trip(round_trip, now);
         }
         let previous = self.reported.insert(reception.ssrc, (reception.highest, Some(now)));
@@ -155,10 +179,16 @@ impl LossBasedRateController {
         }
     }
 
+    /// Return whether a sender report of this age has met the link's present queue.
+    fn is_echo_current(&self, age: Duration, now: Instant) -> bool {
+        age < MAX_ECHO_AGE && self.lowered_at.is_none_or(|at| now >= at + SETTLING_TIME + age)
+    }
+
     /// End an attempt that has lengthened the link's queue, which delays speech.
     fn record_round_trip(&mut self, round_trip: Duration, now: Instant) {
         self.min_round_trip = self.min_round_trip.min(round_trip);
         self.round_trips = [round_trip, self.round_trips[0]];
+        self.mean_round_trip = (3 * self.mean_round_trip + round_trip) / 4;
         if !self.base_round_trip.is_some_and(|base| self.has_queue_above(base)) {
             return;
         }
@@ -167,7 +197,9 @@ impl LossBasedRateController {
         } else if self.lowered_at.is_none_or(|at| now >= at + ATTEMPT_INTERVAL) {
             // One more cut drains a queue that the attempt has left. A queue that stays after that belongs to another flow.
             self.base_round_trip = None;
+            let capacity = self.capacity.max(self.needed);
             self.lower(self.needed, DRAIN_FACTOR, now);
+            self.capacity = capacity;
         }
     }
 
@@ -208,10 +240,28 @@ impl LossBasedRateController {
         if loss < self.link_loss / 2.0 {
             self.link_loss = (self.link_loss + loss) / 2.0;
         }
-        let is_queue_short = self.base_round_trip.is_none_or(|base| self.round_trips[0] <= base + LONG_QUEUE / 2);
-        if is_queue_short && attempt.is_some_and(|attempt| now >= attempt.at + ATTEMPT_INTERVAL) {
+        if self.is_queue_short() && self.attempt.is_some_and(|attempt| now >= attempt.at + ATTEMPT_INTERVAL) {
             self.next_attempt = None;
         }
+    }
+
+    /// Return whether the attempts so far have left the link's queue short enough for another one.
+    fn is_queue_short(&self) -> bool {
+        let Some(base) = self.base_round_trip else { return true };
+        if self.is_near_capacity() {
+            self.mean_round_trip <= base + FULL_LINK_QUEUE
+        } else {
+            self.round_trips[0] <= base + LONG_QUEUE / 2
+        }
+    }
+
+    fn is_narrow(&self) -> bool {
+        self.failures >= NARROW_LINK_FAILURES
+    }
+
+    /// Return whether the link is narrow, and carries about as much as at its latest congestion.
+    fn is_near_capacity(&self) -> bool {
+        self.is_narrow() && NEAR_CAPACITY.contains(&(self.needed / self.capacity))
     }
 
     /// Return the number of packets that are needed to trust a measured share of lost packets.
@@ -245,17 +295,17 @@ impl LossBasedRateController {
     fn lower(&mut self, capacity: f64, share: f64, now: Instant) {
         let mut floor = MIN_RATE;
         if let Some(Attempt { previous_needed, undoes_cut, .. }) = self.attempt_on_trial(now) {
-            self.backoff = self.backoff.mul_f64(BACKOFF_GROWTH).min(MAX_BACKOFF);
+            self.failures = (self.failures + 1).min(BACKOFFS.len() - 1);
             // The earlier streams need a little headroom, which must not admit the added ones.
             floor = floor.max((1.05 * previous_needed).min((previous_needed + self.needed) / 2.0));
             if undoes_cut {
                 self.link_loss = 0.0;
             }
-        } else if self.lowered_at.is_none_or(|at| now >= at + TRIAL_PERIOD) {
-            self.backoff = INITIAL_BACKOFF;
+        } else if self.lowered_at.is_none_or(|at| now >= at + TRIAL_PERIOD) && !self.is_near_capacity() {
+            self.failures = 0;
         }
         (self.rate, self.capacity) = (self.rate.min((share * capacity).max(floor)), capacity.max(floor));
-        (self.lowered_at, self.next_attempt) = (Some(now), Some(now + self.backoff));
+        (self.lowered_at, self.next_attempt) = (Some(now), Some(now + BACKOFFS[self.failures]));
         (self.attempt, self.unchecked_cut, self.expected, self.lost) = (None, None, 0.0, 0.0);
     }
 
@@ -266,6 +316,7 @@ impl LossBasedRateController {
     /// Return the budget for all streams, which take `needed` bits per second at present.
     pub(crate) fn budget(&mut self, needed: f64, now: Instant) -> BitrateBudget {
         self.needed = needed;
+        self.is_draining = self.lowered_at.is_some_and(|at| now < at + DRAIN_TIME);
         let may_rise = self.attempt.is_some() || self.next_attempt.is_none_or(|at| now >= at);
         BitrateBudget { rate: self.rate, may_rise }
     }
@@ -273,18 +324,21 @@ impl LossBasedRateController {
     /// Raise the rate to allow a total bitrate of at least `wanted` bits per second, if an attempt is due.
     pub(crate) fn probe_for(&mut self, wanted: f64, now: Instant) {
         // An attempt would end the check of the latest cut, which needs more time if the loss continues at a low packet rate.
-        let grace = if self.unchecked_cut.is_some() && self.lost > 0.0 { INITIAL_BACKOFF } else { Duration::ZERO };
+        let grace = if self.unchecked_cut.is_some() && self.lost > 0.0 { BACKOFFS[0] } else { Duration::ZERO };
         if self.next_attempt.is_some_and(|at| now < at + grace) {
             return;
         }
+        let wider = if self.is_narrow() { WIDER_NARROW_LINK } else { WIDER_LINK };
         let growth = if self.attempt.is_none() {
             1.0
-        } else if self.needed > WIDER_LINK * self.capacity {
+        } else if self.needed > wider * self.capacity {
             // `capacity` may be too low, so only a successful doubling ends the backoff.
             if self.needed > FAST_GROWTH * WIDER_LINK * self.capacity {
-                self.backoff = INITIAL_BACKOFF;
+                self.failures = 0;
             }
             FAST_GROWTH
+        } else if self.is_near_capacity() {
+            CAUTIOUS_GROWTH
         } else {
             SLOW_GROWTH
         };
@@ -297,13 +351,15 @@ impl LossBasedRateController {
             self.base_round_trip = Some(self.round_trips[0].max(self.round_trips[1]));
         }
         self.attempt = Some(Attempt { at: now, previous_needed: self.needed, undoes_cut });
-        (self.next_attempt, self.remb_outdated_until) = (Some(now + TRIAL_PERIOD), Some(now + REMB_DELAY));
+        let wait = if self.is_near_capacity() { BACKOFFS[self.failures] } else { TRIAL_PERIOD };
+        (self.next_attempt, self.remb_outdated_until) = (Some(now + wait), Some(now + REMB_DELAY));
         (self.unchecked_cut, self.expected, self.lost) = (None, 0.0, 0.0);
     }
 
     /// Return the pacer's limits, which also keep key frames and retransmissions from exceeding the rate by much.
     pub(crate) fn pace(&self) -> PacingLimits {
-        PacingLimits { rate: (MARGIN * self.rate).min(MAX_RATE).max(MARGIN * self.needed), burst: SHORT_BURST }
+        let factor = if self.is_draining { DRAIN_PACE } else { MARGIN };
+        PacingLimits { rate: (factor * self.rate).min(MAX_RATE).max(factor * self.needed), burst: SHORT_BURST }
     }
 }
 
@@ -316,7 +372,7 @@ mod tests {
         let (mut control, mut now) = (LossBasedRateController::new(), Instant::now());
         control.budget(1e6, now);
         control.record_remb(100e3, now);
-        now += INITIAL_BACKOFF;
+        now += BACKOFFS[0];
         control.budget(80e3, now);
         control.probe_for(1e6, now);
         control.budget(1e6, now);
@@ -337,6 +393,17 @@ mod tests {
     #[test]
     fn one_unchanged_remb_between_rising_ones_causes_no_cut() {
         assert!(stays_allowed(&[100e3, 108e3, 117e3, 126e3, 126e3, 136e3]));
+    }
+
+    #[test]
+    fn round_trips_from_old_sender_reports_or_from_before_a_cut_are_ignored() {
+        let (mut control, start) = (LossBasedRateController::new(), Instant::now());
+        let millis = Duration::from_millis;
+        assert!(control.is_echo_current(millis(1_000), start));
+        assert!(!control.is_echo_current(millis(2_000), start));
+        control.lower(1e6, 1.0, start);
+        assert!(!control.is_echo_current(millis(1_000), start + millis(1_200)));
+        assert!(control.is_echo_current(millis(300), start + millis(1_200)));
     }
 
     #[test]

@@ -61,16 +61,27 @@ pub(crate) struct ReceptionReport {
     pub(crate) lost: f64,
     /// Extended highest sequence number received.
     pub(crate) highest: u32,
-    /// Time of the latest sender report plus the time that the receiver has had it (LSR + DLSR), in 1/65,536 s. None without a sender report.
-    pub(crate) echo: Option<u32>,
+    /// Time of the latest sender report (LSR), and the time since its arrival (DLSR), in 1/65,536 s. None without a sender report.
+    pub(crate) echo: Option<(u32, u32)>,
 }
 
 impl ReceptionReport {
     /// Return the round-trip time of a report that arrives now, or None if the report does not allow a plausible one.
     pub(crate) fn round_trip(&self, now: Instant) -> Option<Duration> {
-        let units = ((ntp_time(now) >> 16) as u32).wrapping_sub(self.echo?);
-        Some(Duration::from_secs_f64(f64::from(units) / 65_536.0)).filter(|&time| time < MAX_ROUND_TRIP)
+        let (sent, delay) = self.echo?;
+        Some(time_since(sent.wrapping_add(delay), now)).filter(|&time| time < MAX_ROUND_TRIP)
     }
+
+    /// Return the age of the sender report that `round_trip` measures. While sender reports are lost, a receiver echoes an old one.
+    pub(crate) fn echo_age(&self, now: Instant) -> Option<Duration> {
+        self.echo.map(|(sent, _)| time_since(sent, now))
+    }
+}
+
+/// Return the time since the middle 32 bits of an NTP timestamp, rounded to milliseconds so that the timestamps' truncation has no effect.
+fn time_since(timestamp: u32, now: Instant) -> Duration {
+    let units = ((ntp_time(now) >> 16) as u32).wrapping_sub(timestamp);
+    Duration::from_millis((u64::from(units) * 1_000 + 32_768) >> 16)
 }
 
 /// Parse a compound RTCP packet, and call `handle` for each item. Stop at the first malformed part.
@@ -129,7 +140,7 @@ fn parse_report_blocks(report: &[u8], at: usize, count: u8, handle: &mut impl Fn
     for block in report.get(at..).unwrap_or_default().chunks_exact(REPORT_BLOCK).take(usize::from(count)) {
         if let (Some(ssrc), Some(highest)) = (u32_at(block, 0), u32_at(block, 8)) {
             let sent = u32_at(block, 16).filter(|&sent| sent != 0);
-            let echo = sent.zip(u32_at(block, 20)).map(|(sent, delay)| sent.wrapping_add(delay));
+            let echo = sent.zip(u32_at(block, 20));
             let lost = f64::from(block[4]) / 256.0;
             handle(RtcpFeedbackItem::Reception(ReceptionReport { ssrc, lost, highest, echo }));
         }

@@ -46,19 +46,19 @@ fn attempts_on_a_link_that_stays_narrow_leave_its_queue_short_most_of_the_time()
         studio.go_on(40.0);
         studio.events.clear();
         // Speech bypasses the pacer, so only the link's queue can delay or drop speech.
+        let mut frames = 0;
         let is_queue_long = |_: &u32| {
-            studio.go_on(0.1);
+            frames += studio.watch_all(0.1).iter().map(Vec::len).sum::<usize>();
             studio.line.free > studio.now + Duration::from_millis(150)
         };
         late_percents.push((0..800).filter(is_queue_long).count() / 8);
         let pauses = studio.shares().iter().filter(|status| status.spatial < 0).count();
-        let frames: usize = studio.watch_all(5.0).iter().map(Vec::len).sum();
-        let used = frames as f64 * 600.0 * 8.0 / 5.0 / rate;
+        let used = frames as f64 * 600.0 * 8.0 / 80.0 / rate;
         // A failed attempt pauses the cameras that it has resumed.
-        assert!(pauses <= 24, "{rate} bit/s: {pauses} pauses");
-        assert!(used > 0.25, "{rate} bit/s: {used} of the link is used");
+        assert!(pauses <= 14, "{rate} bit/s: {pauses} pauses");
+        assert!(used > 0.45, "{rate} bit/s: {used} of the link is used");
     }
-    assert!(late_percents.iter().sum::<usize>() <= 3 * 30, "speech is late for {late_percents:?} % of the time");
+    assert!(late_percents.iter().sum::<usize>() <= 3 * 10, "speech is late for {late_percents:?} % of the time");
 }
 
 #[test]
