@@ -82,7 +82,7 @@ const SHARED_PROBE_INTERVAL: i64 = 16 * SECOND;
 const SHARED_SETTLING_TIME: i64 = 2 * SECOND;
 /// Minimum time between two retransmissions of a packet, in microseconds.
 const MIN_RESEND_INTERVAL: i64 = SECOND / 50;
-/// Link loss above which every repeated NACK is answered.
+/// Link loss above which every repeated NACK is answered, and the first NACK of a packet is answered twice.
 const LOSSY_LINK: f64 = 0.03;
 /// Burst allowance of the pacer without congestion. Long enough to send a typical frame of a 30 fps video at once.
 const FRAME_BURST: Duration = Duration::from_millis(25);
@@ -311,6 +311,14 @@ impl BandwidthEstimator {
     pub(crate) fn resend_interval(&self) -> Duration {
         let interval = if self.loss.link_loss() > LOSSY_LINK { 0 } else { self.round_trip * 3 / 4 };
         Duration::from_micros(interval.clamp(MIN_RESEND_INTERVAL, SECOND) as u64)
+    }
+
+    /// Return whether the link loses packets by itself and has shown no congestion recently, so that redundant packets help.
+    pub(crate) fn is_lossy_without_congestion(&self, now: Instant) -> bool {
+        self.loss.link_loss() > LOSSY_LINK
+            && self.suspicion.is_none()
+            && self.standing_queue.is_none()
+            && self.micros(now) >= self.estimate.held_until
     }
 
     /// Return the share of packets that the link loses at any bitrate.

@@ -30,6 +30,8 @@ use crate::working_set::WorkingSet;
 
 /// Maximum number of pending retransmissions. A receiver that has lost more is better off with a key frame.
 const MAX_RETRANSMISSIONS: usize = 256;
+/// Time between the two copies of a retransmission. Copies that are sent back to back tend to be lost together.
+const DUPLICATE_DELAY: Duration = Duration::from_millis(15);
 /// Maximum time that video waits for the pacer. Older video is dropped.
 const MAX_VIDEO_AGE: Duration = Duration::from_secs(1);
 /// Time allowed for sending a slide, or the packets queued behind a large key frame. Another key frame would take just as long.
@@ -66,6 +68,10 @@ pub(crate) struct Egress {
     /// Sections whose video comes in bursts, such as slides. A burst may wait for seconds, and must not fill the path's queue.
     pub(crate) bursty_sections: Vec<Mid>,
     retransmissions: VecDeque<(Mid, u64)>,
+    /// Second copies of retransmissions on a lossy link, each with the time at which the copy is due.
+    duplicates: VecDeque<(Instant, Mid, u64)>,
+    /// Whether the bandwidth keeps a video below its best quality, so that the link has no room for second copies.
+    is_bandwidth_limited: bool,
     pub(crate) estimator: BandwidthEstimator,
     pacer: Pacer,
     /// Congestion control for a receiver that sends no transport-wide feedback.
@@ -141,6 +147,8 @@ impl Egress {
             has_video: false,
             bursty_sections: Vec::new(),
             retransmissions: VecDeque::new(),
+            duplicates: VecDeque::new(),
+            is_bandwidth_limited: false,
             estimator: BandwidthEstimator::new(now),
             pacer: Pacer::new(now),
             loss_control: LossBasedRateController::new(),
@@ -183,6 +191,7 @@ impl Egress {
             // The rest of the previous layer is useless now, and so are its retransmissions.
             self.video_queue.clear(mid);
             self.retransmissions.retain(|&(other, _)| other != mid);
+            self.duplicates.retain(|&(_, other, _)| other != mid);
             if let Some(stream) = self.streams.get_mut(&mid) {
                 stream.clear_history();
                 if self.video_queue.get(mid).is_some_and(|section| packet.arrived > section.last_arrival + MIN_PAUSE) {
@@ -230,6 +239,9 @@ impl Egress {
         while self.pacer.allows_packet(now) {
             if let Some((mid, number)) = self.retransmissions.pop_front() {
                 self.resend(mid, number, route, now, outbox);
+            } else if let Some(&(_, mid, number)) = self.duplicates.front().filter(|&&(due, ..)| due <= now) {
+                self.duplicates.pop_front();
+                self.resend(mid, number, route, now, outbox);
             } else if let Some(queued) = self.video_queue.pop(now) {
                 self.send(queued, route, now, outbox);
             } else if self.estimator.is_probing(now)
@@ -258,7 +270,10 @@ impl Egress {
     }
 
     pub(crate) fn is_busy(&mut self, now: Instant) -> bool {
-        self.video_queue.len > 0 || !self.retransmissions.is_empty() || self.estimator.is_probing(now)
+        self.video_queue.len > 0
+            || !self.retransmissions.is_empty()
+            || !self.duplicates.is_empty()
+            || self.estimator.is_probing(now)
     }
 
     fn send(&mut self, queued: QueuedPacket, route: TransportTuple, now: Instant, outbox: &mut Outbox) -> Option<()> {
@@ -392,6 +407,7 @@ impl Egress {
         budget.rate -= audio;
         budget.may_rise &= may_rise;
         let allocation = bitrate_allocator::allocate(budget, demands);
+        self.is_bandwidth_limited = allocation.next.is_some();
         let wanted = allocation.next.map(|next| audio + next).or_else(|| self.estimator.share_check(now));
         if let Some(wanted) = wanted.filter(|_| may_rise) {
             let resumes_video = allocation.counts.contains(&0);
@@ -420,8 +436,14 @@ impl Egress {
                     return history.request(ssrc, &numbers, now);
                 }
                 let interval = self.estimator.resend_interval();
+                let may_duplicate = !self.is_bandwidth_limited && self.estimator.is_lossy_without_congestion(now);
                 for number in numbers.into_iter().take(MAX_RETRANSMISSIONS.saturating_sub(self.retransmissions.len())) {
-                    self.retransmissions.extend(stream.find_lost(number, interval, now).map(|number| (mid, number)));
+                    let Some(lost) = stream.find_lost(number, interval, now) else { continue };
+                    self.retransmissions.push_back((mid, lost.number));
+                    // A lost retransmission costs another round trip, which the viewer may see as a freeze.
+                    if may_duplicate && lost.is_first_request && self.duplicates.len() < MAX_RETRANSMISSIONS {
+                        self.duplicates.push_back((now + DUPLICATE_DELAY, mid, lost.number));
+                    }
                 }
             }
             RtcpFeedbackItem::KeyframeRequest(ssrc) => {

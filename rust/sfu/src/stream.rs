@@ -111,6 +111,13 @@ struct RetransmittablePacket {
     resent_at: Option<Instant>,
 }
 
+/// A packet that the receiver has requested by a NACK.
+pub(crate) struct LostPacket {
+    /// Extended sequence number.
+    pub(crate) number: u64,
+    pub(crate) is_first_request: bool,
+}
+
 /// A packet that has been written to the outbox.
 pub(crate) struct SentPacketRecord {
     /// Size in bytes, without the UDP and IP headers.
@@ -314,15 +321,14 @@ impl OutgoingRtpStream {
         self.history.clear();
     }
 
-    /// Return the extended sequence number of a packet that the receiver has reported as lost, if it can be retransmitted now.
-    /// `interval` is the minimum time between two retransmissions of a packet.
-    pub(crate) fn find_lost(&mut self, number: u16, interval: Duration, now: Instant) -> Option<u64> {
+    /// Return a packet that the receiver has reported as lost, if the packet can be retransmitted now. `interval` is the minimum time
+    /// between two retransmissions of a packet.
+    pub(crate) fn find_lost(&mut self, number: u16, interval: Duration, now: Instant) -> Option<LostPacket> {
         let sent = self.history.get_mut(usize::from(number) % HISTORY)?.as_mut()?;
         if sent.number as u16 != number || sent.resent_at.is_some_and(|at| now < at + interval) {
             return None;
         }
-        sent.resent_at = Some(now);
-        Some(sent.number)
+        Some(LostPacket { number: sent.number, is_first_request: sent.resent_at.replace(now).is_none() })
     }
 
     /// Retransmit the packet with the extended sequence number `number`: append it to `out` as an encrypted RTX packet (RFC 4588). Return

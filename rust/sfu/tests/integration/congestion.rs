@@ -56,14 +56,34 @@ fn assert_yields(studio: &mut Studio, case: &str) {
 
 #[test]
 fn heavy_loss_on_a_free_link_keeps_the_bitrate() {
-    for burst in [0, 20] {
+    // The viewer's library, str0m, omits the losses between two feedback reports, so the unit overlooks most bursts and sends single copies.
+    for (burst, max_frozen) in [(0, 1_200), (20, 4_000)] {
         let runs = [0, 1, 2].map(|seed| start_lossy_call(burst, seed).go_on(30.0));
         let results = runs.map(|seen| (bitrate(&seen, 30.0).round(), frozen_time(&seen)));
         println!("bursts of {burst} ms: {results:?}");
         assert!(results.iter().all(|&(video, _)| video > 1.2e6), "bursts of {burst} ms: {results:?}");
         // The viewer's library gives up on a packet after 100 newer ones, so single runs include a wait for a key frame.
         let mean_frozen = results.iter().map(|&(_, frozen)| frozen).sum::<Duration>() / 3;
-        assert!(mean_frozen < millis(4_000), "bursts of {burst} ms: {results:?}");
+        assert!(mean_frozen < millis(max_frozen), "bursts of {burst} ms: {results:?}");
+    }
+}
+
+#[test]
+fn random_loss_is_repaired_with_bounded_traffic_even_if_feedback_is_lost() {
+    // Each row has the share of the viewer's datagrams that is lost, and the maximum frozen time in milliseconds.
+    for (return_loss, max_frozen) in [(0.0, 1_000), (0.15, 4_000)] {
+        let results = [0, 1, 2].map(|seed| {
+            let mut studio = start_lossy_call(0, seed);
+            (studio.line.delay, studio.line.return_loss) = (millis(35), return_loss);
+            let (seen, sent, _) = measure(&mut studio, 30.0);
+            (bitrate(&seen, 30.0).round(), sent.round(), frozen_time(&seen))
+        });
+        let result = format!("{return_loss} of the feedback lost: {results:?}");
+        println!("{result}");
+        // The video needs 2.05 Mbit/s with its headers and with one retransmission for each loss. Second copies add 0.26 Mbit/s.
+        assert!(results.iter().all(|&(video, sent, _)| video > 1.2e6 && sent < 2.45e6), "{result}");
+        let mean_frozen = results.iter().map(|&(.., frozen)| frozen).sum::<Duration>() / 3;
+        assert!(mean_frozen < millis(max_frozen), "{result}");
     }
 }
 
