@@ -7,6 +7,7 @@ import errno
 import ipaddress
 import itertools
 import logging
+import os
 import socket
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -16,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final, Self, TypeVar
 
 from palaver.core._native import ClusterDriver, KeyManager
-from palaver.core.credentials import IDENTITY_FILE, admission_by_secret, load_or_create_keys
+from palaver.core.credentials import IDENTITY_FILE, admission_by_authority, derive_authority, load_or_create_keys
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
 from palaver.core.events import (
     BroadcastReceived,
@@ -78,7 +79,8 @@ class AsyncCluster:
     Entering starts the member and joins the cluster. The end of the block flushes and leaves. A program that receives messages
     must iterate: senders slow down to the speed at which it reads, and give up on it after five seconds without progress.
 
-    Use an instance in one event loop only. docs/core.md has the guarantees.
+    Each start belongs to one event loop. An instance can be entered again after its block, and in a forked child.
+    docs/core.md has the guarantees.
     """
 
     def __init__(
@@ -100,29 +102,37 @@ class AsyncCluster:
         `bind`, `advertise` and `seeds` are those of `ClusterDriver.start`, and may have host names. Of several addresses to
         bind, the member takes the first that is free on this machine. `options` are those of `ClusterDriver`.
 
-        Without `keys`, the member has the key in its `state_dir`, or else a new one. `secret` admits exactly the members that
-        have the same one. Entering waits at most `join_timeout` seconds for a seed, and the member then continues to try in
-        the background.
+        Without `keys`, the member has the key in its `state_dir`, or else a new one at each start. `secret` admits exactly the
+        members that have the same one. Entering waits at most `join_timeout` seconds for a seed, and the member then continues
+        to try in the background.
         """
         self._binds = [bind] if isinstance(bind, str) else list(bind)
         if not self._binds or (len(self._binds) > 1 and advertise is not None):
             raise ArgumentError("`bind` needs at least one address, and exactly one if there is `advertise`")
-        keys = keys or _default_keys(options.get("state_dir"))
-        if secret is not None:
-            if given := [option for option in _ADMISSION_OPTIONS if options.get(option) is not None]:
-                raise ArgumentError(f"`secret` decides who may join, and cannot be combined with `{given[0]}`")
-            options |= admission_by_secret(secret, options.get("cluster", DEFAULT_CLUSTER), keys)
-        options.setdefault("takes_links", False)
-        self.driver = ClusterDriver(keys, name=name, tags=dict(tags or {}), subscribe=True, **options)
-        """Driver of the member, for everything that this class lacks. Only this class may drain the driver."""
-        self.has_joined = False
-        """Whether a seed has answered, or the member is among its seeds and has founded the cluster."""
-        self._node_id = self.driver.node_id
+        self._keys = keys or _stored_keys(options.get("state_dir"))
+        if secret is not None and (given := [name for name in _ADMISSION_OPTIONS if options.get(name) is not None]):
+            raise ArgumentError(f"`secret` decides who may join, and cannot be combined with `{given[0]}`")
+        self._authority = None if secret is None else derive_authority(secret)
+        self._options = {"takes_links": False, **options, "name": name, "tags": dict(tags or {})}
         self._advertise = advertise
         self._seeds = seeds
-        self._admits_any_program = all(options.get(each) is None for each in ("cluster", "authorities", "allowed_keys"))
+        self._admits_any_program = secret is None and all(
+            options.get(option) is None for option in ("cluster", "authorities", "allowed_keys")
+        )
         self._join_timeout = join_timeout
         self._on_request = on_request
+        self._prepare_start()
+
+    def _prepare_start(self) -> None:
+        """Create the driver and all other state of the next start in this process."""
+        keys, options = self._keys or KeyManager(), self._options
+        if self._authority is not None:
+            options = options | admission_by_authority(self._authority, options.get("cluster", DEFAULT_CLUSTER), keys)
+        self._driver = ClusterDriver(keys, subscribe=True, **options)
+        self._node_id = self._driver.node_id
+        self._pid = os.getpid()
+        self.has_joined = False
+        """Whether a seed has answered, or the member is among its seeds and has founded the cluster."""
         self._events: deque[Event] = deque()
         self._other_events = 0
         self._own_bytes = 0
@@ -132,6 +142,7 @@ class AsyncCluster:
         self._is_subscribed = False
         self._has_conflict = False
         self._is_leaving = False
+        self._has_ended = False
         self._stop_reason: str | None = None
         self._sends = 0
         self._own_request_ids = itertools.count(-1, -1)  # the driver's ids are not negative
@@ -141,9 +152,11 @@ class AsyncCluster:
 
     async def __aenter__(self) -> Self:
         """Start the member, and wait until it has joined and all members send to it. Raise what `ClusterDriver.start` raises."""
+        if self._has_ended or self._pid != os.getpid():
+            self._prepare_start()
         await self._start()
         self._has_started = True
-        asyncio.get_running_loop().add_reader(self.driver.fd, self._drain)
+        asyncio.get_running_loop().add_reader(self._driver.fd, self._drain)
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._join_timeout):
@@ -151,6 +164,7 @@ class AsyncCluster:
                         await self._wait_for_news()
         except BaseException:
             self._close()
+            self._has_ended = True
             raise
         return self
 
@@ -159,7 +173,7 @@ class AsyncCluster:
         advertise = self._advertise and await _resolve_address(self._advertise)
         for bind in self._binds:
             try:
-                self.driver.start(await _resolve_address(bind), advertise=advertise, seeds=self._seeds)
+                self._driver.start(await _resolve_address(bind), advertise=advertise, seeds=self._seeds)
             except OSError as error:
                 is_unavailable = isinstance(error, socket.gaierror) or error.errno in _UNAVAILABLE
                 if len(self._binds) == 1 or not is_unavailable:
@@ -189,17 +203,14 @@ class AsyncCluster:
         self._is_leaving = True
         loop, timeout = asyncio.get_running_loop(), _finite(timeout)
         deadline = loop.time() + timeout
-        executor = ThreadPoolExecutor(
-            1, "palaver-leave"
-        )  # the default executor also serves the program's host name lookups
         try:
             has_answered = await self._wait_for_handlers(timeout)
             remaining = max(deadline - loop.time(), min(timeout, DEPARTURE_SECONDS))
-            has_delivered = await loop.run_in_executor(executor, self.driver.leave, remaining)
+            has_delivered = await _call_in_thread(self._driver.leave, remaining)
             return has_answered and has_delivered and not self._has_conflict
         finally:
             self._close()
-            executor.shutdown(wait=False)
+            self._has_ended = True
             await self._wait_for_handlers(timeout)
 
     async def _wait_for_handlers(self, seconds: float) -> bool:
@@ -220,33 +231,40 @@ class AsyncCluster:
         return StoppedError(f"this member has stopped: {self._stop_reason}")
 
     def _close(self) -> None:
-        asyncio.get_running_loop().remove_reader(self.driver.fd)
-        self.driver.close()
+        asyncio.get_running_loop().remove_reader(self._driver.fd)
+        self._driver.close()
         self._drain()
 
     # --- members ---
 
     @property
+    def driver(self) -> ClusterDriver:
+        """Driver of the member, for everything that this class lacks. Only this class may drain the driver."""
+        if not self._has_started and self._pid != os.getpid():
+            self._prepare_start()  # the children of one parent must not share a key
+        return self._driver
+
+    @property
     def node_id(self) -> str:
-        return self._node_id
+        return self.driver.node_id
 
     @property
     def address(self) -> str:
         """`IP:PORT` that other members can use as a seed."""
-        return self.driver.advertised
+        return self._driver.advertised
 
     def members(self) -> list[Member]:
         """Return all known members with any status, including this one, sorted by id."""
-        return self.driver.members()
+        return self._driver.members()
 
     def peers(self, *, tags: Mapping[str, str] | None = None) -> list[Member]:
         """Return the other members that are alive and have all of `tags`, sorted by id."""
-        others = (member for member in self.members() if member.node_id != self.node_id and member.status == "alive")
+        others = (member for member in self.members() if member.node_id != self._node_id and member.status == "alive")
         return [member for member in others if (tags or {}).items() <= member.tags.items()]
 
     def set_tags(self, tags: Mapping[str, str]) -> None:
         """Replace the tags of this member. Raise ArgumentError if they exceed 16 KiB."""
-        self.driver.set_tags(dict(tags))
+        self._driver.set_tags(dict(tags))
 
     # --- sending ---
 
@@ -254,13 +272,13 @@ class AsyncCluster:
         """Send up to 64 KiB to all other members, and wait for room first if necessary. A cancelled call has sent nothing."""
         if (self._sends + 1) % SENDS_PER_TURN:
             try:  # `_with_room` costs more than a small broadcast
-                self.driver.broadcast(_as_bytes(payload), urgent=urgent)
+                self._driver.broadcast(_as_bytes(payload), urgent=urgent)
             except (CapacityError, StoppedError):
                 pass
             else:
                 self._sends += 1
                 return
-        await self._with_room(self.driver.broadcast, _as_bytes(payload), urgent=urgent)
+        await self._with_room(self._driver.broadcast, _as_bytes(payload), urgent=urgent)
 
     async def send(self, node_id: str, payload: Payload) -> None:
         """Send up to 64 KiB to one member, which may be this one, and wait for room first if necessary.
@@ -270,7 +288,7 @@ class AsyncCluster:
         if node_id == self._node_id:
             await self._with_room(self._queue_own_message, _own_payload(payload))
         else:
-            await self._with_room(self.driver.send, node_id, _as_bytes(payload))
+            await self._with_room(self._driver.send, node_id, _as_bytes(payload))
 
     async def request(self, node_id: str, payload: Payload, *, timeout: float | None = 5.0) -> bytes:  # noqa: ASYNC109
         """Return the reply of a member's `on_request` to up to 64 KiB. The member may be this one.
@@ -283,7 +301,7 @@ class AsyncCluster:
                 self._check_running()
                 id, payload = next(self._own_request_ids), _own_payload(payload)
             else:
-                id = await self._with_room(self.driver.request, node_id, _as_bytes(payload), timeout=_finite(timeout))
+                id = await self._with_room(self._driver.request, node_id, _as_bytes(payload), timeout=_finite(timeout))
             reply: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
             self._replies[id] = reply
             handler = self._answer(RequestReceived(node_id, id, bytes(payload))) if is_own else None
@@ -325,7 +343,7 @@ class AsyncCluster:
         Unreachable members are not waited for. Raise TimeoutError if broadcasts still wait for the join.
         """
         self._check_running()
-        id = self.driver.begin_flush(_finite(timeout))
+        id = self._driver.begin_flush(_finite(timeout))
         self._flushes[id] = asyncio.get_running_loop().create_future()
         try:
             flushed = await self._flushes[id]
@@ -374,7 +392,7 @@ class AsyncCluster:
             self._own_bytes -= len(event.payload) + OWN_MESSAGE_OVERHEAD
             self._is_writable.set()
         elif isinstance(event, _MESSAGES):
-            self.driver.release()
+            self._driver.release()
         else:
             self._other_events -= 1
         return event
@@ -385,7 +403,7 @@ class AsyncCluster:
 
     def _drain(self) -> None:
         self._has_news.set()  # first, so that a waiting reader gets earlier broadcasts before new request handlers run
-        for event in self.driver.drain(hold=True):
+        for event in self._driver.drain(hold=True):
             if isinstance(event, _MESSAGES):
                 self._events.append(event)
             else:
@@ -489,19 +507,19 @@ class AsyncCluster:
         if request.origin == self._node_id:
             self._resolve(ReplyReceived(request.origin, request.request_id, _own_payload(payload)))
         else:
-            self.driver.reply(request.origin, request.request_id, payload)
+            self._driver.reply(request.origin, request.request_id, payload)
 
     def _refuse(self, request: RequestReceived, text: str) -> None:
         if request.origin == self._node_id:
             self._resolve(RequestFailed(request.origin, request.request_id, "refused", text))
         else:
-            self.driver.refuse(request.origin, request.request_id, text)
+            self._driver.refuse(request.origin, request.request_id, text)
 
 
-def _default_keys(state_dir: str | Path | None) -> KeyManager:
-    """Return the key pair that is stored in a state directory, or a new one if there is no directory."""
+def _stored_keys(state_dir: str | Path | None) -> KeyManager | None:
+    """Return the key pair of a state directory, which is created on first use, or None if there is no directory."""
     if not state_dir:
-        return KeyManager()
+        return None
     directory = Path(state_dir)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     try:
@@ -509,6 +527,18 @@ def _default_keys(state_dir: str | Path | None) -> KeyManager:
             return load_or_create_keys(directory / IDENTITY_FILE)
     except SettingsError as error:
         raise OSError(str(error)) from None
+
+
+async def _call_in_thread(function: Callable[..., T], *arguments: Any) -> T:
+    """Call a blocking function in a thread of its own, or in this thread once the interpreter is shutting down."""
+    executor = ThreadPoolExecutor(1, "palaver")  # the program may keep all threads of the default executor busy
+    try:
+        result = executor.submit(function, *arguments)
+    except RuntimeError:  # executors refuse work as soon as the main thread has ended
+        return function(*arguments)
+    finally:
+        executor.shutdown(wait=False)
+    return await asyncio.wrap_future(result)
 
 
 async def _resolve_address(address: str) -> str:
@@ -519,7 +549,7 @@ async def _resolve_address(address: str) -> str:
         return address
     if not host or ":" in host or not port.isdecimal():
         return address
-    found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_DGRAM)
+    found = await _call_in_thread(socket.getaddrinfo, host, None, socket.AF_UNSPEC, socket.SOCK_DGRAM)
     family, *_, (ip, *_) = min(found, key=lambda entry: entry[0] != socket.AF_INET)
     return f"{ip}:{port}" if family == socket.AF_INET else f"[{ip}]:{port}"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hmac
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from palaver.core._native import KeyManager, sign_ticket
 from palaver.core.errors import ArgumentError
@@ -37,11 +37,10 @@ def save_keys(path: Path, keys: KeyManager) -> None:
     write_private(path, f"{keys.get_private_key().hex()}\n".encode())
 
 
-def admission_by_secret(secret: str | bytes, cluster: str, keys: KeyManager) -> dict[str, object]:
-    """Return the `authorities` and the `ticket` with which a `ClusterDriver` joins the holders of a secret.
+def derive_authority(secret: str | bytes) -> KeyManager:
+    """Return the key pair of the authority with which each holder of a secret signs its own ticket.
 
-    Each holder derives the key of the same authority from the secret, and signs its own ticket. Raise ArgumentError for a short
-    secret: tickets travel unencrypted, so anybody who has seen one can test guesses offline.
+    Raise ArgumentError for a short secret: tickets travel unencrypted, so anybody who has seen one can test guesses offline.
     """
     if isinstance(secret, str):
         secret = normalize_secret(secret).encode(errors="surrogatepass")
@@ -52,7 +51,11 @@ def admission_by_secret(secret: str | bytes, cluster: str, keys: KeyManager) -> 
             f"the secret is too short and could be guessed: it needs at least {MIN_SECRET_BYTES} bytes, "
             "for example from `openssl rand -hex 32`"
         )
-    authority = KeyManager(hmac.digest(secret, AUTHORITY_CONTEXT, "sha256"))
+    return KeyManager(hmac.digest(secret, AUTHORITY_CONTEXT, "sha256"))
+
+
+def admission_by_authority(authority: KeyManager, cluster: str, keys: KeyManager) -> dict[str, Any]:
+    """Return the `authorities` and the `ticket` with which a `ClusterDriver` joins the members that an authority admits."""
     return {
         "authorities": [authority.public_key],
         "ticket": sign_ticket(authority, cluster, keys.public_key, NO_EXPIRY),
