@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use foldhash::HashMap;
+use foldhash::fast::FixedState;
 use str0m::media::Mid;
 
 use crate::audio_history::AudioHistory;
@@ -27,6 +28,10 @@ use crate::rtcp::{self, RtcpFeedbackItem};
 use crate::srtp::{SrtcpDecryptor, SrtpEncryptor, ciphers};
 use crate::stream::{OutgoingRtpStream, SentPacketRecord};
 use crate::working_set::WorkingSet;
+
+/// Outgoing streams of a peer by section. The order of the map breaks ties in the bitrate allocator, so a fixed hash makes simulations
+/// repeatable. A peer that chooses colliding mids gains little, because the size of an SDP limits the number of sections.
+type StreamMap = std::collections::HashMap<Mid, Box<OutgoingRtpStream>, FixedState>;
 
 /// Maximum number of pending retransmissions. A receiver that has lost more is better off with a key frame.
 const MAX_RETRANSMISSIONS: usize = 256;
@@ -55,7 +60,7 @@ pub(crate) struct Egress {
     /// Route to the peer, or None until ICE has found one.
     pub(crate) route: Option<TransportTuple>,
     /// Outgoing streams by section. Boxed because they are large, and the table has free slots.
-    pub(crate) streams: HashMap<Mid, Box<OutgoingRtpStream>>,
+    pub(crate) streams: StreamMap,
     pub(crate) quality: QualityMeter,
     keys: KeySlot,
     ciphers: Option<(SrtpEncryptor, SrtcpDecryptor)>,
@@ -137,7 +142,7 @@ impl Egress {
     pub(crate) fn new(keys: KeySlot, now: Instant) -> Self {
         Self {
             route: None,
-            streams: HashMap::default(),
+            streams: StreamMap::default(),
             quality: QualityMeter::default(),
             keys,
             ciphers: None,
@@ -585,6 +590,6 @@ impl SectionPacketQueue {
     }
 }
 
-fn by_ssrc(streams: &mut HashMap<Mid, Box<OutgoingRtpStream>>, ssrc: u32) -> Option<(Mid, &mut OutgoingRtpStream)> {
+fn by_ssrc(streams: &mut StreamMap, ssrc: u32) -> Option<(Mid, &mut OutgoingRtpStream)> {
     streams.iter_mut().find(|(_, stream)| stream.ssrcs.ssrc == ssrc).map(|(mid, stream)| (*mid, stream.as_mut()))
 }

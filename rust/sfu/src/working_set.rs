@@ -4,11 +4,11 @@
 //! follows dozens of pointers, and waits for the memory at each. The addresses rarely change, so a prefetcher remembers them, and
 //! requests all at once when a packet arrives. Video needs no prefetcher, because the packets of a frame arrive together.
 
-use std::hash::Hash;
+use std::collections::HashMap;
+use std::hash::{BuildHasher, Hash};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use foldhash::HashMap;
 use str0m::rtp::Ssrc;
 
 use crate::packet::rtp_ssrc;
@@ -46,7 +46,11 @@ impl WorkingSet {
     }
 
     /// Add the key and the value of a table's entry. Return the value, or None if the table has no such entry.
-    pub(crate) fn add_entry<'a, K: Eq + Hash, V>(&mut self, table: &'a HashMap<K, V>, key: &K) -> Option<&'a V> {
+    pub(crate) fn add_entry<'a, K: Eq + Hash, V>(
+        &mut self,
+        table: &'a HashMap<K, V, impl BuildHasher>,
+        key: &K,
+    ) -> Option<&'a V> {
         let (key, value) = table.get_key_value(key)?;
         self.add(key);
         self.add(value);
