@@ -1,6 +1,6 @@
-"""The two services of docs/core.md run as printed, and keep a correct state while their processes restart under load.
+"""The services of docs/core.md run as printed, and keep a correct state while their processes restart under load.
 
-Restarts alternate between a graceful end and SIGKILL. A key is written once per restart, so no later write hides a lost one.
+Forced restarts alternate between SIGTERM and SIGKILL. A key is written once per restart, so no later write hides a lost one.
 """
 
 from __future__ import annotations
@@ -27,17 +27,42 @@ import pytest
 from harness.manual import code_blocks
 from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.core import AsyncCluster
 
-SECTIONS = {"pages.py": "Cache invalidation among workers", "shared_map.py": "A replicated map"}
+SECTIONS = {
+    "pages.py": "Cache invalidation among workers",
+    "shared_map.py": "A replicated map",
+    "wsgi_pages.py": "Without asyncio",
+}
 WORKERS = 4
 WRITE_INTERVAL = 0.01
 """Pause between the writes of one writer, in seconds."""
 
-pytestmark = [pytest.mark.parametrize("restarts", [2, *for_release(50)]), pytest.mark.timeout(1800)]
+FASTAPI_SERVICE = """
+import os
+from contextlib import asynccontextmanager
+
+from fastapi import FastAPI
+from palaver.core import AsyncCluster
+
+cluster = AsyncCluster(seeds=[{seed!r}], secret=os.environ["CLUSTER_SECRET"])
 
 
-def write_program(name: str, folder: Path) -> None:
-    """Write a program of the guide with free ports. No other test gets these ports, because the loopback address is its own."""
+@asynccontextmanager
+async def lifespan(app):
+    async with cluster:
+        yield
+
+
+app = FastAPI(lifespan=lifespan)
+"""
+
+pytestmark = pytest.mark.timeout(1800)
+with_restarts = pytest.mark.parametrize("restarts", [2, *for_release(50)])
+
+
+def write_program(name: str, folder: Path) -> list[str]:
+    """Write a program of the guide with free addresses, and return them. No other test uses their loopback address."""
     host = ".".join(map(str, (127, *(1 + secrets.randbelow(254) for _ in range(3)))))
     sockets = [socket.create_server((host, 0)) for _ in range(8)]
     addresses = [f"{host}:{each.getsockname()[1]}" for each in sockets]
@@ -47,6 +72,7 @@ def write_program(name: str, folder: Path) -> None:
     program, replaced = re.subn(r"^ADDRESSES = .*", f"ADDRESSES = {addresses}", program, flags=re.MULTILINE)
     assert replaced == 1
     (folder / name).write_text(program, "utf-8")
+    return addresses
 
 
 @asynccontextmanager
@@ -83,7 +109,7 @@ def type_line(process: Process, line: str) -> None:
 
 
 class PageService:
-    """Client of the uvicorn workers that run pages.py."""
+    """Client of the workers that run pages.py or wsgi_pages.py."""
 
     def __init__(self, url: str, database: Path) -> None:
         self._url = url
@@ -140,6 +166,7 @@ class PageService:
         self.paths.clear()
 
 
+@with_restarts
 async def test_no_uvicorn_worker_keeps_a_stale_page_while_workers_restart(tmp_path: Path, restarts: int) -> None:
     write_program("pages.py", tmp_path)
     command = f"-m uvicorn pages:app --workers {WORKERS} --lifespan on --port 0 --no-access-log".split()
@@ -181,6 +208,99 @@ async def test_no_uvicorn_worker_keeps_a_stale_page_while_workers_restart(tmp_pa
         assert "Traceback" not in output
 
 
+@asynccontextmanager
+async def run_gunicorn(*arguments: str, folder: Path, secret: str) -> AsyncIterator[tuple[Process, str]]:
+    """Yield gunicorn with `--preload`, and its URL. End it with SIGTERM, and check that it has reported no error."""
+    command = f"-m gunicorn --preload --workers {WORKERS} --bind 127.0.0.1:0 --no-control-socket".split()
+    async with run_python(*command, *arguments, folder=folder, secret=secret) as server:
+        output = ""
+        while not (urls := re.findall(r"Listening at: (\S+)", output)):
+            output += await read_line(server)
+        assert server.stdout is not None
+        remaining_output = asyncio.create_task(server.stdout.read())
+        yield server, urls[0]
+        server.terminate()
+        output += (await asyncio.wait_for(remaining_output, TIMEOUT_SECONDS)).decode()
+        assert await server.wait() == 0
+        assert "Traceback" not in output
+
+
+async def wait_for_departures(observer: AsyncCluster, workers: int) -> None:
+    """Wait until the observer has seen exactly this number of other members, all of which have left."""
+
+    def statuses() -> list[str]:
+        return [member.status for member in observer.members() if member.node_id != observer.node_id]
+
+    await wait_until(lambda: statuses() == ["left"] * workers, lambda: f"{workers} departures, not {statuses()}")
+
+
+def is_running(pid: int) -> bool:
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    return True
+
+
+@with_restarts
+async def test_no_gunicorn_worker_keeps_a_stale_page_and_each_one_leaves(tmp_path: Path, restarts: int) -> None:
+    addresses, secret = write_program("wsgi_pages.py", tmp_path), secrets.token_hex(32)
+    paths = (f"/{number}" for number in count())
+
+    async def read_at_all_workers(path: str, expected: bytes) -> set[int]:
+        """Wait until all running workers serve a text, and return their process ids."""
+        texts = dict[int, bytes]()
+
+        async def read() -> bool:
+            texts.update(await asyncio.gather(*(service.call(session, "GET", path) for _ in range(WORKERS))))
+            return [text for worker, text in texts.items() if is_running(worker)] == [expected] * WORKERS
+
+        await wait_until(read, lambda: f"{expected!r} at all workers, not {texts}", pause=WRITE_INTERVAL)
+        return set(filter(is_running, texts))
+
+    async def change_a_page() -> bool:
+        """Return whether the same workers have served both texts. A restart clears all caches, and would hide a fault."""
+        workers = await read_at_all_workers(path := next(paths), b"")
+        await service.call(session, "PUT", f"{path}?written")
+        return await read_at_all_workers(path, b"written") == workers
+
+    async def change_pages_until_replaced(workers: int) -> None:
+        async def has_replaced() -> bool:
+            return await change_a_page() and sum(not is_running(worker) for worker in service.workers) >= workers
+
+        for _ in range(3):
+            await wait_until(has_replaced, pause=0)
+
+    async def serves_from_its_cache() -> bool:
+        await read_at_all_workers(path := next(paths), b"")
+        service.query(f"INSERT INTO pages VALUES ('{path}', x'00')")
+        return (await service.call(session, "GET", path))[1] == b""
+
+    async with AsyncCluster(secret=secret, bind=addresses[0]) as observer, aiohttp.ClientSession() as session:
+        limits = ["--max-requests", "60", "--max-requests-jitter", "60"]
+        async with run_gunicorn("wsgi_pages:app", *limits, folder=tmp_path, secret=secret) as (server, url):
+            service = PageService(url, tmp_path / "pages.db")
+            await wait_until(serves_from_its_cache)
+            for restart in range(restarts):
+                await change_pages_until_replaced(restart + 1)
+            old_workers = set(service.workers)
+            server.send_signal(signal.SIGHUP)
+            await wait_until(lambda: not any(map(is_running, old_workers)))
+            await change_pages_until_replaced(len(old_workers))
+        await wait_for_departures(observer, len(service.workers))
+
+
+async def test_each_preloaded_fastapi_worker_joins_with_its_own_key_and_leaves(tmp_path: Path) -> None:
+    secret = secrets.token_hex(32)
+    async with AsyncCluster(secret=secret) as observer:
+        (tmp_path / "service.py").write_text(FASTAPI_SERVICE.format(seed=observer.address), "utf-8")
+        arguments = ["service:app", "--worker-class", "uvicorn.workers.UvicornWorker"]
+        async with run_gunicorn(*arguments, folder=tmp_path, secret=secret):
+            await wait_until(lambda: len(observer.peers()) == WORKERS)
+        await wait_for_departures(observer, WORKERS)
+
+
+@with_restarts
 async def test_all_copies_of_the_map_have_all_writes_while_members_restart(tmp_path: Path, restarts: int) -> None:
     write_program("shared_map.py", tmp_path)
     secret, members, expected = secrets.token_hex(32), list[Process](), dict[str, str]()

@@ -18,6 +18,7 @@ except ModuleNotFoundError as error:
 from palaver.core import pickling  # noqa: F401 - registers the refusals
 from palaver.core.aliases import *
 from palaver.core.async_cluster import AsyncCluster
+from palaver.core.blocking_cluster import BlockingCluster
 from palaver.core.errors import *
 from palaver.core.events import *
 from palaver.core.types import *
@@ -40,7 +41,7 @@ __all__ += [
     "RequestReceived", "Tags", "Writable",
 ]  # fmt: skip
 
-__all__ += ["PalaverError"]
+__all__ += ["BlockingCluster", "PalaverError"]
 
 __all__ += ["Flushed", "StreamInterrupted", "StreamStart", "Subscribed"]
 

@@ -60,6 +60,10 @@ DEPARTURE_SECONDS: Final = 1.0
 """Time that `leave` has for the departure if request handlers have used up its timeout."""
 LEAVING: Final = "the member is leaving"
 """Text of a refusal that the asking member reports as `unreachable`, because another member should get the request."""
+INCOMPLETE_DEPARTURE: Final = (
+    "a cluster member has left before all of its messages were acknowledged and its requests answered"
+)
+"""Warning for a departure whose result no caller sees."""
 MAX_HANDLERS: Final = 1024
 """Maximum number of requests that are being answered at once. Further ones are refused."""
 MAX_OTHER_EVENTS: Final = 4096
@@ -190,9 +194,7 @@ class AsyncCluster:
 
     async def __aexit__(self, *_: object) -> None:
         if not await self.leave():
-            log.warning(
-                "a cluster member has left before all of its messages were acknowledged and its requests answered"
-            )
+            log.warning(INCOMPLETE_DEPARTURE)
 
     async def leave(self, timeout: float | None = 5.0) -> bool:  # noqa: ASYNC109 - a timeout is no error here
         """Refuse new requests, finish the open ones, flush, leave the cluster and stop.

@@ -7,6 +7,7 @@ from typing import Final, NoReturn
 
 from palaver.core import _native
 from palaver.core.async_cluster import AsyncCluster
+from palaver.core.blocking_cluster import BlockingCluster
 
 REASONS: Final[dict[type, str]] = {
     _native.KeyManager: "a copy would spread the private key; pass get_private_key() to KeyManager() if you need one",
@@ -17,7 +18,10 @@ REASONS: Final[dict[type, str]] = {
         ),
         "a copy would spread secret keys and repeat nonces",
     ),
-    **dict.fromkeys((AsyncCluster, _native.ClusterDriver, _native.LoadRun, _native.TurnServer), "it owns a thread and sockets"),
+    **dict.fromkeys(
+        (AsyncCluster, BlockingCluster, _native.ClusterDriver, _native.LoadRun, _native.TurnServer),
+        "it owns a thread and sockets",
+    ),
     **dict.fromkeys((_native.StateStore, _native.WriteAheadLog), "it owns locked files; pass the path instead"),
     **dict.fromkeys((_native.MessageCache, _native.ReplayGuard), "each copy would accept the same message once more"),
     **dict.fromkeys((_native.FanoutStrategy, _native.GossipStrategy), "a copy would repeat the same random choices"),

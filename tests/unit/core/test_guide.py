@@ -1,4 +1,4 @@
-"""The programs and examples of docs/core.md run as printed. tests/integration/test_core_services.py has the two services."""
+"""The programs and examples of docs/core.md run as printed. tests/integration/test_core_services.py has the services."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ PAGE = "docs/core.md"
 SERVICES = [
     *code_blocks(PAGE, "python", "Cache invalidation among workers"),
     *code_blocks(PAGE, "python", "A replicated map"),
+    *code_blocks(PAGE, "python", "Without asyncio"),
 ]
 EXAMPLES = [each for each in code_blocks(PAGE, "python") if each not in (MEMBER, ASK_OWNER, *SERVICES)]
 

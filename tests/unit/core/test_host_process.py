@@ -95,3 +95,86 @@ async def test_async_cluster_leaves_from_a_thread_and_from_atexit_at_interpreter
     ids = await run(program, observer, tmp_path)
     assert len(ids) == 2
     await check_departures(observer, ids)
+
+
+async def test_blocking_cluster_starts_in_the_children_that_use_it_and_leaves_at_their_exit(
+    observer: AsyncCluster, tmp_path: Path
+) -> None:
+    program = """
+        import gc
+
+        cluster = BlockingCluster(on_event=id, on_request=lambda _, payload: payload, **OPTIONS)
+
+        def work():
+            assert cluster.request(cluster.node_id, b"echo") == b"echo"
+            gc.collect()
+            print(cluster.node_id)
+            cluster.broadcast(b"")
+
+        def run_children():
+            for target in (work, cluster.leave):
+                child = multiprocessing.get_context("fork").Process(target=target)  # ends with os._exit
+                child.start()
+                child.join()
+                assert child.exitcode == 0
+                if not (pid := os.fork()):
+                    target()
+                    sys.exit()
+                assert os.waitpid(pid, 0)[1] == 0
+
+        import warnings
+        warnings.filterwarnings("ignore", ".*fork", DeprecationWarning)
+        assert threading.active_count() == 1
+        cluster.start()
+        run_children()
+        subprocess.run(["true"], preexec_fn=gc.collect, check=True)
+        work()
+    """
+    ids = await run(program, observer, tmp_path)
+    assert len(ids) == 3
+    await check_departures(observer, ids)
+
+
+async def test_blocking_cluster_serves_threads_and_exit_handlers_after_the_main_thread_has_ended(
+    observer: AsyncCluster, tmp_path: Path
+) -> None:
+    program = """
+        cluster = BlockingCluster(on_request=lambda *_: cluster.node_id.encode(), **OPTIONS)
+        atexit.register(cluster.broadcast, bytearray(1))
+
+        def work():
+            threading.main_thread().join()
+            print(cluster.request(cluster.node_id, b"").decode())
+
+        cluster.start()
+        threading.Thread(target=work).start()
+    """
+    ids = await run(program, observer, tmp_path)
+    assert len(ids) == 1
+    await check_departures(observer, ids)
+
+
+async def test_signal_handlers_of_the_program_interrupt_the_waits_of_a_blocking_cluster(
+    observer: AsyncCluster, tmp_path: Path
+) -> None:
+    program = """
+        def stall(_, payload):
+            os.kill(os.getpid(), int(payload))
+            threading.Event().wait()
+
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+        handlers = list(map(signal.getsignal, signal.valid_signals()))
+        cluster = BlockingCluster(on_request=stall, **OPTIONS)
+        try:
+            cluster.request(cluster.node_id, b"%d" % signal.SIGINT, timeout=None)
+        except KeyboardInterrupt:
+            print(cluster.node_id)
+        assert handlers == list(map(signal.getsignal, signal.valid_signals()))
+        assert signal.set_wakeup_fd(-1) == -1
+        cluster.broadcast(b"")
+        cluster.request(cluster.node_id, b"%d" % signal.SIGTERM, timeout=None)
+    """
+    ids = await run(program, observer, tmp_path)
+    assert len(ids) == 1
+    await check_departures(observer, ids)

@@ -110,7 +110,7 @@ def test_every_gossip_core_class_not_exempt_from_pickling_is_copied_with_all_att
 
 @pytest.mark.parametrize("copier", COPIERS)
 def test_objects_with_secrets_nonces_or_threads_refuse_pickling_with_a_reason(copier: Callable[[Any], Any]) -> None:
-    members = [(core.ClusterDriver(ADA), "thread"), (core.AsyncCluster(), "thread")]
+    members = [(core.ClusterDriver(ADA), "thread"), (core.AsyncCluster(), "thread"), (core.BlockingCluster(), "thread")]
     for value, reason in [(ADA, "private key"), (PairwiseLinks(ADA), "nonces"), *members]:
         with pytest.raises(TypeError, match=f"cannot pickle or copy a {type(value).__name__}: .*{reason}"):
             copier(value)

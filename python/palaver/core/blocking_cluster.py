@@ -1,0 +1,446 @@
+"""Cluster member for programs without asyncio: an `AsyncCluster` on a thread, which follows its process's forks and exit."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import inspect
+import logging
+import os
+import selectors
+import sys
+import threading
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from queue import SimpleQueue
+from typing import Any, Final, Self, TypeVar
+
+from palaver.core._native import ClusterDriver, KeyManager
+from palaver.core.async_cluster import INCOMPLETE_DEPARTURE, AsyncCluster, Payload
+from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
+from palaver.core.events import Event, Member, Stopped
+
+log = logging.getLogger(__name__)
+T = TypeVar("T")
+
+EventCallback = Callable[[Event], object]
+RequestCallback = Callable[[str, bytes], Payload]
+"""Function that takes the id of the asking member and the payload of its request, and returns the reply."""
+
+REQUEST_THREADS: Final = 8
+"""Number of threads that call `on_request`. Further requests wait until their timeout."""
+MAX_PENDING_EVENTS: Final = 64
+"""Number of events that wait for the thread of `on_event`. All further ones stay unread, so that their senders slow down."""
+EXIT_SECONDS: Final = 5.0
+"""Time that a member has for leaving when its process exits."""
+
+
+class BlockingCluster:
+    """Member of a cluster with blocking methods and callbacks, which any thread may use.
+
+    In each process, the first use of a method or property starts a member of its own, and waits for the join. The member leaves
+    with `leave`, at the end of a `with` block, or when the process exits. No signal handler is installed.
+
+    Methods behave as those of `AsyncCluster`. docs/core.md has the guarantees.
+    """
+
+    def __init__(
+        self,
+        bind: str | Sequence[str] = "127.0.0.1:0",
+        *,
+        seeds: Sequence[str] = (),
+        name: str = "",
+        tags: Mapping[str, str] | None = None,
+        on_event: EventCallback | None = None,
+        on_request: RequestCallback | None = None,
+        keys: KeyManager | None = None,
+        secret: str | bytes | None = None,
+        advertise: str | None = None,
+        join_timeout: float | None = 5.0,
+        **options: Any,
+    ) -> None:
+        """Create a member that has no thread or socket yet. Arguments and errors are those of `AsyncCluster`.
+
+        One thread calls `on_event` with each event in order; without the callback, events are discarded. Several other threads
+        call `on_request`. Raise TypeError if a callback is not a plain function.
+        """
+        for argument, callback in (("on_event", on_event), ("on_request", on_request)):
+            if callback is not None and (not callable(callback) or inspect.iscoroutinefunction(callback)):
+                raise TypeError(f"`{argument}` must be a plain function; coroutine functions need an AsyncCluster")
+        self._on_event = on_event
+        self._on_request = on_request
+        self._cluster = AsyncCluster(
+            bind,
+            seeds=seeds,
+            name=name,
+            tags=tags,
+            on_request=None if on_request is None else self._answer,
+            keys=keys,
+            secret=secret,
+            advertise=advertise,
+            join_timeout=join_timeout,
+            **options,
+        )
+        self._thread: _MemberThread | None = None
+
+    # --- life cycle ---
+
+    def start(self) -> None:
+        """Start the member of this process unless it runs, also after `leave`, and wait for the join.
+
+        Raise what entering an `AsyncCluster` raises, and StoppedError if the member has stopped by itself.
+        """
+        thread = self._current_thread()
+        if thread is not None and thread.departure is not None and not thread.is_calling_back():
+            thread.join()
+            with _process.lock:
+                if self._thread is thread:
+                    self._thread = None
+        self._started_thread().check_running()
+
+    def leave(self, timeout: float | None = 5.0) -> bool:
+        """Leave as `AsyncCluster.leave` does, and let `on_event` finish within the same time. Never start a member.
+
+        In a callback, only begin to leave and return False, because the departure waits for the callback.
+        """
+        with _process.lock:  # another thread may be starting the member
+            thread = self._current_thread()
+        return thread is None or thread.leave(timeout)
+
+    def __enter__(self) -> Self:
+        try:
+            self.start()
+        except BaseException:
+            self.leave()  # an interrupted start would continue in the background
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if not self.leave():
+            log.warning(INCOMPLETE_DEPARTURE)
+
+    def _current_thread(self) -> _MemberThread | None:
+        """Return the thread of the latest start in this process, unless that start has failed."""
+        thread = self._thread
+        return thread if thread is not None and thread.process is _process and not thread.has_failed else None
+
+    def _started_thread(self) -> _MemberThread:
+        """Return the member's thread after the join. Start the member if this process has none."""
+        if (thread := self._current_thread()) is None:
+            with _process.lock:
+                if (thread := self._current_thread()) is None:
+                    _process.prepare_start()
+                    thread = self._thread = _MemberThread(self._cluster, self._on_event, self._on_request)
+                    thread.start()
+        thread.entered.result()
+        return thread
+
+    async def _answer(self, origin: str, payload: bytes) -> Payload:
+        assert self._thread is not None
+        return await self._thread.answer(origin, payload)
+
+    # --- members ---
+
+    def _started_cluster(self) -> AsyncCluster:
+        """Return the started member, for those of its methods that only call the thread-safe driver."""
+        return self._started_thread().cluster
+
+    @property
+    def driver(self) -> ClusterDriver:
+        """Driver of the member, for everything that this class lacks. Only this class may drain the driver."""
+        return self._started_cluster().driver
+
+    @property
+    def node_id(self) -> str:
+        return self._started_cluster().node_id
+
+    @property
+    def address(self) -> str:
+        """`IP:PORT` that other members can use as a seed."""
+        return self._started_cluster().address
+
+    @property
+    def has_joined(self) -> bool:
+        """Whether a seed has answered, or the member is among its seeds and has founded the cluster."""
+        return self._started_cluster().has_joined
+
+    def members(self) -> list[Member]:
+        """Return all known members with any status, including this one, sorted by id."""
+        return self._started_cluster().members()
+
+    def peers(self, *, tags: Mapping[str, str] | None = None) -> list[Member]:
+        """Return the other members that are alive and have all of `tags`, sorted by id."""
+        return self._started_cluster().peers(tags=tags)
+
+    def set_tags(self, tags: Mapping[str, str]) -> None:
+        """Replace the tags of this member. Raise ArgumentError if they exceed 16 KiB."""
+        self._started_cluster().set_tags(tags)
+
+    # --- sending ---
+
+    def broadcast(self, payload: Payload, *, urgent: bool = False) -> None:
+        """Send up to 64 KiB to all other members, and wait for room first if necessary."""
+        thread = self._started_thread()
+        if isinstance(payload, bytes):
+            with suppress(CapacityError, StoppedError):  # a change of threads costs far more than a small broadcast
+                return thread.cluster.driver.broadcast(payload, urgent=urgent)
+        return thread.call(thread.cluster.broadcast(payload, urgent=urgent))
+
+    def send(self, node_id: str, payload: Payload) -> None:
+        """Send up to 64 KiB to one member, which may be this one, and wait for room first if necessary."""
+        self._started_thread().call(self._cluster.send(node_id, payload))
+
+    def request(self, node_id: str, payload: Payload, *, timeout: float | None = 5.0) -> bytes:
+        """Return the reply of a member's `on_request` to up to 64 KiB. Raise TimeoutError or RequestError."""
+        return self._started_thread().call(self._cluster.request(node_id, payload, timeout=timeout))
+
+    def request_all(
+        self, payload: Payload, *, tags: Mapping[str, str] | None = None, timeout: float | None = 5.0
+    ) -> dict[str, bytes | RequestError | TimeoutError]:
+        """Send a request to all members that have all of `tags`, including this one. Return replies and errors by member id."""
+        return self._started_thread().call(self._cluster.request_all(payload, tags=tags, timeout=timeout))
+
+    def flush(self, timeout: float | None = 5.0) -> list[str]:
+        """Wait until all messages so far are acknowledged. Return the ids of the members that have not done so in time."""
+        return self._started_thread().call(self._cluster.flush(timeout))
+
+
+class _MemberThread(threading.Thread):
+    """Thread whose event loop runs one start of an `AsyncCluster`. The loop runs no callback, so callbacks may block on it."""
+
+    def __init__(
+        self, cluster: AsyncCluster, on_event: EventCallback | None, on_request: RequestCallback | None
+    ) -> None:
+        super().__init__(name="palaver-member", daemon=True)  # Python joins other threads before it runs `atexit`
+        self.cluster = cluster
+        self.process = _process
+        self.entered: Future[None] = Future()
+        """Outcome of entering the cluster."""
+        self.has_failed = False
+        self.departure: Future[bool] | None = None
+        """Outcome of the first call of `leave`."""
+        self._on_event = on_event
+        self._on_request = on_request
+        self._event_threads = _CallbackThreads("palaver-events", 1 if on_event else 0, MAX_PENDING_EVENTS)
+        self._request_threads = _CallbackThreads(
+            "palaver-requests", REQUEST_THREADS if on_request else 0, REQUEST_THREADS
+        )
+        # A forked child shares an epoll instance with its parent, and would unregister the parent's descriptors.
+        self._loop = asyncio.SelectorEventLoop(selectors.PollSelector())
+        self._lock = threading.RLock()  # reentrant for a signal handler that calls `leave`
+        self._stop_reason: str | None = None
+
+    # --- in the program's threads ---
+
+    def start(self) -> None:
+        self.process.threads.add(self)
+        try:
+            super().start()
+        except RuntimeError:  # the system has no more threads, or the interpreter is shutting down
+            self.has_failed = True
+            self.process.threads.discard(self)
+            self.entered.set_exception(StoppedError("the member's thread could not be started"))
+            raise
+
+    def is_calling_back(self) -> bool:
+        """Return whether the calling thread runs a callback of this member."""
+        return threading.current_thread() in (*self._event_threads.threads, *self._request_threads.threads)
+
+    def check_running(self) -> None:
+        if self._stop_reason is not None:
+            raise StoppedError(f"this member has stopped: {self._stop_reason}")
+
+    def call(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine in the loop and return its result. Cancel the coroutine if a signal handler raises an exception."""
+        result = self._submit(coroutine)
+        try:
+            return result.result()
+        except BaseException:
+            result.cancel()
+            raise
+
+    def _submit(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
+        with self._lock:
+            if self._stop_reason is not None:
+                coroutine.close()
+            self.check_running()
+            return asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+
+    def leave(self, timeout: float | None) -> bool:
+        if timeout is not None and not timeout >= 0:
+            raise ArgumentError(f"a timeout is at least 0 seconds, not {timeout}")
+        with self._lock:
+            if self.departure is None:
+                try:
+                    self.departure = self._submit(self._leave(timeout))
+                except StoppedError:
+                    self.departure = Future()
+                    self.departure.set_result(False)
+        if self.is_calling_back():
+            return False
+        self.join()
+        return self.departure.result()
+
+    # --- in this thread ---
+
+    def run(self) -> None:
+        self._serving = self._loop.create_task(self._serve())
+        try:
+            self._loop.run_until_complete(self._run())
+        finally:
+            self._loop.close()
+            self.process.threads.discard(self)
+
+    async def _run(self) -> None:
+        await asyncio.wait([self._serving])
+        self._refuse_calls("its start has failed" if self.has_failed else "it has left")
+        await asyncio.sleep(0)  # calls that were submitted before become tasks
+        while calls := asyncio.all_tasks() - {asyncio.current_task()}:
+            await asyncio.wait(calls)
+        self._event_threads.stop()
+        self._request_threads.stop()
+
+    def _refuse_calls(self, reason: str) -> None:
+        with self._lock:
+            self._stop_reason = self._stop_reason or reason
+
+    async def _serve(self) -> None:
+        """Enter the cluster, and pass its events to `on_event` until the member has stopped."""
+        try:
+            self._event_threads.start()
+            self._request_threads.start()
+            await self.cluster.__aenter__()
+        except asyncio.CancelledError:
+            self.entered.set_exception(StoppedError("this member has left before it had started"))
+            raise
+        except Exception as error:
+            self.has_failed = True
+            self.entered.set_exception(error)
+            return
+        self.entered.set_result(None)
+        try:
+            async for event in self.cluster:
+                if isinstance(event, Stopped):
+                    self._refuse_calls(event.why)
+                if self._on_event is not None:
+                    await self._event_threads.submit(_call_on_event, self._on_event, event)
+            await self._event_threads.wait_until_idle()
+        finally:
+            if self.departure is None:
+                await self.cluster.leave(0)  # releases a member that has stopped by itself
+
+    async def _leave(self, seconds: float | None) -> bool:
+        began = self._loop.time()
+        try:
+            is_complete = await self.cluster.leave(seconds)
+            await asyncio.wait([self._serving], timeout=seconds and max(began + seconds - self._loop.time(), 0))
+        except StoppedError:  # the start still resolves a host name, so no other member knows this one
+            return True
+        finally:
+            is_serving = self._serving.cancel()
+        return is_complete and not (is_serving and self._on_event is not None)
+
+    async def answer(self, origin: str, payload: bytes) -> Payload:
+        assert self._on_request is not None
+        return await asyncio.wrap_future(await self._request_threads.submit(self._on_request, origin, payload))
+
+
+def _call_on_event(on_event: EventCallback, event: Event) -> None:
+    try:
+        on_event(event)
+    except BaseException:
+        log.exception("on_event has failed")
+
+
+class _CallbackThreads:
+    """Daemon threads that call functions for an event loop, with a limit on the unfinished calls.
+
+    A `ThreadPoolExecutor` would refuse calls as soon as the main thread has ended, and a stalled call would prevent the exit.
+    """
+
+    def __init__(self, name: str, count: int, max_calls: int) -> None:
+        self.threads = [threading.Thread(target=self._work, name=name, daemon=True) for _ in range(count)]
+        self._max_calls = max_calls
+        self._room = asyncio.Semaphore(max_calls)
+        self._calls: SimpleQueue[tuple[Future[Any], Callable[..., Any], tuple[Any, ...]] | None] = SimpleQueue()
+
+    def start(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        for thread in self.threads:
+            thread.start()
+
+    def stop(self) -> None:
+        """Let the threads end after the calls that they have got."""
+        for _ in self.threads:
+            self._calls.put(None)
+
+    async def submit(self, function: Callable[..., T], *arguments: Any) -> Future[T]:
+        """Wait for room, and queue a call."""
+        await self._room.acquire()
+        result: Future[T] = Future()
+        self._calls.put((result, function, arguments))
+        return result
+
+    async def wait_until_idle(self) -> None:
+        """Wait for all calls, and leave no room for further ones."""
+        for _ in range(self._max_calls):
+            await self._room.acquire()
+
+    def _work(self) -> None:
+        for result, function, arguments in iter(self._calls.get, None):
+            if result.set_running_or_notify_cancel():
+                try:
+                    result.set_result(function(*arguments))
+                except BaseException as error:
+                    # An asyncio future refuses StopIteration, and SystemExit would end the event loop.
+                    is_ordinary = isinstance(error, Exception) and not isinstance(error, StopIteration)
+                    result.set_exception(error if is_ordinary else RuntimeError(repr(error)))
+            with suppress(RuntimeError):  # the loop has closed
+                self._loop.call_soon_threadsafe(self._room.release)
+
+
+class _HostProcess:
+    """Registry of the members that one process has started, which leave when the process exits."""
+
+    def __init__(self, parent: _HostProcess | None = None) -> None:
+        self.lock = threading.RLock()
+        """Lock for starting a member."""
+        self.threads: set[_MemberThread] = set()
+        self._parent = parent  # collecting the parent's tasks would run their `finally` blocks in this process
+        self._has_exit_hooks = False
+        self.is_exiting = False
+
+    def prepare_start(self) -> None:
+        """Make sure that a member which starts now will leave. Raise StoppedError if the members have already left."""
+        if self.is_exiting:
+            raise StoppedError("no member can start, because the process is exiting")
+        if not self._has_exit_hooks:
+            self._has_exit_hooks = True
+            _add_worker_exit_hooks()
+
+
+def _add_worker_exit_hooks() -> None:
+    """Arrange to leave in the children of multiprocessing and Celery, which end with `os._exit` and skip `atexit`."""
+    if (util := sys.modules.get("multiprocessing.util")) and sys.modules["multiprocessing"].parent_process():
+        util.Finalize(None, _leave_at_exit, exitpriority=0)
+    if signals := sys.modules.get("celery.signals"):
+        signals.worker_process_shutdown.connect(_leave_at_exit)
+
+
+def _leave_at_exit(**_: object) -> None:
+    with _process.lock:
+        _process.is_exiting = True
+    for thread in list(_process.threads):
+        if not thread.leave(EXIT_SECONDS):
+            log.warning(INCOMPLETE_DEPARTURE)
+
+
+def _forget_parent() -> None:
+    global _process
+    _process = _HostProcess(_process)
+
+
+_process = _HostProcess()
+os.register_at_fork(after_in_child=_forget_parent)
+atexit.register(_leave_at_exit)  # at the import, so that the program's own exit handlers run earlier and can still send
