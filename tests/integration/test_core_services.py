@@ -247,42 +247,38 @@ async def test_no_gunicorn_worker_keeps_a_stale_page_and_each_one_leaves(tmp_pat
     addresses, secret = write_program("wsgi_pages.py", tmp_path), secrets.token_hex(32)
     paths = (f"/{number}" for number in count())
 
-    async def read_at_all_workers(path: str, expected: bytes) -> set[int]:
-        """Wait until all running workers serve a text, and return their process ids."""
+    async def read_at_all_workers(path: str, expected: bytes | None = None) -> set[bytes]:
+        """Return the texts that the running workers serve. Wait until all serve the `expected` text, if there is one."""
         texts = dict[int, bytes]()
 
-        async def read() -> bool:
+        async def read() -> set[bytes] | None:
             texts.update(await asyncio.gather(*(service.call(session, "GET", path) for _ in range(WORKERS))))
-            return [text for worker, text in texts.items() if is_running(worker)] == [expected] * WORKERS
+            served = [text for worker, text in texts.items() if is_running(worker)]
+            return set(served) if len(served) == WORKERS and (expected is None or set(served) == {expected}) else None
 
-        await wait_until(read, lambda: f"{expected!r} at all workers, not {texts}", pause=WRITE_INTERVAL)
-        return set(filter(is_running, texts))
+        return await wait_until(read, lambda: f"{expected!r} at all workers, not {texts}", pause=WRITE_INTERVAL)
 
     async def change_a_page() -> bool:
-        """Return whether the same workers have served both texts. A restart clears all caches, and would hide a fault."""
-        workers = await read_at_all_workers(path := next(paths), b"")
+        """Return whether all workers have kept another page meanwhile. A restart clears all caches, and would hide a fault."""
+        await read_at_all_workers(unannounced := next(paths), b"")
+        await read_at_all_workers(path := next(paths), b"")
+        service.query(f"INSERT INTO pages VALUES ('{unannounced}', x'00')")
         await service.call(session, "PUT", f"{path}?written")
-        return await read_at_all_workers(path, b"written") == workers
+        await read_at_all_workers(path, b"written")
+        return await read_at_all_workers(unannounced) == {b""}
 
     async def change_pages_until_replaced(workers: int) -> None:
         async def has_replaced() -> bool:
             return await change_a_page() and sum(not is_running(worker) for worker in service.workers) >= workers
 
-        for _ in range(3):
-            await wait_until(has_replaced, pause=0)
-
-    async def serves_from_its_cache() -> bool:
-        await read_at_all_workers(path := next(paths), b"")
-        service.query(f"INSERT INTO pages VALUES ('{path}', x'00')")
-        return (await service.call(session, "GET", path))[1] == b""
+        await wait_until(has_replaced, pause=0)
 
     async with AsyncCluster(secret=secret, bind=addresses[0]) as observer, aiohttp.ClientSession() as session:
-        limits = ["--max-requests", "60", "--max-requests-jitter", "60"]
+        limits = ["--max-requests", "100", "--max-requests-jitter", "100"]
         async with run_gunicorn("wsgi_pages:app", *limits, folder=tmp_path, secret=secret) as (server, url):
             service = PageService(url, tmp_path / "pages.db")
-            await wait_until(serves_from_its_cache)
-            for restart in range(restarts):
-                await change_pages_until_replaced(restart + 1)
+            for replaced in range(restarts + 1):
+                await change_pages_until_replaced(replaced)
             old_workers = set(service.workers)
             server.send_signal(signal.SIGHUP)
             await wait_until(lambda: not any(map(is_running, old_workers)))
