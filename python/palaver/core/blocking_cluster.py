@@ -237,11 +237,14 @@ class _MemberThread(threading.Thread):
         self.process.threads.add(self)
         try:
             super().start()
-        except RuntimeError:  # the system has no more threads, or the interpreter is shutting down
-            self.has_failed = True
-            self.process.threads.discard(self)
-            self.entered.set_exception(StoppedError("the member's thread could not be started"))
+        except RuntimeError as error:  # the system has no more threads, or the interpreter is shutting down
+            self._fail(error)
             raise
+
+    def _fail(self, error: Exception) -> None:
+        self.has_failed = True
+        self.process.threads.discard(self)
+        self.entered.set_exception(error)
 
     def is_calling_back(self) -> bool:
         """Return whether the calling thread runs a callback of this member."""
@@ -285,6 +288,10 @@ class _MemberThread(threading.Thread):
     # --- in this thread ---
 
     def run(self) -> None:
+        if asyncio._get_running_loop() is not None:  # gevent runs all threads in one, which has room for one loop
+            self._fail(StoppedError("a BlockingCluster needs a thread of the system: use a ClusterDriver with gevent"))
+            self._loop.close()
+            return
         self._serving = self._loop.create_task(self._serve())
         try:
             self._loop.run_until_complete(self._run())
@@ -315,8 +322,7 @@ class _MemberThread(threading.Thread):
             self.entered.set_exception(StoppedError("this member has left before it had started"))
             raise
         except Exception as error:
-            self.has_failed = True
-            self.entered.set_exception(error)
+            self._fail(error)
             return
         self.entered.set_result(None)
         try:
