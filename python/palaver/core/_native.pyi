@@ -674,8 +674,8 @@ class GossipEnvelope:
 class GossipMessage:
     """Signed snapshot of one node's membership table, in a GossipEnvelope.
 
-    Last heartbeats refer to a local clock, so they are 0.0 in a message. A view of more than 38,836 members does not fit into one
-    envelope and raises ArgumentError; send ``difference`` instead.
+    Last heartbeats refer to a local clock, so they are 0.0 in a message. A view of more than 64 MiB, which is about 300,000
+    members with their signed records, raises ArgumentError; send ``difference`` instead.
 
     The membership of a ProductionNode brings its signed records, about 200 bytes per member, if ``cluster`` is the node's. For
     this, no cluster name stands for the default of nodes, ``palaver``.
@@ -1118,7 +1118,7 @@ class ProductionNode:
         """Latest time at which this node has run, such as in ``heartbeat``."""
     @property
     def membership(self) -> NodeMembership:
-        """A new dict ``{id: (incarnation, status, last_heartbeat)}`` that also works as a MembershipTable."""
+        """A copy of the rows as a dict ``{id: (incarnation, status, last_heartbeat)}``, which also works as a MembershipTable."""
     @property
     def metrics(self) -> NodeMetrics:
         """MetricsTracker of the node, which is also a new dict with the engine's counters, named as in ClusterDriver.counters."""
@@ -1149,7 +1149,7 @@ class ProductionNode:
         """Contact the ``IP:PORT`` of seeds until one answers."""
     @overload
     def gossip_to(self, other: ProductionNode, *, now: float | None = None) -> bool:
-        """Exchange the complete views with a node of the same process, like a bulk sync. Return whether a view has changed.
+        """Exchange the differing parts of the views with a node of the same process. Return whether a view has changed.
 
         Signatures, admission and cluster are checked as usual, and queued packets between the two nodes are delivered. Raise
         StoppedError if one of them has left or was banned.
@@ -1217,6 +1217,8 @@ class NodeTable:
     def root(self) -> bytes: ...
     @property
     def buckets(self) -> bytes: ...
+    def _rows_since(self, version: tuple[int, int] | None) -> tuple[tuple[int, int], Members, list[str] | None]: ...
+    def _count_signature_checks(self) -> int: ...
     def snapshot(self) -> Members: ...
     def snapshot_bytes(self) -> bytes: ...
     def difference(self, buckets: bytes) -> bytes: ...

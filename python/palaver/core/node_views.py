@@ -6,12 +6,17 @@ The native core calls the functions of this module by name. The classes keep the
 
 from __future__ import annotations
 
-from typing import Any, NoReturn
+from collections.abc import Callable
+from functools import wraps
+from operator import itemgetter
+from typing import Any, NoReturn, TypeVar, cast
 
 from palaver.core._native import Beat, MembershipTable, Merged, NodeRecord, NodeTable, ProductionNode
 from palaver.core.errors import ArgumentError
 from palaver.core.metrics_tracker import MetricsTracker as MetricsTracker
 from palaver.core.types import Members, Row
+
+Method = TypeVar("Method", bound=Callable[..., Any])
 
 
 class SignedMembers(dict[str, Row]):
@@ -21,16 +26,56 @@ class SignedMembers(dict[str, Row]):
     """Cluster name and encoded records."""
 
 
+def _after_sorting(method: Method, *, writes: bool = False) -> Method:
+    """Wrap a method of dict whose result depends on the order of the rows. `writes`: the method can store a value."""
+
+    @wraps(method)
+    def call(self: NodeMembership, /, *arguments: Any) -> Any:
+        if not self._is_sorted:
+            rows = sorted(dict.items(self), key=itemgetter(0))
+            dict.clear(self)
+            dict.update(self, rows)
+            self._is_sorted = True
+        if writes:
+            self._version = None
+        return method(self, *arguments)
+
+    return cast("Method", call)
+
+
 class NodeMembership(dict[str, Row]):
     """A ProductionNode's view of the cluster, with the methods of a MembershipTable.
 
     The items of the dict are a copy, from the time when the attribute was read or from this object's latest change. Assigning or
     deleting an item changes only this copy. The methods and properties of a table always work on the node. A copy or pickle is a
     plain dict.
+
+    Code in C, such as a JSON encoder, reads the items directly, so they cannot be fetched on demand. Instead, the node reuses an
+    object that the program no longer refers to, and replaces only the rows that have changed.
     """
 
-    __slots__ = ("_table",)
+    __slots__ = ("_is_sorted", "_size", "_table", "_version")
     _table: NodeTable
+
+    def __init__(self, /, *arguments: Any, **items: Row) -> None:
+        super().__init__(*arguments, **items)
+        self._version: tuple[int, int] | None = None
+        """Version of the node's rows that the items are a copy of. None after the program has assigned an item."""
+        self._size = 0
+        """Number of rows in that version. A smaller dict shows that the program has deleted an item."""
+        self._is_sorted = True
+        """Whether the rows are in ascending order of id. New members are appended, and sorted in when the order matters."""
+
+    __iter__ = _after_sorting(dict.__iter__)
+    __reversed__ = _after_sorting(dict.__reversed__)
+    __repr__ = _after_sorting(dict.__repr__)
+    keys = _after_sorting(dict.keys)
+    values = _after_sorting(dict.values)
+    items = _after_sorting(dict.items)
+    popitem = _after_sorting(dict.popitem)
+    __setitem__ = _after_sorting(dict.__setitem__, writes=True)
+    __ior__ = _after_sorting(dict.__ior__, writes=True)
+    setdefault = _after_sorting(dict.setdefault, writes=True)
 
     @property
     def self_node_id(self) -> str:
@@ -118,8 +163,19 @@ class NodeMembership(dict[str, Row]):
         return dict, (dict(self),)
 
     def _refresh(self) -> None:
-        self.clear()
-        super().update(self._table.members)
+        """Make the items a copy of the node's current rows."""
+        version, self._version = self._version, None  # an interrupted refresh leaves a copy without a version
+        version, rows, removed = self._table._rows_since(version if len(self) == self._size else None)
+        if removed is None:
+            self.clear()
+            self._is_sorted = True
+        for node_id in removed or ():
+            self.pop(node_id, None)
+        size = len(self)
+        super().update(rows)
+        if 0 < size < len(self):
+            self._is_sorted = False
+        self._version, self._size = version, len(self)
 
 
 class NodeMetrics(dict[str, int], MetricsTracker):
@@ -153,8 +209,13 @@ def signed_members(members: Members, cluster: str, records: bytes) -> SignedMemb
 
 
 def node_membership(table: NodeTable) -> NodeMembership:
-    membership = NodeMembership(table.members)
+    membership = NodeMembership()
     membership._table = table
+    return reuse_membership(membership)
+
+
+def reuse_membership(membership: NodeMembership) -> NodeMembership:
+    membership._refresh()
     return membership
 
 

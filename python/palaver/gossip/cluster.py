@@ -96,8 +96,10 @@ class Cluster:
         self._advance_clocks(now)
         members = [node for node in self._nodes.values() if node.status == "alive"]
         changed = 0
-        for node in members:
-            others = [other for other in members if other is not node]
+        others = members[1:]
+        for index, node in enumerate(members):
+            if index:
+                others[index - 1] = members[index - 1]  # now all members except `node`, without a new list for each
             for other in self._select_partners(node, others):
                 changed += node.gossip_to(other, now=now)
                 _check_acquainted(node, other)
@@ -140,7 +142,9 @@ class Cluster:
     def _select_partners(self, node: ProductionNode, others: list[ProductionNode]) -> list[ProductionNode]:
         if isinstance(self.strategy, FanoutStrategy):
             return self.strategy.select_targets(others, self.fanout)
-        if isinstance(self.strategy, GossipStrategy) and node.metadata.zone:
+        if not isinstance(self.strategy, GossipStrategy):
+            return self.strategy.select_peers(others.copy(), self.fanout)  # a program's strategy may change the list
+        if node.metadata.zone:
             return self.strategy.select_peers(others, self.fanout, place=node.metadata)
         return self.strategy.select_peers(others, self.fanout)
 

@@ -131,7 +131,7 @@ def _admit(cluster: Cluster, node: ProductionNode | Node) -> None:
     if node.status != "alive":
         raise ArgumentError(f"only a node that is alive can join, and {node.node_id} is {node.status}")
     added = cluster.add_node(node)
-    seed = _running_nodes(cluster)[0]
+    seed = next(member for member in cluster.nodes.values() if member.status == "alive")
     added.gossip_to(seed, now=LATEST)
     if seed.member(added.node_id) is None or added.member(seed.node_id) is None:
         cluster.remove_node(added)

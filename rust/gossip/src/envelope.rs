@@ -106,10 +106,24 @@ impl GossipEnvelope {
     pub const OVERHEAD: usize = HEAD + KEY + SIGNATURE;
     /// Maximum size of a payload: 1 MiB, for streams. A datagram should have at most 1,200 bytes in total.
     pub const MAX_PAYLOAD: usize = 1 << 20;
+    /// Type of the envelopes whose payload is a whole view of the cluster.
+    pub const VIEW_KIND: u8 = 1;
+    /// Maximum size of a view: 64 MiB, which is 1 KiB for each of the 65,536 members that a node admits by default.
+    pub const MAX_VIEW: usize = 64 << 20;
 
     /// Build a packet from `header` and `payload`, and sign it with the node's key. The payload is not encrypted.
     pub fn seal(keys: &KeyManager, header: PacketHeader, payload: &[u8]) -> Result<Self, Error> {
         Error::check_size("payload", payload.len(), Self::MAX_PAYLOAD)?;
+        Ok(Self::sign(keys, header, payload))
+    }
+
+    /// Build and sign a packet of the type [`Self::VIEW_KIND`].
+    pub fn seal_view(keys: &KeyManager, cluster: ClusterTag, epoch: u64, seq: u64, view: &[u8]) -> Result<Self, Error> {
+        Error::check_size("view", view.len(), Self::MAX_VIEW)?;
+        Ok(Self::sign(keys, PacketHeader { kind: Self::VIEW_KIND, cluster, epoch, seq }, view))
+    }
+
+    fn sign(keys: &KeyManager, header: PacketHeader, payload: &[u8]) -> Self {
         let sender = keys.node_id();
         let mut bytes = Vec::with_capacity(Self::OVERHEAD + payload.len());
         bytes.extend_from_slice(&header.head(ED25519, &sender));
@@ -117,13 +131,16 @@ impl GossipEnvelope {
         bytes.extend_from_slice(payload);
         let signature = keys.sign(&[CONTEXT, &bytes].concat());
         bytes.extend_from_slice(&signature);
-        Ok(Self { bytes, header, sender })
+        Self { bytes, header, sender }
     }
 
     /// Parse a packet for `cluster`. The signature is not checked.
     pub fn decode(bytes: &[u8], cluster: ClusterTag) -> Result<Self, Error> {
-        if !(Self::OVERHEAD..=Self::OVERHEAD + Self::MAX_PAYLOAD).contains(&bytes.len()) {
-            return Err(Error::Decode("an envelope must have 144 bytes and a payload of at most 1 MiB"));
+        let limit = if bytes.get(3) == Some(&Self::VIEW_KIND) { Self::MAX_VIEW } else { Self::MAX_PAYLOAD };
+        if !(Self::OVERHEAD..=Self::OVERHEAD + limit).contains(&bytes.len()) {
+            return Err(Error::Decode(
+                "an envelope must have 144 bytes and a payload of at most 1 MiB, or a view of 64 MiB",
+            ));
         }
         let head = bytes.first_chunk().expect("longer than a head");
         let (header, sender) = PacketHeader::read(head, ED25519, cluster)?;

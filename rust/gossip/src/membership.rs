@@ -257,6 +257,11 @@ impl MembershipTable {
         if self.len() < self.max_members || self.find(id).is_some() { Ok(()) } else { Err(self.full()) }
     }
 
+    /// Check that the table has room for `count` new members.
+    pub(crate) fn check_room(&self, count: usize) -> Result<(), Error> {
+        if self.len() + count <= self.max_members { Ok(()) } else { Err(self.full()) }
+    }
+
     fn full(&self) -> Error {
         Error::Full { what: "membership table", limit: self.max_members }
     }
@@ -266,7 +271,7 @@ impl MembershipTable {
         let mut unknown: Vec<NodeId> = incoming.iter().map(|e| e.id).filter(|id| self.find(id).is_none()).collect();
         unknown.sort_unstable();
         unknown.dedup();
-        if self.len() + unknown.len() <= self.max_members { Ok(()) } else { Err(self.full()) }
+        self.check_room(unknown.len())
     }
 
     /// Merge one entry. Return the member's row if its incarnation or status has advanced.

@@ -154,21 +154,32 @@ impl MembershipTable {
 
     /// Encode the whole view as records, in ascending order of id and without load reports. Equal views give equal bytes.
     pub fn snapshot_bytes(&self) -> Vec<u8> {
-        self.write_rows(|_| true)
+        self.write_rows(self.sorted_entries(|_| true))
     }
 
     /// Encode the members in all hash buckets that differ from a peer's (`theirs`). These are the records that the peer may lack.
     pub fn difference(&self, theirs: &[u128; 256]) -> Vec<u8> {
-        let own = self.buckets();
-        self.write_rows(|id| {
-            let bucket = usize::from(id.as_bytes()[0]);
-            own[bucket] != theirs[bucket]
-        })
+        self.write_rows(self.differing_entries(theirs))
     }
 
-    fn write_rows(&self, wanted: impl Fn(&NodeId) -> bool) -> Vec<u8> {
+    /// Return the members in all hash buckets that differ from a peer's (`theirs`), in ascending order of id.
+    pub fn differing_entries(&self, theirs: &[u128; 256]) -> Vec<MemberEntry> {
+        let own = self.buckets();
+        let differs: [bool; 256] = std::array::from_fn(|bucket| own[bucket] != theirs[bucket]);
+        if !differs.contains(&true) {
+            return Vec::new();
+        }
+        self.sorted_entries(|id| differs[usize::from(id.as_bytes()[0])])
+    }
+
+    /// Return the members with the `wanted` ids, in ascending order of id.
+    pub fn sorted_entries(&self, wanted: impl Fn(&NodeId) -> bool) -> Vec<MemberEntry> {
         let mut entries: Vec<MemberEntry> = self.iter().filter(|entry| wanted(&entry.id)).collect();
         entries.sort_unstable_by_key(|entry| entry.id);
+        entries
+    }
+
+    fn write_rows(&self, entries: Vec<MemberEntry>) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(entries.len() * record::STATUS_RECORD_LENGTH);
         for entry in entries {
             record::write_status(&mut bytes, &entry.id, entry.precedence);

@@ -305,6 +305,11 @@ impl NodeRecord {
         (body.len() > FIXED).then(|| (read_u64(body, 32), read_u64(body, 40)))
     }
 
+    /// Return the node id in an encoded record, without parsing or verifying the record.
+    pub fn peek_id(body: &[u8]) -> Result<NodeId, Error> {
+        SignedBody::signer_of(body)
+    }
+
     /// Return whether the signature is valid for the key that the node id is derived from.
     #[must_use]
     pub fn verify(&self) -> bool {

@@ -1,18 +1,28 @@
 //! A node's view of the cluster as a signed message.
 
+use std::sync::OnceLock;
+
 use palaver_gossip::record::{self, TlvRecord};
-use palaver_gossip::{ClusterTag, Error, GossipEnvelope, KeyManager, MemberEntry, PacketHeader, Time};
+use palaver_gossip::{ClusterTag, Error, GossipEnvelope, KeyManager, MemberEntry, Time};
 
 use crate::encode_view;
 
 /// Type of envelopes that contain a [`GossipMessage`].
-pub const MESSAGE_KIND: u8 = 1;
+pub const MESSAGE_KIND: u8 = GossipEnvelope::VIEW_KIND;
 
 /// Signed membership snapshot. Heartbeat times are local to each node, so they are omitted and decode as zero.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub struct GossipMessage {
     envelope: GossipEnvelope,
     snapshot: Vec<MemberEntry>,
+    /// Result of the signature check, which hashes the whole message.
+    is_authentic: OnceLock<bool>,
+}
+
+impl PartialEq for GossipMessage {
+    fn eq(&self, other: &Self) -> bool {
+        self.envelope == other.envelope
+    }
 }
 
 impl GossipMessage {
@@ -28,11 +38,11 @@ impl GossipMessage {
             snapshot.iter().map(|entry| MemberEntry { last_heartbeat: Time::ZERO, ..*entry }).collect();
         snapshot.sort_unstable_by_key(|entry| (entry.id, entry.precedence));
         let payload = encode_view(&snapshot, records)?;
-        let header = PacketHeader { kind: MESSAGE_KIND, cluster: ClusterTag::of(cluster), epoch, seq };
-        Ok(Self { envelope: GossipEnvelope::seal(keys, header, &payload)?, snapshot })
+        let envelope = GossipEnvelope::seal_view(keys, ClusterTag::of(cluster), epoch, seq, &payload)?;
+        Ok(Self { envelope, snapshot, is_authentic: true.into() })
     }
 
-    /// Parse a message. The signature is not checked: see [`GossipMessage::envelope`].
+    /// Parse a message. The signature is not checked: see [`GossipMessage::verify`].
     pub fn decode(bytes: &[u8], cluster: ClusterTag) -> Result<Self, Error> {
         let envelope = GossipEnvelope::decode(bytes, cluster)?;
         if envelope.header().kind != MESSAGE_KIND {
@@ -45,7 +55,13 @@ impl GossipMessage {
                 TlvRecord::Node(_) | TlvRecord::SignedVitals(_) | TlvRecord::Unknown => None,
             })
             .collect();
-        Ok(Self { envelope, snapshot })
+        Ok(Self { envelope, snapshot, is_authentic: OnceLock::new() })
+    }
+
+    /// Return whether the signature is valid. The signature is checked at most once.
+    #[must_use]
+    pub fn verify(&self) -> bool {
+        *self.is_authentic.get_or_init(|| self.envelope.verify())
     }
 
     /// Return the signed envelope.

@@ -326,8 +326,8 @@ impl ProductionNode {
     }
 }
 
-/// Exchange all records between two nodes of one process, and then packets until both have nothing to send. Return whether either view has
-/// changed; nodes of different clusters do nothing. The nodes are never locked at the same time.
+/// Exchange the records in which two nodes of one process may differ, and then packets until both have nothing to send. Return whether either
+/// view has changed; nodes of different clusters do nothing. The nodes are never locked at the same time.
 pub fn gossip(one: &Mutex<ProductionNode>, other: &Mutex<ProductionNode>, now: Time) -> Result<bool, Error> {
     let cluster = lock(one).config.cluster.clone();
     if std::ptr::eq(one, other) || cluster != lock(other).config.cluster {
@@ -336,9 +336,11 @@ pub fn gossip(one: &Mutex<ProductionNode>, other: &Mutex<ProductionNode>, now: T
     let root = |node| lock(node).engine.root();
     let before = [root(one), root(other)];
     for [from, to] in [[one, other], [other, one]] {
+        let theirs = (root(from) != root(to)).then(|| lock(to).engine.table().buckets());
         let (sender, records) = {
-            let from = lock(from);
-            (from.engine.id(), from.engine.snapshot())
+            let engine = &lock(from).engine;
+            let rows = theirs.map(|theirs| engine.table().differing_entries(&theirs)).unwrap_or_default();
+            (engine.id(), engine.snapshot_of(&rows))
         };
         let mut to = lock(to);
         to.command(Command::Restore(records), now)?;

@@ -3,9 +3,8 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use palaver_gossip::engine::{Ban, FailureCertificate};
-use palaver_gossip::record::{self, TlvRecord};
-use palaver_gossip::{Error, MemberEntry, NodeId, NodeRecord, Status, VersionedStatus};
+use palaver_gossip::engine::{Ban, FailureCertificate, MergeRefusal};
+use palaver_gossip::{Error, MemberEntry, NodeId, NodeRecord, Status, record};
 
 /// Cluster of a node that was given no cluster name. Messages without a cluster name belong to this cluster, too.
 const DEFAULT_CLUSTER: &str = "palaver";
@@ -33,6 +32,16 @@ pub enum ViewError {
 impl From<Error> for ViewError {
     fn from(error: Error) -> Self {
         Self::Engine(error)
+    }
+}
+
+impl From<MergeRefusal> for ViewError {
+    fn from(refusal: MergeRefusal) -> Self {
+        match refusal {
+            MergeRefusal::Invalid(error) => Self::Engine(error),
+            MergeRefusal::Unproven { member, status, reason } => Self::Unproven { member, status, reason },
+            MergeRefusal::Stranger(sender) => Self::Stranger(sender),
+        }
     }
 }
 
@@ -66,7 +75,7 @@ pub fn encode_view(rows: &[MemberEntry], records: &[u8]) -> Result<Vec<u8>, Erro
         for part in record::split(records) {
             let part = part?;
             let subject = match part.kind {
-                record::KIND_NODE => NodeRecord::decode(part.body())?.node_id(),
+                record::KIND_NODE => NodeRecord::peek_id(part.body())?,
                 record::KIND_CERTIFICATE => FailureCertificate::decode(part.body())?.subject(),
                 record::KIND_BAN => Ban::decode_for_any_cluster(part.body())?.subject(),
                 _ => continue,
@@ -78,14 +87,4 @@ pub fn encode_view(rows: &[MemberEntry], records: &[u8]) -> Result<Vec<u8>, Erro
     }
     rows.iter().for_each(|row| record::write_status(&mut view, &row.id, row.precedence));
     Ok(view)
-}
-
-/// Return the statuses that the rows and node records of a view claim. Signatures are not checked.
-pub(crate) fn claims(view: &[u8]) -> Result<Vec<(NodeId, VersionedStatus)>, Error> {
-    let claim = |record| match record {
-        TlvRecord::Status(id, precedence) => Some((id, precedence)),
-        TlvRecord::Node(record) => Some((record.node_id(), record.precedence())),
-        TlvRecord::SignedVitals(_) | TlvRecord::Unknown => None,
-    };
-    Ok(record::read(view)?.into_iter().filter_map(claim).collect())
 }

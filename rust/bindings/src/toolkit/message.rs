@@ -53,7 +53,7 @@ impl GossipMessage {
         #[pyo3(from_py_with = boolean)] verify: bool,
     ) -> CoreResult<Self> {
         let message = toolkit::GossipMessage::decode(&data, ClusterTag::of(cluster.0))?;
-        if verify && !py.detach(|| message.envelope().verify()) {
+        if verify && !py.detach(|| message.verify()) {
             return Err(Error::Signature.into());
         }
         Ok(Self { message, cluster: cluster.0.to_owned() })

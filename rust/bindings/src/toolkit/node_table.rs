@@ -1,21 +1,24 @@
 //! Python class with the operations of a membership table on a ProductionNode, and the dicts that carry signed records.
 
-use palaver_gossip::{self as gossip, MemberEntry, Status};
-use palaver_toolkit::{self as toolkit, ViewError};
+use palaver_gossip::engine::{Row, RowChanges, RowsVersion};
+use palaver_gossip::{self as gossip, Error, MemberEntry, NodeId, Status, Time};
+use palaver_toolkit::{self as toolkit, Observation, ViewError};
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyDict, PyString, PyTuple};
 
 use crate::arguments::{BorrowedBytesArgument, BytesArgument};
-use crate::convert::{self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, seconds, status_text};
+use crate::convert::{
+    self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, random, seconds, status_text,
+};
 use crate::error::{ArgumentError, CoreException, CoreResult, SignatureError};
 use crate::exit;
 use crate::gossip::membership::{MembersArgument, Merged};
 use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
+use crate::lock::GilAwareMutex;
 use crate::names::{IdArgument, id_text};
-use crate::toolkit::production_node::ProductionNode;
 
 impl From<ViewError> for CoreException {
     fn from(error: ViewError) -> Self {
@@ -63,7 +66,7 @@ impl<'py> FromPyObject<'_, 'py> for ViewArgument<'py> {
         let proof = if object.is_exact_instance_of::<PyDict>() {
             None
         } else if let Some(table) = NodeTable::of(&object) {
-            Some(table.get().node().read(py, |node| (node.cluster().to_owned(), node.engine().snapshot())))
+            Some(table.get().read(py, |node| (node.cluster().to_owned(), node.engine().snapshot())))
         } else {
             let proof = object.getattr(intern!(py, "_proof")).ok();
             let proof = proof.and_then(|proof| proof.extract::<(String, BytesArgument)>().ok());
@@ -73,9 +76,29 @@ impl<'py> FromPyObject<'_, 'py> for ViewArgument<'py> {
     }
 }
 
-/// Operations of a membership table on a ProductionNode, for its attribute `membership`.
+/// Version of a copy of the rows, the changed rows, and the removed members or None: see [`RowChanges`].
+type RowUpdate<'py> = (RowsVersion, Bound<'py, PyDict>, Option<Vec<Bound<'py, PyString>>>);
+
+fn rows_dict<'py>(py: Python<'py>, rows: &[Row]) -> PyResult<Bound<'py, PyDict>> {
+    let dict = PyDict::new(py);
+    for row in rows {
+        let value = (row.incarnation, status_text(py, row.status), row.last_heartbeat.seconds());
+        dict.set_item(id_text(py, &row.id), value)?;
+    }
+    Ok(dict)
+}
+
+/// State of a ProductionNode, with the operations of a membership table for its attribute `membership`.
+///
+/// The node keeps dicts that refer to this object. A reference from here to the node would form a cycle that is never freed.
 #[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct NodeTable(pub(crate) Py<ProductionNode>);
+pub(crate) struct NodeTable {
+    pub(super) id: NodeId,
+    pub(super) cluster: String,
+    /// MetricsTracker that gets the node's observations.
+    pub(super) tracker: Py<PyAny>,
+    pub(super) local: GilAwareMutex<toolkit::ProductionNode>,
+}
 
 impl NodeTable {
     /// Return the table behind `object` if the object is the `membership` of a node.
@@ -83,8 +106,43 @@ impl NodeTable {
         object.cast::<PyDict>().ok()?.getattr(intern!(object.py(), "_table")).ok()?.cast_into().ok()
     }
 
-    fn node(&self) -> &ProductionNode {
-        self.0.get()
+    /// Run `action` on the node with the GIL released. In a forked process, restart the engine first.
+    pub(crate) fn with_node<R: Send, E: Send + From<Error> + Into<CoreException>>(
+        &self,
+        py: Python<'_>,
+        now: Option<NumberArgument>,
+        action: impl FnOnce(&mut toolkit::ProductionNode, Time) -> Result<R, E> + Send,
+    ) -> CoreResult<R> {
+        let (now, process) = (convert::now(py, now)?, std::process::id());
+        let is_forked = self.local.lock(py).is_forked(process);
+        let new_secrets = is_forked.then(|| Ok::<_, PyErr>((random()?, random()?))).transpose()?;
+        let result: Result<_, E> = py.detach(|| {
+            let mut local = self.local.lock_detached();
+            if let Some((exchange_secret, seed)) = new_secrets {
+                local.restart_after_fork(process, exchange_secret, u64::from_le_bytes(seed), now)?;
+            }
+            Ok((action(&mut local, now)?, local.take_observations()))
+        });
+        let (result, observations) = result.map_err(Into::into)?;
+        observations.into_iter().try_for_each(|(member, observation)| self.track(py, &member, observation))?;
+        Ok(result)
+    }
+
+    /// Pass an observation to the node's MetricsTracker.
+    fn track(&self, py: Python<'_>, member: &NodeId, observation: Observation) -> PyResult<()> {
+        let (method, member) = (|name| self.tracker.bind(py).getattr(name), id_text(py, member));
+        match observation {
+            Observation::Gossip => exit::call(&method(intern!(py, "record_gossip"))?, (member,)),
+            Observation::Heartbeat(at) => exit::call(&method(intern!(py, "record_heartbeat"))?, (member, at.seconds())),
+            Observation::Suspicion => exit::call(&method(intern!(py, "record_suspicion"))?, (member,)),
+            Observation::Removal => exit::call(&method(intern!(py, "forget"))?, (member,)),
+        }
+        .map(drop)
+    }
+
+    /// Run `action` on the node with the GIL released, without changing the node.
+    pub(crate) fn read<R: Send>(&self, py: Python<'_>, action: impl FnOnce(&toolkit::ProductionNode) -> R + Send) -> R {
+        py.detach(|| action(&self.local.lock_detached()))
     }
 }
 
@@ -92,49 +150,54 @@ impl NodeTable {
 impl NodeTable {
     #[getter]
     fn self_node_id<'py>(&self, py: Python<'py>) -> Bound<'py, PyString> {
-        id_text(py, &self.node().id)
+        id_text(py, &self.id)
     }
 
     #[getter]
     fn members<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        let rows = PyDict::new(py);
-        for member in self.node().read(py, |node| node.engine().members()) {
-            let row = (member.incarnation, status_text(py, member.status), member.last_heartbeat.seconds());
-            rows.set_item(id_text(py, &member.id), row)?;
-        }
-        Ok(rows)
+        rows_dict(py, &self.read(py, |node| node.engine().rows()))
+    }
+
+    fn _rows_since<'py>(&self, py: Python<'py>, version: Option<RowsVersion>) -> PyResult<RowUpdate<'py>> {
+        let RowChanges { version, rows, removed } = py.detach(|| self.local.lock_detached().rows_since(version));
+        let removed = removed.map(|ids| ids.iter().map(|id| id_text(py, id)).collect());
+        Ok((version, rows_dict(py, &rows)?, removed))
+    }
+
+    fn _count_signature_checks(&self, py: Python<'_>) -> u64 {
+        self.read(py, |node| node.engine().signature_checks())
     }
 
     #[getter]
     fn root(&self, py: Python<'_>) -> [u8; 16] {
-        self.node().read(py, |node| node.engine().root()).to_le_bytes()
+        self.read(py, |node| node.engine().root()).to_le_bytes()
     }
 
     #[getter]
     fn buckets(&self, py: Python<'_>) -> Vec<u8> {
-        gossip::write_buckets(&self.node().read(py, |node| node.engine().table().buckets()))
+        gossip::write_buckets(&self.read(py, |node| node.engine().table().buckets()))
     }
 
     fn snapshot<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let (rows, records) = self.node().read(py, |node| (node.proven_rows(), node.engine().snapshot()));
-        signed_members(py, rows, &self.node().cluster, &records)
+        let (rows, records) = self.read(py, |node| (node.proven_rows(), node.engine().snapshot()));
+        signed_members(py, rows, &self.cluster, &records)
     }
 
     pub(crate) fn snapshot_bytes(&self, py: Python<'_>) -> CoreResult<Vec<u8>> {
-        Ok(self.node().read(py, |node| node.encode_view(None))?)
+        Ok(self.read(py, |node| node.encode_view(None))?)
     }
 
     fn difference(&self, py: Python<'_>, buckets: BorrowedBytesArgument<'_>) -> CoreResult<Vec<u8>> {
         let theirs = gossip::read_buckets(&buckets)?;
-        Ok(self.node().read(py, |node| node.encode_view(Some(&theirs)))?)
+        Ok(self.read(py, |node| node.encode_view(Some(&theirs)))?)
     }
 
     fn record(&self, py: Python<'_>, node_id: IdArgument) -> Option<NodeRecord> {
-        self.node().read(py, |node| node.engine().table().record(&node_id.0)).map(NodeRecord)
+        self.read(py, |node| node.engine().table().record(&node_id.0)).map(NodeRecord)
     }
 
     fn beat(&self, py: Python<'_>, node_id: IdArgument) -> Option<SignedVitals> {
-        self.node().read(py, |node| node.engine().table().vitals(&node_id.0).cloned()).map(SignedVitals)
+        self.read(py, |node| node.engine().table().vitals(&node_id.0).cloned()).map(SignedVitals)
     }
 
     #[pyo3(signature = (incoming, *, now = None))]
@@ -144,21 +207,21 @@ impl NodeTable {
         incoming: ViewArgument<'py>,
         now: Option<NumberArgument>,
     ) -> CoreResult<Bound<'py, PyAny>> {
-        let cluster = &self.node().cluster;
+        let cluster = &self.cluster;
         let (name, records) = incoming.proof.unwrap_or_else(|| (cluster.clone(), Vec::new()));
         if !toolkit::belongs_to(&name, cluster) {
             return Err(ViewError::OtherCluster(name).into());
         }
         let view = toolkit::encode_view(&convert::entries(&incoming.items)?.0, &records)?;
-        let (merged, records) = self
-            .node()
-            .with_node(py, now, |node, now| Ok::<_, ViewError>((node.merge(&view, now)?, node.engine().snapshot())))?;
+        let (records, merged) = self.with_node(py, now, |node, now| {
+            node.merge(&view, now).map(|merged| (node.engine().snapshot_of(&merged.changed), merged))
+        })?;
         Ok(signed_members(py, merged.changed, cluster, &records)?)
     }
 
     #[pyo3(signature = (data, *, now = None))]
     fn merge_bytes(&self, py: Python<'_>, data: BytesArgument, now: Option<NumberArgument>) -> CoreResult<Merged> {
-        self.node().with_node(py, now, |node, now| node.merge(&data, now)).map(Merged)
+        self.with_node(py, now, |node, now| node.merge(&data, now)).map(Merged)
     }
 
     #[pyo3(
@@ -179,6 +242,6 @@ impl NodeTable {
             return Err(ArgumentError::new_err(message).into());
         }
         let incarnation = incarnation.map(|given| given.0);
-        self.node().with_node(py, now, |node, now| node.update_member(node_id.0, incarnation, status.0, now))
+        self.with_node(py, now, |node, now| node.update_member(node_id.0, incarnation, status.0, now))
     }
 }

@@ -1,12 +1,12 @@
 //! Python class for a sans-I/O cluster node, whose caller transports the packets.
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use palaver_driver::DriverEvent;
 use palaver_gossip::engine::{Command, Engine, EngineConfig, Identity};
-use palaver_gossip::{Error, NodeId, Status, Time};
-use palaver_toolkit::{self as toolkit, LocalMemberUpdate, Observation};
-use pyo3::intern;
+use palaver_gossip::{Error, Status, Time};
+use palaver_toolkit::{self as toolkit, LocalMemberUpdate};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
@@ -32,78 +32,50 @@ use crate::names::{IdArgument, id_text};
 use crate::toolkit::message::GossipMessage;
 use crate::toolkit::node_table::{NodeTable, node_view};
 
+/// Number of dicts that a node keeps for `membership`. With two, a loop can read the attribute while its variable has the previous dict.
+const KEPT_MEMBERSHIPS: usize = 2;
+
 /// Cluster node without sockets, thread or disk, for embedding and tests.
 #[pyclass(frozen, module = "palaver.core")]
 pub(crate) struct ProductionNode {
-    pub(crate) id: NodeId,
-    pub(crate) cluster: String,
     #[pyo3(get)]
     address: String,
     #[pyo3(get)]
     pub(crate) metadata: NodeMetadata,
-    /// MetricsTracker that gets the node's observations.
-    tracker: Py<PyAny>,
     /// Id of the next request or flush. It begins at random, so that a late reply to an earlier process matches no request.
     next_id: AtomicU64,
-    local: GilAwareMutex<toolkit::ProductionNode>,
+    table: Py<NodeTable>,
+    /// Latest dicts of the attribute `membership`, oldest first. One that the program no longer refers to is updated and used again.
+    memberships: GilAwareMutex<VecDeque<Py<PyAny>>>,
 }
 
 impl ProductionNode {
-    /// Run `action` on the node with the GIL released. In a forked process, restart the engine first.
-    pub(crate) fn with_node<R: Send, E: Send + From<Error> + Into<CoreException>>(
-        &self,
-        py: Python<'_>,
-        now: Option<NumberArgument>,
-        action: impl FnOnce(&mut toolkit::ProductionNode, Time) -> Result<R, E> + Send,
-    ) -> CoreResult<R> {
-        let (now, process) = (convert::now(py, now)?, std::process::id());
-        let is_forked = self.local.lock(py).is_forked(process);
-        let new_secrets = is_forked.then(|| Ok::<_, PyErr>((random()?, random()?))).transpose()?;
-        let result: Result<_, E> = py.detach(|| {
-            let mut local = self.local.lock_detached();
-            if let Some((exchange_secret, seed)) = new_secrets {
-                local.restart_after_fork(process, exchange_secret, u64::from_le_bytes(seed), now)?;
-            }
-            Ok((action(&mut local, now)?, local.take_observations()))
-        });
-        let (result, observations) = result.map_err(Into::into)?;
-        observations.into_iter().try_for_each(|(member, observation)| self.track(py, &member, observation))?;
-        Ok(result)
+    fn table(&self) -> &NodeTable {
+        self.table.get()
     }
 
-    /// Pass an observation to the node's MetricsTracker.
-    fn track(&self, py: Python<'_>, member: &NodeId, observation: Observation) -> PyResult<()> {
-        let (method, member) = (|name| self.tracker.bind(py).getattr(name), id_text(py, member));
-        match observation {
-            Observation::Gossip => exit::call(&method(intern!(py, "record_gossip"))?, (member,)),
-            Observation::Heartbeat(at) => exit::call(&method(intern!(py, "record_heartbeat"))?, (member, at.seconds())),
-            Observation::Suspicion => exit::call(&method(intern!(py, "record_suspicion"))?, (member,)),
-            Observation::Removal => exit::call(&method(intern!(py, "forget"))?, (member,)),
-        }
-        .map(drop)
+    /// Return a dict for the attribute `membership` that only this node refers to, if there is one.
+    #[expect(deprecated, reason = "the replacement of `get_refcnt` needs unsafe code")]
+    fn unused_membership(&self, py: Python<'_>) -> Option<Py<PyAny>> {
+        self.memberships.lock(py).iter().find(|view| view.get_refcnt(py) == 1).map(|view| view.clone_ref(py))
     }
 
-    /// Run `action` on the node with the GIL released, without changing the node.
-    pub(crate) fn read<R: Send>(&self, py: Python<'_>, action: impl FnOnce(&toolkit::ProductionNode) -> R + Send) -> R {
-        py.detach(|| action(&self.local.lock_detached()))
-    }
-
-    /// Run an `action` that cannot fail, like [`Self::with_node`].
+    /// Run an `action` that cannot fail, like [`NodeTable::with_node`].
     fn run<R: Send>(
         &self,
         py: Python<'_>,
         now: Option<NumberArgument>,
         action: impl FnOnce(&mut toolkit::ProductionNode, Time) -> R + Send,
     ) -> CoreResult<R> {
-        self.with_node(py, now, |local, now| Ok::<_, Error>(action(local, now)))
+        self.table().with_node(py, now, |local, now| Ok::<_, Error>(action(local, now)))
     }
 
     fn command(&self, py: Python<'_>, now: Option<NumberArgument>, command: Command) -> CoreResult<()> {
-        self.with_node(py, now, |local, now| local.command(command, now))
+        self.table().with_node(py, now, |local, now| local.command(command, now))
     }
 
     fn query<R: Send>(&self, py: Python<'_>, action: impl FnOnce(&Engine) -> R + Send) -> R {
-        self.read(py, |local| action(local.engine()))
+        self.table().read(py, |local| action(local.engine()))
     }
 }
 
@@ -165,14 +137,14 @@ impl ProductionNode {
         if tags.is_some() {
             local.set_tags(tags_of(tags)?, now)?;
         }
+        let tracker = node_view(py, "MetricsTracker", ())?.unbind();
+        let table = NodeTable { id, cluster: cluster.0.to_owned(), tracker, local: GilAwareMutex::new(local) };
         Ok(Self {
-            id,
-            cluster: cluster.0.to_owned(),
             address: address.to_string(),
             metadata,
-            tracker: node_view(py, "MetricsTracker", ())?.unbind(),
             next_id,
-            local: GilAwareMutex::new(local),
+            table: Py::new(py, table)?,
+            memberships: GilAwareMutex::new(VecDeque::new()),
         })
     }
 
@@ -183,7 +155,7 @@ impl ProductionNode {
 
     #[getter]
     fn node_id<'py>(&self, py: Python<'py>) -> Bound<'py, PyString> {
-        id_text(py, &self.id)
+        id_text(py, &self.table().id)
     }
 
     #[getter]
@@ -199,18 +171,30 @@ impl ProductionNode {
 
     #[getter]
     fn last_heartbeat(&self, py: Python<'_>) -> f64 {
-        self.query(py, |engine| engine.member(&engine.id())).map_or(0.0, |member| member.last_heartbeat.seconds())
+        self.query(py, |engine| engine.row(&engine.id())).map_or(0.0, |row| row.last_heartbeat.seconds())
     }
 
     #[getter]
-    fn membership(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
-        node_view(slf.py(), "node_membership", (NodeTable(slf.unbind()),))
+    fn membership<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        if let Some(unused) = self.unused_membership(py) {
+            return node_view(py, "reuse_membership", (unused,));
+        }
+        let view = node_view(py, "node_membership", (&self.table,))?;
+        let mut kept = self.memberships.lock(py);
+        let oldest = if kept.len() == KEPT_MEMBERSHIPS { kept.pop_front() } else { None };
+        kept.push_back(view.clone().unbind());
+        drop((kept, oldest)); // in this order, because freeing a dict can run Python code
+        Ok(view)
     }
 
     #[getter]
     fn metrics<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
         let (py, node) = (slf.py(), slf.get());
-        node_view(py, "node_metrics", (slf, engine_counters(py, &node.query(py, Engine::counters))?, &node.tracker))
+        node_view(
+            py,
+            "node_metrics",
+            (slf, engine_counters(py, &node.query(py, Engine::counters))?, &node.table().tracker),
+        )
     }
 
     #[getter]
@@ -240,7 +224,7 @@ impl ProductionNode {
     ) -> CoreResult<Bound<'py, PyString>> {
         let status = at_most_one([status, new_status], ["status", "new_status"])?;
         let update = LocalMemberUpdate { status: status.map(|given| given.0), load, sessions, draining };
-        self.with_node(py, now, |local, now| local.update(update, now))?;
+        self.table().with_node(py, now, |local, now| local.update(update, now))?;
         Ok(self.status(py))
     }
 
@@ -262,7 +246,7 @@ impl ProductionNode {
         for node in [self, &*other] {
             node.run(py, Some(NumberArgument(now.seconds())), |_, _| ())?; // after a fork, this restarts the engine
         }
-        let has_changed = py.detach(|| toolkit::gossip(self.local.mutex(), other.local.mutex(), now));
+        let has_changed = py.detach(|| toolkit::gossip(self.table().local.mutex(), other.table().local.mutex(), now));
         for node in [self, &*other] {
             node.run(py, LATEST, |_, _| ())?; // this passes the observations on
         }
@@ -270,8 +254,8 @@ impl ProductionNode {
     }
 
     fn gossip_message(&self, py: Python<'_>) -> CoreResult<GossipMessage> {
-        let message = self.with_node(py, LATEST, |local, _| local.gossip_message())?;
-        Ok(GossipMessage { message, cluster: self.cluster.clone() })
+        let message = self.table().with_node(py, LATEST, |local, _| local.gossip_message())?;
+        Ok(GossipMessage { message, cluster: self.table().cluster.clone() })
     }
 
     #[pyo3(signature = (*, now = None))]
@@ -294,7 +278,9 @@ impl ProductionNode {
     ) -> CoreResult<bool> {
         if let Ok(message) = payload.cast::<GossipMessage>() {
             let GossipMessage { message, cluster } = message.get();
-            return self.with_node(py, now, |local, now| local.receive_message(message, cluster, now).map(|()| true));
+            return self
+                .table()
+                .with_node(py, now, |local, now| local.receive_message(message, cluster, now).map(|()| true));
         }
         let packet: BytesArgument =
             payload.extract().map_err(|_| wrong_type("this must be bytes or a GossipMessage", payload))?;
@@ -387,7 +373,7 @@ impl ProductionNode {
     #[pyo3(signature = (tags, *, now = None))]
     fn set_tags(&self, py: Python<'_>, tags: DictItems<'_>, now: Option<NumberArgument>) -> CoreResult<()> {
         let tags = tags_of(Some(tags))?;
-        self.with_node(py, now, |local, now| local.set_tags(tags, now))
+        self.table().with_node(py, now, |local, now| local.set_tags(tags, now))
     }
 
     fn drain<'py>(&self, py: Python<'py>) -> CoreResult<Vec<Bound<'py, PyAny>>> {
@@ -397,7 +383,7 @@ impl ProductionNode {
     }
 
     fn print_membership(&self, py: Python<'_>) -> CoreResult<()> {
-        let table = py.detach(|| self.local.lock_detached().format_membership());
+        let table = py.detach(|| self.table().local.lock_detached().format_membership());
         exit::call(&py.import("builtins")?.getattr("print")?, (table,))?;
         Ok(())
     }
@@ -407,7 +393,7 @@ impl ProductionNode {
         let known = self.query(py, Engine::known);
         format!(
             "ProductionNode({name:?}, {:?}, incarnation={incarnation}, members={known})",
-            id_text(py, &self.id).to_string()
+            id_text(py, &self.table().id).to_string()
         )
     }
 }

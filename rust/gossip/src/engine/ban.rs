@@ -68,15 +68,19 @@ impl Ban {
 }
 
 impl Engine {
+    /// Check that an administrator has signed a ban.
+    pub(super) fn verify_ban(&self, ban: &Ban) -> Result<(), Error> {
+        let is_valid = self.config.admission.may_ban(ban.body.public_key()) && self.signatures.verify(&ban.body);
+        if is_valid { Ok(()) } else { Err(Error::Signature) }
+    }
+
     /// Verify and apply an administrator's ban.
     pub(super) fn handle_ban(&mut self, ban: Ban) -> Result<(), Error> {
         let subject = ban.subject();
         if self.bans.contains_key(&subject) {
             return Ok(());
         }
-        if !self.config.admission.may_ban(ban.body.public_key()) || !self.signatures.verify(&ban.body) {
-            return Err(Error::Signature);
-        }
+        self.verify_ban(&ban)?;
         let banned = VersionedStatus::new(MAX_INCARNATION, Status::Banned)?;
         let current = self.precedence_of(&subject);
         self.table.check_capacity_for(&subject)?;

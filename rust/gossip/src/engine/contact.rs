@@ -50,6 +50,11 @@ impl VerifiedNodeRecord {
         &self.stored.bytes
     }
 
+    /// Return whether `body` is an older record of the same member. The signature of such a record does not matter.
+    pub(super) fn supersedes(&self, body: &[u8]) -> bool {
+        NodeRecord::peek_version(body).is_some_and(|theirs| theirs < (self.precedence.incarnation(), self.issued_at))
+    }
+
     /// Build the member's handshake message from this record, for deriving link keys. Return None if the record has no X25519 key.
     pub(super) fn hello(&self, cluster: ClusterTag) -> Option<Hello> {
         self.exchange_key.map(|exchange_key| Hello::from_record(cluster, self.epoch, &exchange_key, &self.public_key))

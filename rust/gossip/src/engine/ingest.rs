@@ -62,18 +62,11 @@ impl Engine {
         if id == self.id {
             return self.handle_own_record(body);
         }
-        if let Some(known) = self.contacts.get(&id) {
-            if known.bytes() == body {
-                return Ok(());
-            }
-            let known = (known.precedence.incarnation(), known.issued_at);
-            if NodeRecord::peek_version(body).is_some_and(|theirs| theirs < known) {
-                return Ok(()); // outdated, so the signature does not matter
-            }
+        if self.contacts.get(&id).is_some_and(|known| known.bytes() == body || known.supersedes(body)) {
+            return Ok(());
         }
         let contact = self.signatures.verify_node_record(body)?;
-        if self.config.rules.tombstones && self.tombstones.get(&id).is_some_and(|tombstone| tombstone.covers(&contact))
-        {
+        if self.has_tombstone(&contact) {
             return Ok(());
         }
         if self.admit(&contact).is_err() {
@@ -81,6 +74,18 @@ impl Engine {
             // records.
             return Ok(());
         }
+        self.merge_node_record(&contact)
+    }
+
+    /// Return whether a tombstone invalidates a record.
+    pub(super) fn has_tombstone(&self, contact: &VerifiedNodeRecord) -> bool {
+        self.config.rules.tombstones
+            && self.tombstones.get(&contact.id).is_some_and(|tombstone| tombstone.covers(contact))
+    }
+
+    /// Merge the record of another member, which the caller has verified and admitted.
+    pub(super) fn merge_node_record(&mut self, contact: &Arc<VerifiedNodeRecord>) -> Result<(), Error> {
+        let id = contact.id;
         if let Some(before) = self.contacts.get(&id) {
             let (stored, new) = (before.stored.sort_key, contact.stored.sort_key);
             if new.equivocates(&stored) && self.equivocators.len() < MAX_EQUIVOCATORS && self.equivocators.insert(id) {
@@ -96,9 +101,9 @@ impl Engine {
         self.merge_status(&id, contact.precedence);
         self.table.store_record(&id, Arc::clone(&contact.stored));
         self.tombstones.remove(&id);
-        let before = self.contacts.insert(id, Arc::clone(&contact));
+        let before = self.contacts.insert(id, Arc::clone(contact));
         self.status_changed(&id, current);
-        self.log_and_gossip_node(&contact, before.as_deref(), Priority::of(contact.precedence.status()));
+        self.log_and_gossip_node(contact, before.as_deref(), Priority::of(contact.precedence.status()));
         Ok(())
     }
 
@@ -225,6 +230,7 @@ impl Engine {
         }
         self.vitals.insert(id, report.vitals());
         self.table.merge_vitals(&id, Box::new(report), self.clock.now);
+        self.record_row_change(&id);
         self.queue(id, Priority::Application, part.whole, NO_LIMIT);
         Ok(())
     }

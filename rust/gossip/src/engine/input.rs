@@ -123,9 +123,6 @@ pub enum Command {
     /// Declare an unreachable member dead now, without waiting for the timeout or the end of a partition. No effect on a member that still
     /// answers.
     ForceLeave(NodeId),
-    /// Validate, merge and gossip records that the application has received itself. Fails at the first malformed or forged record, and
-    /// keeps the records before it.
-    Merge(Vec<u8>),
     /// Apply the application's own knowledge of a member. Alive records a heartbeat. Suspect, unreachable and dead become this node's
     /// verdict until the member answers a probe; about this node itself, they are refuted. Other statuses need signatures, and have no effect.
     Observe {

@@ -7,7 +7,7 @@ use super::packets::Transport;
 use super::probe::NO_PROBE;
 use super::timers::{Alarm, Timer};
 use super::{Engine, EngineConfig, Event};
-use crate::{Error, NodeId, Status, Time, record};
+use crate::{Error, NodeId, NodeRecord, Status, Time, record};
 
 /// Seed addresses, and the progress of joining the cluster through them.
 #[derive(Debug, Clone, Default)]
@@ -116,16 +116,30 @@ impl Engine {
             let _ = self.handle_record(&part);
             if part.kind == record::KIND_NODE
                 && addresses.len() < self.config.max_members
-                && let Ok(contact) = self.signatures.verify_node_record(part.body())
-                && contact.id != self.id
+                && let Some(address) = self.signed_address(part.body())
             {
-                addresses.extend(contact.address);
+                addresses.push(address);
             }
         }
         self.is_restoring = false;
-        self.seeds.occupants.clear();
-        self.seeds.remembered = self.target_rng.sample(&addresses, EngineConfig::MAX_SEEDS);
+        if !addresses.is_empty() {
+            // The records may be only a part of the membership.
+            let earlier: Vec<_> =
+                self.seeds.remembered.iter().filter(|seed| !addresses.contains(seed)).copied().collect();
+            addresses.extend(earlier);
+            self.seeds.occupants.clear();
+            self.seeds.remembered = self.target_rng.sample(&addresses, EngineConfig::MAX_SEEDS);
+        }
         Ok(())
+    }
+
+    /// Return the address in a valid node record of another node. A record that the table has is not verified again.
+    fn signed_address(&self, body: &[u8]) -> Option<SocketAddr> {
+        let id = NodeRecord::peek_id(body).ok().filter(|id| *id != self.id)?;
+        match self.contacts.get(&id) {
+            Some(known) if known.bytes() == body => known.address,
+            _ => self.signatures.verify_node_record(body).ok()?.address,
+        }
     }
 
     /// Contact one dead member or unused seed, so that partitions heal without an operator.

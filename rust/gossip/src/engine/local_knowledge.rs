@@ -2,7 +2,7 @@
 
 use super::Engine;
 use super::probe::ProbeKind;
-use crate::{MemberEntry, MembershipTable, NodeId, Status};
+use crate::{MembershipTable, NodeId, Status};
 
 impl Engine {
     /// Return the membership table, which has neither verdicts nor flap damping. Its heartbeat times leave out stalls of the process.
@@ -21,9 +21,7 @@ impl Engine {
         let incarnation = entry.precedence.incarnation();
         match (entry.precedence.status(), status) {
             (_, Status::Left | Status::Banned) => {}
-            (_, Status::Alive) => {
-                self.table.merge_entry(&MemberEntry { last_heartbeat: self.clock.now, ..entry }, self.clock.now);
-            }
+            (_, Status::Alive) => self.record_heartbeat(id),
             _ if *id == self.id => self.refute_unverified(incarnation),
             (Status::Unreachable, Status::Dead) => self.force_leave(*id),
             (Status::Alive, _) if status > self.verdicts.status(id) => {

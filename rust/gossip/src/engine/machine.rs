@@ -25,6 +25,7 @@ use super::probe_order::ProbeOrder;
 use super::requests::PendingRequests;
 use super::roll_call::RollCall;
 use super::round_trip::RttEstimator;
+use super::row_journal::RowJournal;
 use super::signature_checker::SignatureChecker;
 use super::subscription::Subscription;
 use super::suspicion::Suspicions;
@@ -95,6 +96,7 @@ pub struct Engine {
     pub(super) leaving: LeaveProgress,
     /// Status that the application last saw for each member whose change has not been reported yet.
     pub(super) status_before: HashMap<NodeId, Option<ShownStatus>, IdHashBuilder>,
+    pub(super) row_journal: Option<RowJournal>,
     pub(super) counters: Counters,
     /// Output collected during the current call of [`Engine::handle`]. Empty between calls.
     pub(super) output: Output,
@@ -181,6 +183,7 @@ impl Engine {
             seeds: SeedState::default(),
             leaving: LeaveProgress::default(),
             status_before: HashMap::with_hasher(hasher),
+            row_journal: None,
             counters: Counters::default(),
             output: Output::default(),
             pending_log: Vec::new(),
@@ -229,14 +232,7 @@ impl Engine {
         if self.leaving.has_stopped {
             return Ok(());
         }
-        std::mem::swap(&mut self.output, output);
-        let limit = if self.config.rules.pause_guard { self.config.pause_limit } else { f64::INFINITY };
-        self.clock.unix_millis = moment.unix_millis;
-        if let Some(seconds) = self.clock.advance(moment.now, self.timers.next(), limit) {
-            self.health.record_failures(1);
-            self.output.events.push(Event::Paused(seconds));
-        }
-        self.reserve_incarnation(); // also reserves the first incarnation after the start
+        self.begin_input(moment, output);
         let mut result = Ok(());
         match input {
             Input::Datagram { from, bytes } => self.receive(from, bytes, Transport::Udp),
@@ -250,12 +246,37 @@ impl Engine {
             }
             Input::Command(command) => result = self.execute(command),
         }
+        self.end_input(output);
+        result
+    }
+
+    /// Advance the clock, and collect the engine's actions in `output` until [`Self::end_input`].
+    pub(super) fn begin_input(&mut self, moment: ClockReading, output: &mut Output) {
+        std::mem::swap(&mut self.output, output);
+        let clock = self.row_journal.is_some().then(|| self.clock.clone());
+        if let Some(seconds) = self.advance_clock(moment) {
+            self.health.record_failures(1);
+            self.output.events.push(Event::Paused(seconds));
+            if let Some(before) = clock {
+                self.record_moved_heartbeats(&before);
+            }
+        }
+        self.reserve_incarnation(); // also reserves the first incarnation after the start
+    }
+
+    /// Advance only the clock. Return the duration of a stall in seconds, if there was one.
+    pub(super) fn advance_clock(&mut self, moment: ClockReading) -> Option<f64> {
+        let limit = if self.config.rules.pause_guard { self.config.pause_limit } else { f64::INFINITY };
+        self.clock.unix_millis = moment.unix_millis;
+        self.clock.advance(moment.now, self.timers.next(), limit)
+    }
+
+    pub(super) fn end_input(&mut self, output: &mut Output) {
         self.reserve_incarnation();
         if !self.pending_log.is_empty() {
             self.output.log.push(LogRecord::Membership(std::mem::take(&mut self.pending_log)));
         }
         std::mem::swap(&mut self.output, output);
-        result
     }
 
     fn fire(&mut self, timer: Timer) {
@@ -316,7 +337,6 @@ impl Engine {
             Command::SetTicket(ticket) => self.change_own_record(|own| own.ticket = Some(ticket))?,
             Command::Ban(ban) => self.handle_ban(ban)?,
             Command::ForceLeave(subject) => self.force_leave(subject),
-            Command::Merge(records) => self.ingest(&records)?,
             Command::Observe { node, status } => self.observe(&node, status),
         }
         Ok(())
@@ -377,6 +397,11 @@ impl Engine {
             self.own.ceiling = Some(ceiling);
             self.output.log.push(LogRecord::Ceiling(ceiling));
         }
+    }
+
+    /// Return the number of signatures of records that the engine has checked.
+    pub fn signature_checks(&self) -> u64 {
+        self.signatures.checked_count()
     }
 
     /// Return all counters.

@@ -159,7 +159,7 @@ impl Engine {
             address: record.and_then(|record| record.address().parse().ok()),
             metadata: record.map(|record| record.metadata().clone()).unwrap_or_default(),
             vitals: if is_own { self.own.vitals } else { self.vitals.get(id).copied().unwrap_or_default() },
-            last_heartbeat: self.clock.to_caller(if is_own { self.clock.now } else { entry.last_heartbeat }),
+            last_heartbeat: self.last_heartbeat_of(&entry),
             round_trip: self.round_trips.smoothed(self.contacts.get(id).map_or(0, |contact| contact.zone)),
             takes_links: record.and_then(NodeRecord::handshake_info).is_some_and(|info| info.takes_links),
             tags: self.tags(id),
@@ -175,6 +175,7 @@ impl Engine {
 
     /// Add a member to the next batch of membership changes for the application. `before` is its previous status in the membership table.
     pub(super) fn record_view_change(&mut self, id: &NodeId, before: Option<Status>) {
+        self.record_row_change(id);
         if self.status_before.is_empty() {
             self.schedule(self.config.view_window, Timer::ViewReport);
         }

@@ -187,23 +187,28 @@ impl Engine {
         if self.bans.contains_key(&contact.id) {
             return Err(BANNED);
         }
+        let Some((reason, error)) = self.refusal_of(contact) else { return Ok(()) };
+        // Records from the log may be of any age.
+        if !self.is_restoring && self.clock.allows(&mut self.last_refusal_report, REFUSAL_REPORT_INTERVAL) {
+            self.output.events.push(Event::Refused { node: contact.id, reason });
+        }
+        Err(error)
+    }
+
+    /// Return the reason and the error if a record is too old, not admitted or of another protocol version.
+    pub(super) fn refusal_of(&self, contact: &VerifiedNodeRecord) -> Option<(&'static str, Error)> {
         let (low, high) = contact.versions;
         let (own_low, own_high) = self.config.rules.versions;
         let admission = &self.config.admission;
-        let (reason, error) = if self.config.rules.refuse_old && self.is_expired(contact.issued_at) {
+        Some(if self.config.rules.refuse_old && self.is_expired(contact.issued_at) {
             (RECORD_EXPIRED, Error::Decode(RECORD_EXPIRED))
         } else if let Some(reason) = admission.refusal(contact, self.cluster, self.clock.unix_seconds()) {
             (reason, Error::Decode("the node is not admitted"))
         } else if low > own_high || high < own_low {
             (VERSIONS_DIFFER, Error::Version)
         } else {
-            return Ok(());
-        };
-        // Records from the log may be of any age.
-        if !self.is_restoring && self.clock.allows(&mut self.last_refusal_report, REFUSAL_REPORT_INTERVAL) {
-            self.output.events.push(Event::Refused { node: contact.id, reason });
-        }
-        Err(error)
+            return None;
+        })
     }
 
     /// Return whether the signing time of a record is too far from now.

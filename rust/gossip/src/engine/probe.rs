@@ -7,7 +7,7 @@ use super::config::DetectionProtocol;
 use super::packets::Transport;
 use super::timers::Timer;
 use super::wire::{Message, PING, Ping};
-use crate::{Error, MemberEntry, NodeId, Status, Time, record};
+use crate::{Error, NodeId, Status, Time, record};
 
 /// Running probes, and indirect probes on behalf of others.
 #[derive(Debug, Clone, Default)]
@@ -381,9 +381,7 @@ impl Engine {
 
     /// Update a member's last heartbeat and load from its ping or ack.
     fn record_activity(&mut self, sender: &NodeId, ping: &Ping<'_>) {
-        if let Some(entry) = self.table.get(sender) {
-            self.table.merge_entry(&MemberEntry { last_heartbeat: self.clock.now, ..entry }, self.clock.now);
-        }
+        self.record_heartbeat(sender);
         self.vitals.insert(*sender, ping.vitals);
         self.probes.heartbeat_sender = Some(*sender);
     }

@@ -27,12 +27,18 @@ struct CachedVerifications {
 pub(super) struct SignatureChecker {
     shared: Option<SharedSignatureCache>,
     enabled: bool,
+    checked: Cell<u64>,
     invalid: Cell<u64>,
 }
 
 impl SignatureChecker {
     pub(super) fn new(shared: Option<SharedSignatureCache>, enabled: bool) -> Self {
-        Self { shared, enabled, invalid: Cell::new(0) }
+        Self { shared, enabled, checked: Cell::new(0), invalid: Cell::new(0) }
+    }
+
+    /// Return the number of checks so far.
+    pub(super) fn checked_count(&self) -> u64 {
+        self.checked.get()
     }
 
     /// Return the number of invalid signatures so far.
@@ -53,6 +59,7 @@ impl SignatureChecker {
             Some(mut shared_cache) => shared_cache.contacts.entry(hash128(body)).or_insert_with(read).clone(),
             None => read(),
         };
+        self.checked.set(self.checked.get() + 1);
         self.invalid.set(self.invalid.get() + u64::from(matches!(contact, Err(Error::Signature))));
         contact
     }
@@ -64,6 +71,7 @@ impl SignatureChecker {
             Some(mut shared_cache) => *shared_cache.bodies.entry(hash128(body.as_bytes())).or_insert_with(check),
             None => check(),
         };
+        self.checked.set(self.checked.get() + 1);
         self.invalid.set(self.invalid.get() + u64::from(!is_valid));
         is_valid
     }

@@ -71,6 +71,15 @@ impl Suspicions {
         Self { by_subject: HashMap::with_hasher(hasher) }
     }
 
+    /// Return the number of further members that can be tracked.
+    pub(super) fn room(&self) -> usize {
+        MAX_SUBJECTS.saturating_sub(self.by_subject.len())
+    }
+
+    pub(super) fn contains(&self, subject: &NodeId) -> bool {
+        self.by_subject.contains_key(subject)
+    }
+
     /// Return whether this node's own probe of `subject` has failed.
     pub(super) fn is_own(&self, subject: &NodeId) -> bool {
         self.own_since(subject).is_some()
@@ -166,7 +175,12 @@ impl Suspicions {
 impl Engine {
     /// Return the number of accusers needed for a failure certificate: the configured quorum, but at most half of a small cluster.
     pub(super) fn quorum(&self) -> usize {
-        self.config.quorum.min(self.size().div_ceil(2)).max(1)
+        self.quorum_of(self.size())
+    }
+
+    /// Return the quorum of a cluster with `size` members.
+    pub(super) fn quorum_of(&self, size: usize) -> usize {
+        self.config.quorum.min(size.div_ceil(2)).max(1)
     }
 
     /// Suspect a member that has not answered a probe, without telling other members, and start the wait for a verdict.
@@ -409,6 +423,12 @@ impl Engine {
         if self.clock.allows(&mut self.own.last_unverified_refutation, UNPROVEN_ANSWER_INTERVAL) {
             self.refute_failure(incarnation);
         }
+    }
+
+    /// Return whether [`Self::refute_unverified`] would act now.
+    pub(super) fn may_refute_unverified(&self) -> bool {
+        let mut last = self.own.last_unverified_refutation;
+        self.clock.allows(&mut last, UNPROVEN_ANSWER_INTERVAL)
     }
 
     /// Gossip this node's record with an incarnation above `incarnation`, which overrides all earlier accusations.

@@ -216,4 +216,9 @@ impl Engine {
     pub fn snapshot(&self) -> Vec<u8> {
         self.encode_chunks(&self.entries_in_buckets(&[0xFF; 32])).concat()
     }
+
+    /// Encode the part of [`Self::snapshot`] that is about these members.
+    pub fn snapshot_of(&self, rows: &[MemberEntry]) -> Vec<u8> {
+        self.encode_chunks(rows).concat()
+    }
 }
