@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-node bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -159,7 +159,7 @@ MEASURE = @$(BIN)/python benches/program.py $@
 bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minutes once built; writes a table and a chart to target/bench
 	$(MEASURE) $(BIN)/python benches/headline.py $(ARGS)
 
-PAGE_BENCHES := servers gateway people rooms overload claims media small-calls turn networks regions calls livekit agents broadcasts cluster core start
+PAGE_BENCHES := servers gateway people rooms overload claims media small-calls turn networks regions calls livekit agents broadcasts cluster core node start
 
 bench-page: $(VENV)/.release ## measure all benchmarks of the manual and rewrite their tables, in about 110 minutes (needs root, ip, nft, go, node, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
@@ -220,6 +220,9 @@ bench-start: $(VENV)/.release ## measure the duration of the first `make run`, a
 
 bench-core: $(VENV)/.release ## compare the native core with foca, chitchat, memberlist and plain Python; writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/compare_core.py --write $(ARGS)
+
+bench-node: $(VENV)/.release ## measure the operations of a ProductionNode with 100 and 10,000 members (EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
+	$(MEASURE) $(BIN)/python benches/node_operations.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
 sim: $(VENV)/.release ## simulate clusters with many seeds and check their figures; ARGS=--write writes docs/internals/gossip.md
 	cargo build -q --release -p palaver-sim

@@ -36,6 +36,7 @@ DURATIONS: Final = {
     "bench-livekit": Duration(2, 10),
     "bench-media": Duration(12, 40),
     "bench-networks": Duration(16, 45),
+    "bench-node": Duration(1, 10),
     "bench-overload": Duration(12, 35),
     "bench-people": Duration(3, 20),
     "bench-regions": Duration(3, 15),
