@@ -100,7 +100,8 @@ def public() -> Iterator[tuple[str, ast.FunctionDef]]:
         if isinstance(node, ast.FunctionDef) and node.name not in HOT:
             yield "", node
         if isinstance(node, ast.ClassDef) and node.name not in HOT:
-            yield from ((node.name, call) for call in node.body if isinstance(call, ast.FunctionDef))
+            calls = (call for call in node.body if isinstance(call, ast.FunctionDef))
+            yield from ((node.name, call) for call in calls if not re.match("_[a-z]", call.name))
 
 
 ARGUMENTS = [
