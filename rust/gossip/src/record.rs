@@ -36,6 +36,9 @@ pub const KIND_BROADCAST: u8 = 0x07;
 /// Record type of a signed batch of broadcasts.
 pub const KIND_BATCH: u8 = 0x08;
 
+/// Record type of the number of members that the sender expects to be reachable (8 bytes, little-endian). Never stored or forwarded.
+pub const KIND_EXPECTED_SIZE: u8 = 0x09;
+
 const HEAD: usize = 3;
 const STATUS: usize = 24;
 

@@ -2,6 +2,10 @@
 //!
 //! A member that a quorum's failure certificate (`suspicion.rs`) has made unreachable is dead after the timeout, unless the member refutes
 //! the certificate with its next incarnation, or so many members are unreachable that the network must be at fault.
+//!
+//! An unreachable member is dead at once when another member answers a probe at its address. An announced address proves nothing, because
+//! two machines can have the same private address and a faulty member can announce any. So the rule never applies to a member that still
+//! answers, and only skips a wait that any member may skip with the certificate.
 
 use std::f64::consts::LN_10;
 
@@ -65,7 +69,33 @@ impl Engine {
         }
     }
 
-    /// Declare an unreachable member dead because an operator says so. Without a failure certificate, only this node shows the death.
+    /// Remember the address of a member that has become unreachable, to notice when another member takes that address.
+    pub(super) fn watch_address(&mut self, id: &NodeId) {
+        self.watched_addresses.extend(self.address(id).map(|address| (address, *id)));
+    }
+
+    /// Declare the unreachable members dead whose address belongs to `successor`, which has just answered a probe.
+    pub(super) fn declare_predecessors_dead(&mut self, successor: &NodeId) {
+        let Some(address) = self.address(successor) else { return };
+        let ids = (address, NodeId::from_bytes([0; 16]))..=(address, NodeId::from_bytes([0xFF; 16]));
+        for (_, id) in self.watched_addresses.range(ids).copied().collect::<Vec<_>>() {
+            if id != *successor && self.address(&id) == Some(address) {
+                self.watched_addresses.remove(&(address, id));
+                self.force_leave(id);
+            }
+        }
+    }
+
+    /// Stop watching the addresses of members that have returned, moved or died.
+    pub(super) fn sweep_watched_addresses(&mut self) {
+        let mut watched = std::mem::take(&mut self.watched_addresses);
+        watched.retain(|(address, id)| {
+            self.address(id) == Some(*address) && self.is_current_member(id) && !self.is_reachable(id)
+        });
+        self.watched_addresses = watched;
+    }
+
+    /// Declare an unreachable member dead without waiting for a timeout. Without a failure certificate, only this node shows the death.
     pub(super) fn force_leave(&mut self, subject: NodeId) {
         if let Some(stored) = self.precedence_of(&subject)
             && stored.status() == Status::Unreachable

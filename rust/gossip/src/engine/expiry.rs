@@ -77,6 +77,7 @@ impl Engine {
         self.probes.sweep(now);
         self.sweep_suspicions();
         self.sweep_verdicts();
+        self.sweep_watched_addresses();
         self.check_partition();
         self.schedule(SWEEP_INTERVAL, Timer::Sweep);
     }

@@ -48,6 +48,7 @@ impl Engine {
             record::KIND_VITALS => self.handle_vitals(part)?,
             record::KIND_BROADCAST => self.handle_broadcast(part)?,
             record::KIND_BATCH => self.handle_forwarded(part.body(), true)?,
+            record::KIND_EXPECTED_SIZE => self.adopt_expected_size(part.body()),
             record::KIND_ACCUSATION if self.is_other_protocol() => {
                 self.handle_simulated_accusation(Accusation::decode(part.body())?);
             }
@@ -166,8 +167,11 @@ impl Engine {
     pub(super) fn handle_certificate(&mut self, certificate: FailureCertificate) {
         let (subject, incarnation) = (certificate.subject(), certificate.incarnation());
         let Some(current) = self.precedence_of(&subject) else { return };
-        if current.incarnation() != incarnation || self.certificates.contains_key(&subject) {
-            return; // refuted, for an unknown incarnation, or proven already
+        if current.incarnation() != incarnation {
+            return; // refuted, or for an unknown incarnation
+        }
+        if self.certificates.contains_key(&subject) {
+            return self.upgrade_certificate(certificate);
         }
         if subject == self.id {
             if self.is_valid_certificate(&certificate) {
@@ -189,8 +193,22 @@ impl Engine {
         if self.merge_status(&subject, unreachable) {
             self.status_changed(&subject, Some(current));
             self.start_death_timeout(&subject, incarnation, accusers);
+            self.watch_address(&subject);
         }
         self.log_and_gossip(subject, Priority::Suspect, &record, NO_LIMIT);
+    }
+
+    /// Replace a stored certificate that has only the quorum of a small cluster by one with more accusers. A joining node counts dead
+    /// members into its quorum until it has accepted their certificates, and would otherwise have to prove each of those failures again.
+    fn upgrade_certificate(&mut self, certificate: FailureCertificate) {
+        let subject = certificate.subject();
+        let stored = self.certificates.get(&subject).map_or(0, |stored| stored.accusations.len());
+        if stored < self.config.quorum {
+            let certificate = FailureCertificate::of(certificate.accusations);
+            if certificate.accusations.len() > stored && self.is_valid_certificate(&certificate) {
+                self.certificates.insert(subject, certificate);
+            }
+        }
     }
 
     /// Return whether a failure certificate has valid signatures of a quorum of distinct members.
@@ -279,6 +297,11 @@ impl Engine {
         } else {
             self.peers.remove(id);
             self.drop_suspicion(id);
+            match (before, status) {
+                (Some(Status::Alive | Status::Unreachable), Status::Dead) => self.record_loss(id),
+                (Some(Status::Alive), Status::Left) => self.record_departure(id),
+                _ => {}
+            }
         }
         let min_members = if self.is_other_protocol() { 1 } else { MIN_ASSUMED_MEMBERS };
         self.buffer.set_members(self.size().max(min_members));

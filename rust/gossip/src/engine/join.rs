@@ -7,7 +7,7 @@ use super::packets::Transport;
 use super::probe::NO_PROBE;
 use super::timers::{Alarm, Timer};
 use super::{Engine, EngineConfig, Event};
-use crate::{Error, NodeId, NodeRecord, Status, Time, record};
+use crate::{Error, NodeId, NodeRecord, Time, record};
 
 /// Seed addresses, and the progress of joining the cluster through them.
 #[derive(Debug, Clone, Default)]
@@ -142,23 +142,6 @@ impl Engine {
         }
     }
 
-    /// Contact one dead member or unused seed, so that partitions heal without an operator.
-    pub(super) fn heal(&mut self) {
-        self.schedule(self.config.heal_interval, Timer::Heal);
-        if !self.config.rules.heal || self.leaving.is_leaving() {
-            return;
-        }
-        let dead = self.proven_statuses().filter(|(_, status)| *status == Status::Dead);
-        let mut dead: Vec<NodeId> = dead.map(|(id, _)| id).collect();
-        dead.sort_unstable();
-        let seeds = self.unused_seeds();
-        let Some(pick) = self.target_rng.select(dead.len() + seeds.len(), 1).first().copied() else { return };
-        match dead.get(pick) {
-            Some(id) => self.ping_with_own_record(id, NO_PROBE, Transport::Udp),
-            None => self.send_greeting(seeds[pick - dead.len()]),
-        }
-    }
-
     /// Begin to greet the address of a member that has left, if that address is a seed.
     pub(super) fn watch_vacant_seed(&mut self, id: &NodeId) {
         let Some(address) = self.address(id).filter(|address| self.seeds.configured.contains(address)) else { return };
@@ -187,8 +170,8 @@ impl Engine {
         }
     }
 
-    /// Return the seed addresses at which no member is known.
-    fn unused_seeds(&mut self) -> Vec<SocketAddr> {
+    /// Return the seed addresses at which no member is known: the configured ones, and the remembered ones.
+    pub(super) fn unused_seeds(&mut self) -> (Vec<SocketAddr>, Vec<SocketAddr>) {
         let all = self.seeds.configured.iter().chain(&self.seeds.remembered);
         let mut unused: Vec<SocketAddr> = all.filter(|address| !self.is_occupied(address)).copied().collect();
         if !unused.is_empty() {
@@ -198,7 +181,7 @@ impl Engine {
             unused.retain(|address| !found.contains_key(address));
             self.seeds.occupants.extend(found);
         }
-        unused
+        unused.into_iter().partition(|address| self.seeds.configured.contains(address))
     }
 
     /// Return whether the member last found at a seed address is still there.

@@ -1,6 +1,7 @@
 //! State of the gossip engine, its construction, and the dispatch of inputs to its parts.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::application::BroadcastTracker;
@@ -11,6 +12,7 @@ use super::expiry::{SWEEP_INTERVAL, Tombstone, min_renewal_age};
 use super::flap::FlapDamping;
 use super::flush::PendingFlush;
 use super::gossip::GossipSchedule;
+use super::heal::RecentLosses;
 use super::identity::Identity;
 use super::join::SeedState;
 use super::leave::LeaveProgress;
@@ -79,6 +81,9 @@ pub struct Engine {
     /// Time of the latest ping that was sent to a suspected member outside of the probe schedule.
     pub(super) last_extra_ping: Option<Time>,
     pub(super) partition: PartitionDetector,
+    /// Addresses and ids of unreachable members.
+    pub(super) watched_addresses: BTreeSet<(SocketAddr, NodeId)>,
+    pub(super) recent_losses: RecentLosses,
     pub(super) flaps: FlapDamping,
     pub(super) buffer: BroadcastBuffer,
     /// Generator for choosing the receivers of messages. `rng` is for jitter and shuffling.
@@ -168,6 +173,8 @@ impl Engine {
             roll_call: RollCall::default(),
             last_extra_ping: None,
             partition: PartitionDetector::default(),
+            watched_addresses: BTreeSet::new(),
+            recent_losses: RecentLosses::default(),
             flaps: FlapDamping::new(hasher),
             buffer: BroadcastBuffer::new(config.buffer_capacity, hasher)?,
             target_rng: Rng::new(rng.bits()),

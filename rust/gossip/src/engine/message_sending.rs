@@ -14,7 +14,7 @@ use super::outgoing_log::OutgoingLog;
 use super::timers::Timer;
 use super::{Engine, EngineConfig, Event};
 use crate::node_record::StreamPositions;
-use crate::{Error, MessageId, NodeId, Priority, Time, record};
+use crate::{Error, MessageId, NodeId, Priority, Status, Time, record};
 
 /// Capacity of each log of broadcasts, and of all logs for single members together, in bytes.
 pub(super) const LOG_BYTES: usize = 4 << 20;
@@ -237,7 +237,8 @@ impl Engine {
     }
 
     fn update_cursor(&mut self, key: LogKey, id: &NodeId) {
-        let (now, awaits_join, is_member) = (self.clock.now, self.awaits_join(), self.is_current_member(id));
+        let (now, awaits_join) = (self.clock.now, self.awaits_join());
+        let is_member = self.is_current_member(id) && self.verdicts.status(id) != Status::Dead;
         let contact = self.contacts.get(id).filter(|contact| contact.versions.1 >= LOG_VERSION);
         let round_trip = contact.and_then(|contact| self.round_trips.smoothed(contact.zone));
         let epoch = contact.map(|contact| contact.epoch);

@@ -47,6 +47,7 @@ mod expiry;
 mod flap;
 mod flush;
 mod gossip;
+mod heal;
 mod identity;
 mod incoming_log;
 mod ingest;

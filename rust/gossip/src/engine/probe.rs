@@ -376,6 +376,9 @@ impl Engine {
             self.health.record_success();
         }
         self.clear_suspicion(&probe.target);
+        if probe.target == *sender {
+            self.declare_predecessors_dead(sender);
+        }
         Ok(())
     }
 

@@ -383,7 +383,7 @@ impl Engine {
     }
 
     /// Keep the accusations of a failure certificate that lacks a quorum because it dates from a smaller cluster. Further accusations may
-    /// complete the quorum.
+    /// complete the quorum, so probe the member at once.
     pub(super) fn reuse_accusations(&mut self, certificate: &FailureCertificate, current: VersionedStatus) {
         if current.status() != Status::Alive || self.is_other_protocol() {
             return;
@@ -397,7 +397,11 @@ impl Engine {
                 self.suspicions.add(accusation.clone(), self.clock.now);
             }
         }
-        self.certify(&certificate.subject(), certificate.incarnation(), false);
+        let subject = certificate.subject();
+        self.certify(&subject, certificate.incarnation(), false);
+        if self.is_reachable(&subject) && !self.is_restoring {
+            self.probe(subject, ProbeKind::Accused);
+        }
     }
 
     /// Return whether the accusers are from two zones, or all members are in one.

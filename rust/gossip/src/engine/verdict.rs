@@ -1,8 +1,9 @@
 //! Local verdicts: the status that this node shows for a member that does not answer, while no failure certificate exists.
 //!
 //! After most members have crashed, too few are left for a quorum. So a node probes a suspected member twice more, and then shows it as
-//! unreachable on its own evidence; after `partition_hold`, or at an operator's command, as dead. A verdict is never gossiped, logged or
-//! hashed, and changes no quorum, so a node with a bad network misleads only its own application. A verdict ends with the suspicion.
+//! unreachable on its own evidence; after `partition_hold`, at an operator's command, or when the member has been replaced, as dead. A
+//! verdict is never gossiped, logged or hashed, and changes no quorum, so a node with a bad network misleads only its own application. A
+//! verdict ends with the suspicion.
 
 use std::collections::HashMap;
 
@@ -14,6 +15,9 @@ use crate::{IdHashBuilder, NodeId, Status, Time};
 
 /// Number of further probes of a suspected member before the verdict.
 const RECHECKS: u8 = 2;
+
+/// Time after which an unreachable member without a certificate is shown as dead if newcomers have replaced it, in seconds.
+const REPLACED_HOLD: f64 = 15.0;
 
 /// First protocol version whose members remove locally dead members.
 const VERDICTS_VERSION: u8 = 2;
@@ -60,7 +64,10 @@ impl Engine {
             self.probe(subject, ProbeKind::Recheck);
             self.schedule_recheck(subject, since, rechecks + 1);
         } else {
-            self.set_verdict(&subject, self.verdicts.status(&subject).max(Status::Unreachable));
+            let is_replaced = self.address(&subject) == Some(self.identity.address);
+            let verdict = if is_replaced { Status::Dead } else { Status::Unreachable };
+            self.set_verdict(&subject, self.verdicts.status(&subject).max(verdict));
+            self.watch_address(&subject);
             self.check_partition(); // the next scheduled probe may be nine periods away
         }
     }
@@ -78,6 +85,9 @@ impl Engine {
             self.verdicts.by_member.insert(*id, Verdict { status, since: self.clock.now });
         }
         self.record_flap(Evidence::Local, id, Some(before), status);
+        if before.max(status) == Status::Dead {
+            self.update_cursors(id);
+        }
     }
 
     /// Iterate over the members with this verdict that the cluster still considers alive, in no particular order.
@@ -86,10 +96,11 @@ impl Engine {
         members.map(|(id, _)| *id).filter(|id| self.has_status(id, Status::Alive))
     }
 
-    /// Show members as dead that have been locally unreachable for `partition_hold`.
+    /// Show members as dead that have been locally unreachable for `partition_hold`, or for [`REPLACED_HOLD`] if they are replaced.
     pub(super) fn sweep_verdicts(&mut self) {
-        let is_due =
-            |id: &NodeId| self.clock.now.since(self.verdicts.by_member[id].since) >= self.config.partition_hold;
+        let limit = if self.partition.is_replenished { REPLACED_HOLD } else { f64::INFINITY };
+        let hold = self.config.partition_hold.min(limit);
+        let is_due = |id: &NodeId| self.clock.now.since(self.verdicts.by_member[id].since) >= hold;
         let due: Vec<NodeId> = self.unproven(Status::Unreachable).filter(is_due).collect();
         for id in due {
             self.set_verdict(&id, Status::Dead);
