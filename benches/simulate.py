@@ -27,7 +27,7 @@ PAGE = ROOT / "docs/internals/gossip.md"
 ORDER = [
     "crash-100", "crash-1000", "crash-4500", "crash-most", "lone-survivor", "crash-loop", "rumour", "rumour-lossy",
     "blocked", "stopped", "one-way", "lossy-members", "flip-flop", "semi-detached", "chaos", "partition", "mass-restart",
-    "bootstrap", "idle",
+    "disposable", "bootstrap", "idle",
 ]  # fmt: skip
 QUICK_SCENARIO = "crash-100"
 HEAD = ["scenario", "measured", "Palaver", "memberlist's rules", "plain SWIM"]

@@ -23,8 +23,8 @@ macro_rules! scenarios {
 
 const SCENARIOS: &[(&str, &str)] = scenarios! {
     "blocked", "bootstrap", "chaos", "crash-100", "crash-1000", "crash-4500", "crash-loop", "crash-most",
-    "flip-flop", "idle", "lone-survivor", "lossy-members", "mass-restart", "one-way", "partition", "rumour",
-    "rumour-lossy", "semi-detached", "stopped"
+    "disposable", "flip-flop", "idle", "lone-survivor", "lossy-members", "mass-restart", "one-way", "partition",
+    "rumour", "rumour-lossy", "semi-detached", "stopped"
 };
 
 /// Return the built-in scenarios of docs/internals/gossip.md as TOML by name.

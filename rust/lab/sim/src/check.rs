@@ -130,7 +130,7 @@ impl Fault {
                 let cycle = (seconds[0] + seconds[1] + pause[0] + pause[1]) / 2.0;
                 some.of(nodes) as f64 * (until - at) / cycle
             }
-            Self::CrashLoop { at, nodes: some, every, until } => some.of(nodes) as f64 * (until - at) / every,
+            Self::CrashLoop { at, nodes: some, every, until, .. } => some.of(nodes) as f64 * (until - at) / every,
             Self::Links { nodes: some, flip: Some(flip), .. } => some.of(nodes) as f64 * 3_600.0 / flip,
             _ => 0.0,
         }

@@ -75,7 +75,8 @@ fn history(seed: u64, faults: Option<&[Fault]>, break_rules: impl Fn(&mut Safety
     let zones = 1 + rng.below(3) as u32;
     let mut world = World::new(config, quality, nodes, zones, seed);
     world.keep_membership = true;
-    let faults = faults.map_or_else(|| draw_faults(nodes, &mut rng), <[Fault]>::to_vec);
+    let faults =
+        faults.map_or_else(|| [draw_faults(nodes, &mut rng), draw_crash_loop(seed)].concat(), <[Fault]>::to_vec);
     let timeline = Timeline::draw(&faults, nodes, quality, &mut rng);
     let mut watch = Observations {
         recipients: vec![0; nodes],
@@ -163,6 +164,16 @@ fn act(world: &mut World, action: Action, watch: &mut Observations) -> Result<()
                 world.lose_disk(node);
             }
             return start(world, node, watch);
+        }
+        Action::Replace { node, new_port } => {
+            if world.nodes[node].engine.is_none() || watch.left.contains(&node) {
+                return Ok(());
+            }
+            act(world, Action::Crash(node), watch)?;
+            if new_port {
+                world.change_port(node);
+            }
+            return act(world, Action::Restart { node, lose_disk: true }, watch);
         }
         Action::Leave(node) => {
             watch.left.push(node);
@@ -313,6 +324,17 @@ fn logs_replay(world: &mut World) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Draw a crash loop of a disposable worker for every third seed, on one port or on changing ones.
+fn draw_crash_loop(seed: u64) -> Vec<Fault> {
+    if !seed.is_multiple_of(3) {
+        return Vec::new();
+    }
+    let mut rng = Rng::new(seed ^ 0x4C4F_4F50);
+    let (at, every) = (6.0 + 20.0 * rng.unit(), 0.5 + 3.0 * rng.unit());
+    let until = at + (FAULTS - at) * rng.unit();
+    vec![Fault::CrashLoop { at, nodes: Share::count(1), every, new_port: rng.happens(0.5), until }]
 }
 
 /// Draw a few random faults that end by [`FAULTS`].

@@ -158,6 +158,9 @@ pub enum Fault {
         nodes: Share,
         /// Lifetime of each process, in seconds.
         every: f64,
+        /// Whether each process binds a new port.
+        #[serde(default)]
+        new_port: bool,
         until: f64,
     },
     /// Processes stall repeatedly, while incoming packets wait.

@@ -22,7 +22,7 @@ pub(crate) enum Part {
 pub(crate) enum Action {
     Crash(usize),
     Restart { node: usize, lose_disk: bool },
-    Replace(usize),
+    Replace { node: usize, new_port: bool },
     Block { node: usize, seconds: f64, timers_run: bool },
     Links { node: usize, inbound_loss: f64, outbound_loss: f64 },
     Slow { node: usize, by: f64 },
@@ -50,8 +50,11 @@ impl Action {
                 }
                 world.join(node, 0..seeds)?;
             }
-            Self::Replace(node) => {
+            Self::Replace { node, new_port } => {
                 world.crash(node);
+                if new_port {
+                    world.change_port(node);
+                }
                 Self::Restart { node, lose_disk: true }.apply(world, seeds, watch)?;
             }
             Self::Block { node, seconds, timers_run: false } => world.block(node, seconds),
@@ -122,11 +125,13 @@ impl Timeline {
                     }
                 }
             }
-            Fault::CrashLoop { at, nodes: some, every, until } => {
+            Fault::CrashLoop { at, nodes: some, every, new_port, until } => {
                 for node in self.draw_nodes(some, true, rng) {
                     self.replaced.push(node);
                     let times = (0..).map(|restart| at + every * f64::from(restart));
-                    times.take_while(|now| *now < until).for_each(|now| self.put(now, Action::Replace(node)));
+                    times
+                        .take_while(|now| *now < until)
+                        .for_each(|now| self.put(now, Action::Replace { node, new_port }));
                 }
             }
             Fault::Block { timers_run, at, nodes: some, seconds, pause, until } => {

@@ -201,6 +201,12 @@ impl World {
         place.id = KeyManager::from_seed(&key).node_id();
     }
 
+    /// Give a stopped node another port. Packets to its earlier ports are lost.
+    pub fn change_port(&mut self, node: usize) {
+        let address = &mut self.nodes[node].address;
+        address.set_port(address.port().checked_add(1).unwrap_or(PORT));
+    }
+
     /// Give a stopped node the key of another one, so that both run with one identity.
     pub fn share_key(&mut self, node: usize, with: usize) {
         let (key, id) = (self.nodes[with].key, self.nodes[with].id);
@@ -329,7 +335,9 @@ impl World {
             if let Some(trace) = &mut self.trace {
                 *trace = hash(*trace, node, &transmission.bytes);
             }
-            let Some(to) = Self::at(&transmission.to).filter(|to| *to < self.nodes.len()) else { continue };
+            let listens =
+                |to: &usize| self.nodes.get(*to).is_some_and(|to| to.address.port() == transmission.to.port());
+            let Some(to) = Self::at(&transmission.to).filter(listens) else { continue };
             if let Some(capture) = &mut self.capture {
                 capture.push((to, stream, transmission.bytes.clone()));
             }

@@ -5,6 +5,7 @@ mod anti_entropy;
 mod attacks;
 mod bans;
 mod broadcasts;
+mod disposable;
 mod engine;
 mod flaps;
 mod heal;
