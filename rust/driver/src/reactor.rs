@@ -39,8 +39,8 @@ const FETCH_INTERVAL: f64 = 0.001;
 const MAX_STREAM_READS: usize = 16;
 /// Maximum number of the application's broadcasts that are taken before datagrams and timers get their turn.
 const MAX_BROADCASTS: usize = 2_048;
-/// Maximum size of a UDP payload in bytes, so that none is truncated.
-const DATAGRAM: usize = 64 << 10;
+/// Size of the buffer for reading sockets, in bytes. Every UDP payload and every bulk message fits.
+const SCRATCH: usize = 128 << 10;
 /// Maximum time between iterations of the loop in seconds, for connection timeouts, the watchdog and metrics.
 const TICK: f64 = 1.0;
 
@@ -129,7 +129,7 @@ impl Reactor {
 
     fn run_until_ended(&mut self) -> io::Result<(usize, String)> {
         let mut events = Events::with_capacity(256);
-        let mut scratch = vec![0; DATAGRAM];
+        let mut scratch = vec![0; SCRATCH];
         let (mut has_datagrams, mut has_connections) = (true, true);
         loop {
             if let Some(ended) = self.ended.take() {
@@ -151,7 +151,7 @@ impl Reactor {
                     token => self.streams.handle_event(token, monotonic(), &mut self.counters),
                 }
             }
-            self.receive_streams();
+            self.receive_streams(&mut scratch);
             if has_datagrams {
                 has_datagrams = self.receive(&mut scratch);
             }
@@ -251,12 +251,12 @@ impl Reactor {
         }
     }
 
-    fn receive_streams(&mut self) {
+    fn receive_streams(&mut self, scratch: &mut [u8]) {
         for _ in 0..MAX_STREAM_READS {
             if !self.streams.is_readable() {
                 break;
             }
-            match self.streams.receive(self.poll.registry(), monotonic(), &mut self.counters) {
+            match self.streams.receive(scratch, self.poll.registry(), monotonic(), &mut self.counters) {
                 None => {}
                 Some((from, ReceivedStream::Message(bytes))) => {
                     let _ = self.handle(Input::Stream { from, bytes: &bytes });

@@ -9,6 +9,7 @@
 //! The number and duration of connections are limited in each direction. At the limit, the least active connection from the address with the most
 //! connections is closed. Memory is allocated as data arrives, and not according to the claimed length.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, VecDeque};
 use std::io::{self, IoSlice, Read};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -47,7 +48,6 @@ const LENGTH: usize = 4;
 const LINK_PREFIX: [u8; LENGTH] = *b"PLNK";
 /// First four bytes of a connection that carries many messages. Invalid as a length, too.
 const BULK_PREFIX: [u8; LENGTH] = *b"PBLK";
-const SCRATCH: usize = 128 << 10;
 
 /// Return the IPv4 address or the /64 prefix of a socket address. One host may use all addresses of its prefix (RFC 7421).
 fn host(address: SocketAddr) -> IpAddr {
@@ -79,7 +79,6 @@ pub(crate) struct TcpStreams {
     /// Incoming connections that may have data, in the order of their turns.
     readable: VecDeque<Token>,
     next_token: usize,
-    scratch: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -110,13 +109,14 @@ struct OutboundStream {
     active_at: f64,
 }
 
-enum Frame {
-    Message(Vec<u8>),
+enum Frame<'a> {
+    Message(Cow<'a, [u8]>),
     Link,
 }
 
-pub(crate) enum ReceivedStream {
-    Message(Vec<u8>),
+pub(crate) enum ReceivedStream<'a> {
+    /// Message, which stays in the caller's buffer if one read has returned all of it.
+    Message(Cow<'a, [u8]>),
     /// Connection that has started with [`LINK_PREFIX`], to be handed over to the application.
     Link(OwnedFd),
 }
@@ -124,7 +124,7 @@ pub(crate) enum ReceivedStream {
 impl TcpStreams {
     /// Create an empty set of connections, whose poll tokens start after `first`.
     pub(crate) fn new(first: usize) -> Self {
-        Self { next_token: first, scratch: vec![0; SCRATCH], ..Self::default() }
+        Self { next_token: first, ..Self::default() }
     }
 
     pub(crate) fn open_count(&self) -> usize {
@@ -277,15 +277,16 @@ impl TcpStreams {
 
     /// Read from the connection whose turn it is. Once a message is complete, or the connection turns out to be a link for room traffic,
     /// return the remote address with that message or link.
-    pub(crate) fn receive(
+    pub(crate) fn receive<'a>(
         &mut self,
+        scratch: &'a mut [u8],
         registry: &Registry,
         now: f64,
         counters: &mut DriverCounters,
-    ) -> Option<(SocketAddr, ReceivedStream)> {
+    ) -> Option<(SocketAddr, ReceivedStream<'a>)> {
         let token = self.readable.pop_front()?;
         let inbound = self.inbound.get_mut(&token)?;
-        let (from, read) = (inbound.from, inbound.read(&mut self.scratch));
+        let (from, read) = (inbound.from, inbound.read(scratch));
         match read {
             Ok(None) => None,
             Ok(Some(Frame::Message(bytes))) => {
@@ -338,13 +339,17 @@ impl InboundStream {
     }
 
     /// Read the available bytes, up to the end of the next message or of [`LINK_PREFIX`].
-    fn read(&mut self, scratch: &mut [u8]) -> io::Result<Option<Frame>> {
+    fn read<'a>(&mut self, scratch: &'a mut [u8]) -> io::Result<Option<Frame<'a>>> {
         loop {
             let missing = self.length.unwrap_or(LENGTH) - self.bytes.len();
             if missing > 0 {
                 let room = missing.min(scratch.len());
                 match self.socket.read(&mut scratch[..room]) {
                     Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                    Ok(count) if self.length == Some(count) => {
+                        self.length = None;
+                        return Ok(Some(Frame::Message(Cow::Borrowed(&scratch[..count]))));
+                    }
                     Ok(count) => self.bytes.extend_from_slice(&scratch[..count]),
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -353,7 +358,7 @@ impl InboundStream {
                 continue;
             }
             if self.length.take().is_some() {
-                return Ok(Some(Frame::Message(std::mem::take(&mut self.bytes))));
+                return Ok(Some(Frame::Message(std::mem::take(&mut self.bytes).into())));
             }
             match *self.bytes.first_chunk().expect("nothing is missing") {
                 LINK_PREFIX if !self.is_bulk => return Ok(Some(Frame::Link)),
@@ -422,12 +427,12 @@ mod tests {
         }
 
         fn receive(&mut self) -> Vec<u8> {
-            let mut events = Events::with_capacity(8);
+            let (mut events, mut scratch) = (Events::with_capacity(8), vec![0; 128 << 10]);
             loop {
                 while self.streams.is_readable() {
-                    let received = self.streams.receive(self.poll.registry(), 0.0, &mut self.counters);
+                    let received = self.streams.receive(&mut scratch, self.poll.registry(), 0.0, &mut self.counters);
                     if let Some((_, ReceivedStream::Message(bytes))) = received {
-                        return bytes;
+                        return bytes.into_owned();
                     }
                 }
                 self.poll.poll(&mut events, Some(Duration::from_secs(60))).unwrap();

@@ -9,6 +9,7 @@
 //! docs/internals/pairwise-links.md describes the threat model.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 
 use curve25519_dalek::montgomery::MontgomeryPoint;
 use zeroize::Zeroizing;
@@ -23,14 +24,17 @@ const CONTEXT: &str = "palaver 2026 pairwise key v1";
 
 /// Decrypted packet, authenticated and not a duplicate.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DecryptedPacket {
+pub struct DecryptedPacket<Payload = Vec<u8>> {
     /// Id of the sender.
     pub sender: NodeId,
     /// Header fields.
     pub header: PacketHeader,
     /// Decrypted payload.
-    pub payload: Vec<u8>,
+    pub payload: Payload,
 }
+
+/// Decrypted packet whose payload can have several owners.
+pub(crate) type SharedPacket = DecryptedPacket<Arc<[u8]>>;
 
 #[derive(Clone)]
 struct LinkCryptoState {
@@ -183,8 +187,13 @@ impl PairwiseLinks {
     /// The cheapest checks come first: length, header, cluster, link, epoch, replay window, cipher. Only authentic packets are recorded.
     pub fn open(&mut self, packet: &[u8]) -> Result<Option<DecryptedPacket>, Error> {
         let (head, sealed, tag) = split_packet(packet)?;
-        let opened = self.open_parts(head, tag, || sealed.to_vec())?;
-        Ok(opened.map(|(sender, header, payload)| DecryptedPacket { sender, header, payload }))
+        self.open_parts(head, tag, || sealed.to_vec(), Vec::as_mut_slice)
+    }
+
+    /// Decrypt a packet as [`Self::open`] does, into a buffer that logs can keep without another copy.
+    pub(crate) fn open_shared(&mut self, packet: &[u8]) -> Result<Option<SharedPacket>, Error> {
+        let (head, sealed, tag) = split_packet(packet)?;
+        self.open_parts(head, tag, || Arc::from(sealed), Arc::make_mut)
     }
 
     /// Decrypt a packet in place. Return the sender and the payload.
@@ -192,17 +201,18 @@ impl PairwiseLinks {
         let (head, _, tag) = split_packet(packet)?;
         let (head, tag, end) = (*head, *tag, packet.len() - TAG);
         let sealed = &mut packet[HEAD..end];
-        let opened = self.open_parts(&head, &tag, move || sealed)?;
-        Ok(opened.map(|(sender, _, payload)| (sender, payload)))
+        let opened = self.open_parts(&head, &tag, move || sealed, |sealed| &mut **sealed)?;
+        Ok(opened.map(|opened| (opened.sender, opened.payload)))
     }
 
     /// Check and decrypt a packet. `sealed` returns the encrypted data, and is called only after all other checks.
-    fn open_parts<B: AsMut<[u8]>>(
+    fn open_parts<B>(
         &mut self,
         head: &[u8; HEAD],
         tag: &[u8; TAG],
         sealed: impl FnOnce() -> B,
-    ) -> Result<Option<(NodeId, PacketHeader, B)>, Error> {
+        bytes_of: impl FnOnce(&mut B) -> &mut [u8],
+    ) -> Result<Option<DecryptedPacket<B>>, Error> {
         let (header, sender) = PacketHeader::read(head, PAIRWISE, self.cluster)?;
         let epochs = self.links.get_mut(&sender).ok_or(Error::NoLink)?;
         let (epoch, seq) = (header.epoch, header.seq);
@@ -215,13 +225,13 @@ impl PairwiseLinks {
             return Ok(None);
         }
         let mut payload = sealed();
-        if !link.receive_key.open(seq, head, tag, payload.as_mut()) {
+        if !link.receive_key.open(seq, head, tag, bytes_of(&mut payload)) {
             link.forged += 1;
             return Err(Error::Signature);
         }
         link.received.get_or_insert_with(|| ReplayWindow::starting_at(epoch, seq)).accept(epoch, seq);
         epochs.confirm(|link| link.hello.epoch() == epoch);
-        Ok(Some((sender, header, payload)))
+        Ok(Some(DecryptedPacket { sender, header, payload }))
     }
 
     /// Drop the link to a node that is gone. Return whether there was one. The state of its replay window is kept, so old packets stay

@@ -72,8 +72,8 @@ pub(super) enum Proof {
     None,
     /// Key and signature surround the batch.
     Signature,
-    /// The signature of the batch's burst covers the batch.
-    Burst,
+    /// The signature of the batch's burst covers the batch. The burst begins at `start` in the batch's buffer, after a short header.
+    Burst { start: u8 },
 }
 
 /// Encoded batch with its parsed header.
@@ -86,7 +86,7 @@ pub(super) struct Batch {
     /// Whether the first fragment continues a message of the previous batch.
     pub(super) is_continuation: bool,
     pub(super) proof: Proof,
-    /// Buffer that the batch is a part of: its burst, or only the batch itself.
+    /// Buffer that the batch is a part of: the payload with its burst, or only the batch itself.
     buffer: Arc<[u8]>,
     range: Range<usize>,
     /// Whether the size of the buffer counts as the memory of this batch. Of the stored batches of one burst, only the last is charged.
@@ -145,8 +145,9 @@ impl Batch {
     }
 
     /// Return the encoded burst, if only the signature of the burst covers this batch.
-    pub(super) fn burst(&self) -> Option<&Arc<[u8]>> {
-        (self.proof == Proof::Burst).then_some(&self.buffer)
+    pub(super) fn burst(&self) -> Option<&[u8]> {
+        let Proof::Burst { start } = self.proof else { return None };
+        Some(&self.buffer[start.into()..])
     }
 
     /// Return the memory that the batch takes, in bytes.

@@ -25,16 +25,16 @@ pub(super) fn sign(keys: &KeyManager, batches: &[u8]) -> [u8; SIGNATURE] {
     *SignedBody::sign(CONTEXT, keys, blake3::hash(batches).as_bytes()).signature()
 }
 
-/// Parse a burst and check its structure. The batches share one copy of `bytes`. No signature is checked.
-pub(super) fn decode(bytes: &[u8]) -> Result<Vec<Batch>, Error> {
+/// Parse the burst from `start` to the end of a packet's payload, and check its structure. The batches share the payload. No signature
+/// is checked.
+pub(super) fn decode(payload: &Arc<[u8]>, start: usize) -> Result<Vec<Batch>, Error> {
     const FORM: Error = Error::Decode("a burst must have a signature, and 1 to 96 consecutive batches of one log");
-    let shared: Arc<[u8]> = bytes.into();
-    let (mut batches, mut offset) = (Vec::<Batch>::with_capacity(MAX_BATCHES as usize), SIGNATURE);
-    for encoded in split_batches(bytes.get(SIGNATURE..).ok_or(FORM)?) {
+    let (mut batches, mut offset) = (Vec::<Batch>::with_capacity(MAX_BATCHES as usize), start + SIGNATURE);
+    for encoded in split_batches(payload.get(offset..).ok_or(FORM)?) {
         let range = offset + 2..offset + 2 + encoded?.len();
         offset = range.end;
-        let proof = if offset == bytes.len() { Proof::Signature } else { Proof::Burst };
-        let batch = Batch::decode_part(Arc::clone(&shared), range, proof)?;
+        let proof = if offset == payload.len() { Proof::Signature } else { Proof::Burst { start: start as u8 } };
+        let batch = Batch::decode_part(Arc::clone(payload), range, proof)?;
         let follows =
             |last: &Batch| (last.epoch, last.lane, last.number + 1) == (batch.epoch, batch.lane, batch.number);
         if batches.len() as u64 == MAX_BATCHES || !batches.last().is_none_or(follows) {
@@ -72,7 +72,8 @@ mod tests {
     fn the_largest_broadcast_round_trips_through_one_burst_whose_signatures_are_valid() {
         let message: Vec<u8> = (0..1 << 16).map(|index| (index % 251) as u8).collect();
         let bytes = burst_of(&message);
-        let batches = decode(&bytes).unwrap();
+        let batches = decode(&[&[0; 49], &bytes[..]].concat().into(), 49).unwrap();
+        assert!(batches[0].burst() == Some(&bytes[..]));
         let fragments = batches.iter().flat_map(Batch::fragments);
         assert!(fragments.flat_map(|fragment| fragment.bytes).eq(&message));
         assert!(SignedBody::verify_all(&[&signed_body(&bytes), &batches.last().unwrap().signed_body()]));
@@ -81,7 +82,7 @@ mod tests {
     #[test]
     fn a_corrupted_burst_fails_parsing_or_signature_verification() {
         for bytes in damaged(&burst_of(&[3; 1_000])).step_by(23) {
-            assert!(decode(&bytes).is_err() || !SignedBody::verify_all(&[&signed_body(&bytes)]));
+            assert!(decode(&bytes[..].into(), 0).is_err() || !SignedBody::verify_all(&[&signed_body(&bytes)]));
         }
     }
 }

@@ -6,6 +6,7 @@ use super::config::{EngineConfig, PacketEncryption};
 use super::contact::VerifiedNodeRecord;
 use super::identity::Identity;
 use crate::envelope::{HEAD, PAIRWISE};
+use crate::links::SharedPacket;
 use crate::peer_restarts::RestartAwareLinks;
 use crate::replay::ReplayWindow;
 use crate::{
@@ -78,16 +79,18 @@ impl RealOrSimulatedLinks {
         }
     }
 
-    pub(super) fn seal(&mut self, peer: &NodeId, kind: u8, payload: &[u8]) -> Result<Vec<u8>, Error> {
+    /// Encrypt a packet in place. `packet` must hold [`HEAD`] free bytes and then the payload.
+    pub(super) fn seal(&mut self, peer: &NodeId, kind: u8, mut packet: Vec<u8>) -> Result<Vec<u8>, Error> {
         match self {
-            Self::Pairwise(links) => links.seal(peer, kind, payload),
-            Self::Simulated(links) => links.seal(peer, kind, payload),
+            Self::Pairwise(links) => links.seal_in_place(peer, kind, &mut packet, 0)?,
+            Self::Simulated(links) => links.seal(peer, kind, &mut packet)?,
         }
+        Ok(packet)
     }
 
-    pub(super) fn open(&mut self, packet: &[u8]) -> Result<Option<DecryptedPacket>, Error> {
+    pub(super) fn open(&mut self, packet: &[u8]) -> Result<Option<SharedPacket>, Error> {
         match self {
-            Self::Pairwise(links) => links.open(packet),
+            Self::Pairwise(links) => links.open_shared(packet),
             Self::Simulated(links) => links.open(packet),
         }
     }
@@ -151,20 +154,18 @@ impl SimulatedLinks {
         Ok(())
     }
 
-    fn seal(&mut self, peer: &NodeId, kind: u8, payload: &[u8]) -> Result<Vec<u8>, Error> {
+    fn seal(&mut self, peer: &NodeId, kind: u8, packet: &mut Vec<u8>) -> Result<(), Error> {
         let link = self.peers.get_mut(peer).ok_or(Error::NoLink)?.selected_mut();
         let header = PacketHeader { kind, cluster: self.cluster, epoch: self.epoch, seq: link.next_seq };
-        let mut packet = Vec::with_capacity(OVERHEAD + payload.len());
-        packet.extend_from_slice(&header.head(PAIRWISE, &self.own));
-        packet.extend_from_slice(payload);
-        let tag = checksum(&packet, peer, link.epoch);
+        packet[..HEAD].copy_from_slice(&header.head(PAIRWISE, &self.own));
+        let tag = checksum(packet, peer, link.epoch);
         packet.extend_from_slice(&tag);
         link.next_seq += 1;
         self.next_seq += 1;
-        Ok(packet)
+        Ok(())
     }
 
-    fn open(&mut self, packet: &[u8]) -> Result<Option<DecryptedPacket>, Error> {
+    fn open(&mut self, packet: &[u8]) -> Result<Option<SharedPacket>, Error> {
         let Some(head) = packet.first_chunk::<HEAD>().filter(|_| packet.len() >= OVERHEAD) else {
             return Err(Error::Decode("a packet must have at least 64 bytes"));
         };
@@ -179,7 +180,7 @@ impl SimulatedLinks {
         let new =
             link.received.get_or_insert_with(|| Box::new(ReplayWindow::starting_at(epoch, seq))).accept(epoch, seq);
         epochs.confirm(|link| link.epoch == header.epoch);
-        let opened = DecryptedPacket { sender, header, payload: content[HEAD..].to_vec() };
+        let opened = DecryptedPacket { sender, header, payload: content[HEAD..].into() };
         Ok((new || !self.replay_window).then_some(opened))
     }
 }

@@ -7,9 +7,9 @@ use super::member_cursor::{BulkStep, MemberCursor, Transmission};
 use super::message_sending::{LOG_BYTES, LogKey};
 use super::outgoing_log::{MAX_LAG, OutgoingLog};
 use super::packets::Transport;
-use super::wire::{Acknowledgement, DataHeader, Message, write_batch};
+use super::wire::{Acknowledgement, BULK_HEAD, DataHeader, Message, write_batch};
 use super::{Counters, Engine, Event};
-use crate::{NodeId, Status, Time};
+use crate::{NodeId, PairwiseLinks, Status, Time};
 
 /// Time for which a busy origin collects messages, in seconds: for each receiver, and at least.
 const COLLECTING: (f64, f64) = (50e-6, 0.001);
@@ -122,7 +122,7 @@ impl Engine {
 
     /// Send the bulk messages that are due to one member.
     fn send_bulk(&mut self, key: LogKey, id: &NodeId) -> Option<()> {
-        let mut batches = Vec::new();
+        const BATCHES_AT: usize = PairwiseLinks::HEAD + BULK_HEAD;
         loop {
             let log = self.outgoing.logs.get_mut(&key)?;
             let (end, oldest) = (log.released, log.oldest());
@@ -130,23 +130,24 @@ impl Engine {
             let cursor = log.cursors.get_mut(id)?;
             let step = cursor.poll_bulk(end, limit, self.clock.now)?;
             let mut header = DataHeader { lane: key.0, serial: 0, start: cursor.start, cursor: cursor.next, oldest };
-            let mut is_burst = false;
-            batches.clear();
+            // The batches go straight into the packet, and the header follows once its serial number is known.
+            let (mut packet, mut is_burst) = (vec![0; BATCHES_AT], false);
             match step {
                 BulkStep::Test(serial) => header.serial = serial,
                 BulkStep::Send(first) => {
                     // A member of release 0.3 may ask any other member for these batches, and needs a signature for each.
                     is_burst =
                         key.0.is_broadcast() && log.cursors.values().all(|other| other.takes_bulk || other.is_dead);
-                    let end = log.write_bulk(first, &self.identity.keys, is_burst, &mut batches)?;
+                    let end = log.write_bulk(first, &self.identity.keys, is_burst, &mut packet)?;
                     header.serial = log.cursors.get_mut(id)?.record_bulk(first, end);
                     self.counters.batches += end - first;
                 }
             }
-            let is_test = batches.is_empty();
+            let is_test = packet.len() == BATCHES_AT;
             if !is_test || self.is_reachable(id) {
-                let message = Message::Bulk { sent_at: self.clock.unix_millis, header, is_burst, batches: &batches };
-                self.send_as(id, &message, Transport::Bulk, is_test);
+                let message = Message::Bulk { sent_at: self.clock.unix_millis, header, is_burst, batches: &[] };
+                packet[PairwiseLinks::HEAD..BATCHES_AT].copy_from_slice(&message.encode());
+                self.send_packet(id, message.kind(), packet, Transport::Bulk, is_test);
             }
         }
     }

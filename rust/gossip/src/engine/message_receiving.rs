@@ -291,8 +291,8 @@ impl Engine {
     }
 
     /// Handle a burst that a member other than its origin has sent as the answer to a request.
-    pub(super) fn handle_forwarded_burst(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        let batches = burst::decode(bytes)?;
+    pub(super) fn handle_forwarded_burst(&mut self, bytes: &Arc<[u8]>) -> Result<(), Error> {
+        let batches = burst::decode(bytes, 0)?;
         let body = burst::signed_body(bytes);
         let key = (body.signer(), batches[0].epoch, batches[0].lane);
         let is_member = self.precedence_of(&key.0).is_some_and(|stored| stored.status() < Status::Banned);
@@ -325,20 +325,20 @@ impl Engine {
         let Some(log) = self.incoming.logs.get(&(request.origin, request.epoch, request.lane)) else { return };
         let stored = log.stored_from(request.from).take(BATCHES_PER_REPAIR).filter(|batch| batch.lane.is_broadcast());
         let takes_bursts = self.contacts.get(sender).is_some_and(|contact| self.shares_bulk_with(contact));
-        let (mut batches, mut bursts) = (Vec::new(), Vec::<Arc<[u8]>>::new());
+        let (mut batches, mut bursts) = (Vec::new(), Vec::<Batch>::new());
         for batch in stored {
             match batch.burst() {
                 None => batches.push(batch.signed_body()),
                 Some(_) if !takes_bursts => break,
-                Some(burst) if bursts.last().is_some_and(|last| Arc::ptr_eq(last, burst)) => {}
-                Some(burst) => bursts.push(Arc::clone(burst)),
+                Some(burst) if bursts.last().and_then(Batch::burst).is_some_and(|last| std::ptr::eq(last, burst)) => {}
+                Some(_) => bursts.push(batch.clone()),
             }
         }
-        let burst_bodies: Vec<SignedBody> = bursts.iter().map(|burst| burst::signed_body(burst)).collect();
+        let burst_bodies: Vec<SignedBody> = bursts.iter().filter_map(Batch::burst).map(burst::signed_body).collect();
         if SignedBody::verify_all(&batches.iter().chain(&burst_bodies).collect::<Vec<_>>()) {
             self.counters.batches += (batches.len() + bursts.len()) as u64;
-            for burst in bursts {
-                self.send_as(sender, &Message::ForwardedBurst { burst: &burst }, Transport::Bulk, false);
+            for burst in bursts.iter().filter_map(Batch::burst) {
+                self.send_as(sender, &Message::ForwardedBurst { burst }, Transport::Bulk, false);
             }
             for batch in batches {
                 self.send(sender, &Message::Forwarded { batch: batch.as_bytes() });

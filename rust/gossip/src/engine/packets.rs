@@ -24,11 +24,12 @@ use super::batch::{Batch, Lane};
 use super::budget::SignatureBudgetKey;
 use super::contact::VerifiedNodeRecord;
 use super::links::{OVERHEAD, RealOrSimulatedLinks};
-use super::wire::{BATCH_KINDS, Message};
+use super::wire::{BATCH_KINDS, BULK_HEAD, Message};
 use super::{Engine, Event, OutgoingMessage, burst};
 use crate::envelope::PAIRWISE;
+use crate::links::SharedPacket;
 use crate::signed_body::SignedBody;
-use crate::{DecryptedPacket, Error, NodeId, PacketHeader};
+use crate::{Error, NodeId, PacketHeader};
 
 const MAGIC: [u8; 2] = *b"PC";
 const VERSION: u8 = 1;
@@ -222,7 +223,7 @@ impl Engine {
             return;
         }
         let message = Message::Gossip { records: &[] };
-        if let Ok(sealed) = self.links.seal(&contact.id, message.kind(), &message.encode()) {
+        if let Ok(sealed) = self.links.seal(&contact.id, message.kind(), message.to_packet()) {
             let packet = self.prepend_own_record(&sealed);
             if packet.len() <= received {
                 self.transmit(address, packet, Transport::Udp);
@@ -273,13 +274,25 @@ impl Engine {
     /// Encrypt and send a message. If `introduce` is set or this node has just started, prefix the packet with this node's record, which
     /// the receiver needs to derive the key.
     pub(super) fn send_as(&mut self, to: &NodeId, message: &Message<'_>, transport: Transport, introduce: bool) {
+        self.send_packet(to, message.kind(), message.to_packet(), transport, introduce);
+    }
+
+    /// Encrypt and send a packet in the form of [`Message::to_packet`].
+    pub(super) fn send_packet(
+        &mut self,
+        to: &NodeId,
+        kind: u8,
+        packet: Vec<u8>,
+        transport: Transport,
+        introduce: bool,
+    ) {
         let Some(contact) = self.contacts.get(to).map(Arc::clone) else { return };
         let Some(address) = contact.address else { return };
         // Needed even if there is a link, which may belong to an earlier epoch.
         if self.links.establish(&contact, self.cluster).is_err() {
             return;
         }
-        let Ok(packet) = self.links.seal(to, message.kind(), &message.encode()) else { return };
+        let Ok(packet) = self.links.seal(to, kind, packet) else { return };
         let fits = transport != Transport::Udp
             || HEAD + self.own.contact.bytes().len() + packet.len() <= self.config.packet_bytes;
         let may_be_unknown = self.has_just_started() && transport != Transport::Bulk;
@@ -326,11 +339,11 @@ impl Engine {
         }
     }
 
-    fn handle_opened(&mut self, opened: &DecryptedPacket, transport: Transport) -> Result<(), Error> {
+    fn handle_opened(&mut self, opened: &SharedPacket, transport: Transport) -> Result<(), Error> {
         self.with_budget(SignatureBudgetKey::Member(opened.sender), |engine| engine.dispatch(opened, transport))
     }
 
-    fn dispatch(&mut self, opened: &DecryptedPacket, transport: Transport) -> Result<(), Error> {
+    fn dispatch(&mut self, opened: &SharedPacket, transport: Transport) -> Result<(), Error> {
         let sender = opened.sender;
         if !self.contacts.contains_key(&sender) {
             return Err(Error::NoLink); // forgotten in the meantime
@@ -358,10 +371,14 @@ impl Engine {
                 if header.lane == Lane::Request {
                     self.record_origin_clock((sender, opened.header.epoch, header.lane), sent_at);
                 }
-                let batches = if is_burst { burst::decode(batches) } else { Batch::decode_all(batches, header.lane) }?;
+                let batches = if is_burst {
+                    burst::decode(&opened.payload, BULK_HEAD)
+                } else {
+                    Batch::decode_all(batches, header.lane)
+                }?;
                 self.handle_data(&sender, opened.header.epoch, &header, batches, true)?;
             }
-            Message::ForwardedBurst { burst } => self.handle_forwarded_burst(burst)?,
+            Message::ForwardedBurst { .. } => self.handle_forwarded_burst(&opened.payload)?,
             Message::DataAck(ack) => self.handle_acknowledgement(&sender, opened.header.epoch, &ack),
             Message::RepairRequest(request) => self.handle_repair_request(&sender, &request),
             Message::Forwarded { batch } => self.handle_forwarded(batch, false)?,

@@ -31,7 +31,7 @@
 use super::batch::{Lane, MAX_NUMBER};
 use crate::node_record::StreamPositions;
 use crate::record::read_u64;
-use crate::{Error, NodeId, Vitals, read_buckets, write_buckets};
+use crate::{Error, NodeId, PairwiseLinks, Vitals, read_buckets, write_buckets};
 
 /// Length of a ping or ack without records, in bytes.
 pub(super) const PING: usize = 27;
@@ -116,6 +116,9 @@ pub(super) struct RepairRequest {
     pub(super) from: u64,
 }
 
+/// Size of the fields before the batches of a bulk message, in bytes: time, lane and five numbers.
+pub(super) const BULK_HEAD: usize = 8 + 1 + 5 * 8;
+
 /// Append a batch to the payload of a data message.
 pub(super) fn write_batch(batches: &mut Vec<u8>, batch: &[u8]) {
     batches.extend_from_slice(&(batch.len() as u16).to_le_bytes()); // a batch fits into a datagram
@@ -188,6 +191,15 @@ impl<'a> Message<'a> {
             Self::Bulk { is_burst: true, .. } => 41,
             Self::ForwardedBurst { .. } => 42,
         }
+    }
+
+    /// Return the unencrypted packet: free bytes for the header, and then the payload.
+    pub(super) fn to_packet(&self) -> Vec<u8> {
+        let payload = self.encode();
+        let mut packet = Vec::with_capacity(PairwiseLinks::OVERHEAD + payload.len());
+        packet.resize(PairwiseLinks::HEAD, 0);
+        packet.extend_from_slice(&payload);
+        packet
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
