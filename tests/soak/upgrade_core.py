@@ -127,6 +127,22 @@ def test_direct_messages_and_large_broadcasts_pass_between_releases(node: Make, 
     assert new.await_event(MessageReceived).payload == b"to this release"
 
 
+@pytest.mark.skipif(IS_0_2, reason="release 0.2 has no large broadcasts")
+def test_bulk_broadcasts_reach_each_release_with_a_cipher_that_it_has(node: Make, earlier: StartEarlier) -> None:
+    origin, reader = cluster_of(node(), node())
+    old = earlier(origin)
+    old.await_agreement(origin, reader)
+    payloads = [bytes([number]) * 65_536 for number in range(30)]
+    for payload in payloads:
+        origin.driver.broadcast(payload)
+    reader.await_(lambda: len(reader.events(BroadcastReceived)) == 30 and old.evaluate("len(received)") == 30)
+    assert old.evaluate("received == [bytes([number]) * 65_536 for number in range(30)]")
+    assert old.evaluate("driver.counters()['refused']") == 0
+    old.evaluate("[driver.broadcast(payload) for payload in received]")
+    reader.await_(lambda: len(reader.events(BroadcastReceived)) == 60)
+    assert reader.payloads(BroadcastReceived) == payloads * 2
+
+
 @pytest.mark.skipif(not IS_0_2, reason="later releases have direct messages and large broadcasts")
 def test_direct_messages_and_large_broadcasts_are_refused_while_a_member_runs_an_earlier_release(
     node: Make, earlier: StartEarlier

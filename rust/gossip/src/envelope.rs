@@ -5,7 +5,7 @@
 //! | 0–1 | magic `PV` |
 //! | 2 | version, 1 |
 //! | 3 | type, defined by the protocol above |
-//! | 4 | flags, none defined: sent as 0, ignored when read |
+//! | 4 | flags of algorithm 2: bit 0 = the sender takes AES-256-GCM, bit 1 = this packet uses it; others are sent as 0 and ignored |
 //! | 5 | algorithm: 1 = Ed25519, public key and signature in the packet; 2 = pairwise, see [`crate::PairwiseLinks`] |
 //! | 6–7 | reserved: sent as 0, ignored when read |
 //! | 8–15 | cluster tag |
@@ -27,6 +27,8 @@ const VERSION: u8 = 1;
 const ED25519: u8 = 1;
 /// Value of the header's algorithm field for packets encrypted with a pairwise key.
 pub(crate) const PAIRWISE: u8 = 2;
+/// Offset of the flags in the header.
+pub(crate) const FLAGS_AT: usize = 4;
 /// Length of the header that all packets have, in bytes.
 pub(crate) const HEAD: usize = 48;
 const KEY: usize = 32;

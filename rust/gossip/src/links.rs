@@ -5,6 +5,8 @@
 //! epoch). The nonce is the sequence number. Each link counts its own packets, so that traffic to other peers does not move its replay
 //! window. A new link begins at the total number of sealed packets, so no nonce repeats if a link is dropped and established again.
 //!
+//! Large packets use AES-256-GCM once both nodes have said in the header of an authentic packet that they take it.
+//!
 //! The X25519 keys are random for each epoch and stay in memory only: stealing a node's identity key does not reveal earlier traffic.
 //! docs/internals/pairwise-links.md describes the threat model.
 
@@ -14,13 +16,19 @@ use std::sync::Arc;
 use curve25519_dalek::montgomery::MontgomeryPoint;
 use zeroize::Zeroizing;
 
-use crate::envelope::{HEAD, PAIRWISE};
-use crate::packet_key::{PacketKey, TAG};
+use crate::envelope::{FLAGS_AT, HEAD, PAIRWISE};
+use crate::packet_key::{Cipher, PacketKey, TAG, has_fast_aes};
 use crate::peer_restarts::RestartAwareLinks;
 use crate::replay::ReplayWindow;
 use crate::{ClusterTag, Error, GossipEnvelope, Hello, IdHashBuilder, KeyManager, NodeId, PacketHeader};
 
 const CONTEXT: &str = "palaver 2026 pairwise key v1";
+/// Flag of a packet whose sender can decrypt AES-256-GCM.
+const TAKES_AES: u8 = 1;
+/// Flag of a packet that is encrypted with AES-256-GCM.
+const USES_AES: u8 = 2;
+/// Size of a payload from which AES repays the derivation of its key, in bytes.
+const MIN_AES_BYTES: usize = 4 << 10;
 
 /// Decrypted packet, authenticated and not a duplicate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +53,8 @@ struct LinkCryptoState {
     received: Option<ReplayWindow>,
     /// Number of packets from this peer that have failed authentication.
     forged: u64,
+    /// Whether an authentic packet of this peer has had the flag [`TAKES_AES`].
+    takes_aes: bool,
 }
 
 /// Encrypted links from this node to all peers. Never encrypt with two copies of this struct (after a fork): nonces would repeat.
@@ -58,6 +68,7 @@ pub struct PairwiseLinks {
     max_peers: usize,
     links: HashMap<NodeId, RestartAwareLinks<LinkCryptoState>, IdHashBuilder>,
     dropped: DroppedLinks,
+    takes_aes: bool,
 }
 
 impl std::fmt::Debug for PairwiseLinks {
@@ -96,7 +107,13 @@ impl PairwiseLinks {
             max_peers,
             links: HashMap::with_hasher(hasher),
             dropped: DroppedLinks::new(max_peers, hasher),
+            takes_aes: false,
         })
+    }
+
+    /// Use AES-256-GCM for large packets to and from the peers that do the same, if it is fast in this build and on this processor.
+    pub(crate) fn with_aes(self) -> Self {
+        Self { takes_aes: has_fast_aes(), ..self }
     }
 
     /// Return this node's handshake message, which peers need.
@@ -147,8 +164,15 @@ impl PairwiseLinks {
         let (send_key, receive_key) = (key(&self.hello, theirs), key(theirs, &self.hello));
         let before = self.dropped.take(&node_id).filter(|link| link.epoch == theirs.epoch());
         let (received, forged) = before.map_or((None, 0), |link| (link.received, link.forged));
-        let link =
-            LinkCryptoState { hello: theirs.clone(), send_key, next_seq: self.next_seq, receive_key, received, forged };
+        let link = LinkCryptoState {
+            hello: theirs.clone(),
+            send_key,
+            next_seq: self.next_seq,
+            receive_key,
+            received,
+            forged,
+            takes_aes: false,
+        };
         let epochs = match self.links.remove(&node_id).filter(|_| keep_previous) {
             Some(epochs) => epochs.add_later(link),
             None => RestartAwareLinks::of(link),
@@ -174,9 +198,13 @@ impl PairwiseLinks {
             return Err(Error::Full { what: "numbering of packets", limit: usize::MAX });
         };
         let header = PacketHeader { kind, cluster: self.cluster, epoch: self.hello.epoch(), seq: link.next_seq };
-        let head = header.head(PAIRWISE, &self.hello.node_id());
+        let mut head = header.head(PAIRWISE, &self.hello.node_id());
+        if self.takes_aes {
+            let uses_aes = link.takes_aes && packet.len() - start - HEAD >= MIN_AES_BYTES;
+            head[FLAGS_AT] = if uses_aes { TAKES_AES | USES_AES } else { TAKES_AES };
+        }
         packet[start..start + HEAD].copy_from_slice(&head);
-        let tag = link.send_key.seal(link.next_seq, &head, &mut packet[start + HEAD..]);
+        let tag = link.send_key.seal(cipher_of(&head), link.next_seq, &head, &mut packet[start + HEAD..]);
         packet.extend_from_slice(&tag);
         (link.next_seq, self.next_seq) = (link.next_seq + 1, following);
         Ok(())
@@ -225,10 +253,11 @@ impl PairwiseLinks {
             return Ok(None);
         }
         let mut payload = sealed();
-        if !link.receive_key.open(seq, head, tag, bytes_of(&mut payload)) {
+        if !link.receive_key.open(cipher_of(head), seq, head, tag, bytes_of(&mut payload)) {
             link.forged += 1;
             return Err(Error::Signature);
         }
+        link.takes_aes |= head[FLAGS_AT] & TAKES_AES != 0;
         link.received.get_or_insert_with(|| ReplayWindow::starting_at(epoch, seq)).accept(epoch, seq);
         epochs.confirm(|link| link.hello.epoch() == epoch);
         Ok(Some(DecryptedPacket { sender, header, payload }))
@@ -263,6 +292,10 @@ impl PairwiseLinks {
     pub fn is_empty(&self) -> bool {
         self.links.is_empty()
     }
+}
+
+fn cipher_of(head: &[u8; HEAD]) -> Cipher {
+    if head[FLAGS_AT] & USES_AES == 0 { Cipher::ChaCha } else { Cipher::Aes }
 }
 
 type PacketParts<'a> = (&'a [u8; HEAD], &'a [u8], &'a [u8; TAG]);
@@ -353,6 +386,42 @@ pub(crate) mod tests {
         let (mut a, mut b) = (links(1, 5, 11), links(2, 7, 12));
         greet(&mut a, &mut b);
         (a, b)
+    }
+
+    /// Pass a payload of `size` bytes from one node to the other, and return the cipher of its packet.
+    fn transfer(from: &mut PairwiseLinks, to: &mut PairwiseLinks, size: usize) -> Cipher {
+        let payload = vec![9; size];
+        let packet = from.seal(&to.hello().node_id(), 1, &payload).unwrap();
+        assert!(to.open(&packet).unwrap().unwrap().payload == payload);
+        cipher_of(packet.first_chunk().unwrap())
+    }
+
+    #[test]
+    fn only_large_packets_between_two_nodes_that_take_aes_use_it() {
+        let fastest = if has_fast_aes() { Cipher::Aes } else { Cipher::ChaCha };
+        let (mut a, mut b) = (links(1, 5, 11).with_aes(), links(2, 7, 12).with_aes());
+        greet(&mut a, &mut b);
+        assert_eq!(transfer(&mut a, &mut b, MIN_AES_BYTES), Cipher::ChaCha, "the peer has sent nothing yet");
+        assert_eq!(transfer(&mut b, &mut a, MIN_AES_BYTES - 1), Cipher::ChaCha);
+        assert_eq!(transfer(&mut a, &mut b, MIN_AES_BYTES), fastest);
+        let mut downgraded = links(2, 8, 22);
+        greet(&mut a, &mut downgraded);
+        for _ in 0..2 {
+            assert_eq!(transfer(&mut a, &mut downgraded, MIN_AES_BYTES), Cipher::ChaCha);
+            assert_eq!(transfer(&mut downgraded, &mut a, MIN_AES_BYTES), Cipher::ChaCha);
+        }
+    }
+
+    #[test]
+    fn a_packet_with_a_changed_cipher_flag_is_rejected_and_changes_no_cipher() {
+        let (mut a, mut b) = (links(1, 5, 11).with_aes(), links(2, 7, 12));
+        greet(&mut a, &mut b);
+        for flag in [TAKES_AES, USES_AES] {
+            let mut packet = b.seal(&id(1), 1, &[9; MIN_AES_BYTES]).unwrap();
+            packet[FLAGS_AT] ^= flag;
+            assert_eq!(a.open(&packet), Err(Error::Signature));
+        }
+        assert_eq!(transfer(&mut a, &mut b, MIN_AES_BYTES), Cipher::ChaCha);
     }
 
     #[test]
