@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 
 use mio::Poll;
 use palaver_fork::ParentOnly;
-use palaver_gossip::engine::{AdmissionPolicy, Command, Engine, Identity, Member};
+use palaver_gossip::engine::{AdmissionPolicy, Command, Engine, EngineConfig, Identity, Member};
 use palaver_gossip::{AdmissionTicket, Error, NodeId, Status, Vitals, first_incarnation};
 
 use crate::clock;
@@ -139,7 +139,8 @@ impl Driver {
             ticket: settings.ticket,
         };
         let seed = u64::from_le_bytes(random()?);
-        let engine = Engine::new(settings.config, identity, seed, clock::moment())?;
+        let config = EngineConfig { allows_aes: true, ..settings.config };
+        let engine = Engine::new(config, identity, seed, clock::moment())?;
         engine.check_tags(&settings.tags)?;
         let next_request = AtomicU64::new(u64::from_le_bytes(random()?) >> 1);
         let poll = ParentOnly::open(Poll::new).map_err(StartError::System)?;

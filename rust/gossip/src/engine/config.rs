@@ -73,6 +73,8 @@ pub struct EngineConfig {
     pub cache_capacity: usize,
     /// Whether the application accepts TCP links from other nodes. Announced to them in this node's record.
     pub takes_links: bool,
+    /// Whether large packets may use AES-256-GCM. Off by default, because the bytes of packets then depend on the processor and the build.
+    pub allows_aes: bool,
     /// Whether the node asks each member where its broadcasts begin, and reports [`super::Event::Subscribed`] and
     /// [`super::Event::StreamInterrupted`]. Each start of a member then costs two datagrams.
     pub subscribes: bool,
@@ -128,6 +130,7 @@ impl EngineConfig {
             buffer_capacity: 1 << 14,
             cache_capacity: 1 << 14,
             takes_links: false,
+            allows_aes: false,
             subscribes: false,
             waits_for_readers: false,
             rules: SafetyRuleSwitches::default(),

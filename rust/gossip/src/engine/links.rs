@@ -36,7 +36,7 @@ impl RealOrSimulatedLinks {
         Ok(match config.rules.encryption {
             PacketEncryption::Pairwise => {
                 let links = PairwiseLinks::new(keys, cluster, epoch, identity.exchange_secret, max_peers, hasher)?;
-                Self::Pairwise(Box::new(links.with_aes()))
+                Self::Pairwise(Box::new(if config.allows_aes { links.with_aes() } else { links }))
             }
             PacketEncryption::Simulated => Self::Simulated(Box::new(SimulatedLinks {
                 own: keys.node_id(),
