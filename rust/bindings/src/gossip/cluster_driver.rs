@@ -312,7 +312,9 @@ impl ClusterDriver {
         let timeout = seconds(timeout)?.seconds();
         let result = self.call(py, |driver| driver.flush(timeout))?;
         if result.awaits_join {
-            return Err(PyTimeoutError::new_err("no seed has answered yet, so the broadcasts still wait").into());
+            let text =
+                "the broadcasts have not reached the cluster: no seed has answered yet, or see the event JoinProblem";
+            return Err(PyTimeoutError::new_err(text).into());
         }
         Ok(result.unconfirmed.iter().map(|id| id_text(py, id)).collect())
     }

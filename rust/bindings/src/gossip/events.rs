@@ -3,7 +3,7 @@
 use std::os::fd::{AsRawFd, IntoRawFd};
 
 use palaver_driver::{DriverEvent, JoinProgress, Reachability};
-use palaver_gossip::engine::{Event, Member, MemberChange, RequestFailure, StreamStart};
+use palaver_gossip::engine::{Event, JoinCause, Member, MemberChange, RequestFailure, StreamStart};
 use palaver_gossip::{NodeId, Status, Time};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -137,6 +137,16 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
         Event::IdentityConflict => new_object(py, "IdentityConflict", ()),
         Event::Refused { node, reason } => new_object(py, "Refused", (id_text(py, &node), reason)),
         Event::Joined => new_object(py, "Joined", ()),
+        Event::JoinProblem { seed, address, cause } => {
+            let (why, text) = match cause {
+                JoinCause::Refused(reason) => ("refused", reason),
+                JoinCause::Address { source } => ("address", source.to_string()),
+                JoinCause::Udp { source } => ("udp", source.map(|source| source.to_string()).unwrap_or_default()),
+                JoinCause::Tcp => ("tcp", String::new()),
+                JoinCause::Ended => ("ended", String::new()),
+            };
+            new_object(py, "JoinProblem", (why, seed.to_string(), address.to_string(), text))
+        }
         Event::Alone => new_object(py, "Alone", ()),
         Event::Stopped { acknowledged, banned, .. } => {
             new_object(py, "Stopped", (acknowledged, if banned { "banned" } else { "left" }))

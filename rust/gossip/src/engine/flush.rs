@@ -64,7 +64,8 @@ impl Engine {
     /// End the flushes that have the acknowledgements of all reachable members, or whose time is up.
     pub(super) fn complete_flushes(&mut self) {
         for flush in std::mem::take(&mut self.flushes) {
-            let awaits_join = self.awaits_join() && flush.ends.iter().any(|(key, _)| key.0.is_broadcast());
+            let has_broadcasts = flush.ends.iter().any(|(key, _)| key.0.is_broadcast());
+            let awaits_join = self.awaits_join() && has_broadcasts;
             let soon = self.clock.after(1e-5);
             let is_waiting =
                 (awaits_join && soon < flush.join_deadline) || self.debtors(&flush).any(|id| self.is_awaited(&id));
@@ -80,6 +81,7 @@ impl Engine {
                         self.outgoing.missed.clear();
                     }
                     let unconfirmed = unconfirmed.into_iter().collect();
+                    let awaits_join = awaits_join || (has_broadcasts && self.is_shut_out());
                     self.output.events.push(Event::Flushed { id, unconfirmed, awaits_join });
                 }
                 None => {

@@ -308,6 +308,7 @@ impl Engine {
         self.record_flap(Evidence::Proven, id, before, status);
         if status == Status::Left && before.is_some_and(|before| before < Status::Dead) {
             self.watch_vacant_seed(id);
+            self.replace_departed_seed();
         }
         self.update_cursors(id);
         self.update_streams(id);

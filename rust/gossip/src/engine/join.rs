@@ -13,20 +13,22 @@ use crate::{Error, NodeId, NodeRecord, Time, record};
 #[derive(Debug, Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they occur in any combination")]
 pub(super) struct SeedState {
-    configured: Vec<SocketAddr>,
+    pub(super) configured: Vec<SocketAddr>,
     /// Addresses of members that were saved before the last restart.
     remembered: Vec<SocketAddr>,
     /// Member last found at each address. This cache avoids a search through all members, which would dominate the work of an idle node.
     occupants: HashMap<SocketAddr, NodeId>,
+    /// Nodes that have made contact during the join, and have not been asked for their membership.
+    reserves: Vec<NodeId>,
     /// Number of join attempts since the latest packet from a member.
     pub(super) attempts: u32,
     pub(super) is_joining: bool,
     /// Whether the node has ever received the membership from another node.
     pub(super) has_met_cluster: bool,
-    /// Whether [`Event::Alone`] has been reported, so that broadcasts no longer wait for the first join.
+    /// Whether no seed has answered or sent its membership in time, so that broadcasts no longer wait for the first join.
     pub(super) is_alone: bool,
     /// Whether the node founds a cluster if no seed answers: it has no configured seeds, or is among them.
-    may_found: bool,
+    pub(super) may_found: bool,
     /// Addresses of seeds that have just left, each with the time until which it is greeted.
     vacant: Vec<(SocketAddr, Time)>,
     /// Time of the next attempt. New seeds replace it, so that two series of attempts never run side by side.
@@ -58,6 +60,52 @@ impl Engine {
             self.found_cluster();
         }
         self.contact_seeds();
+        self.begin_diagnosis();
+    }
+
+    /// Complete a join, because the node has the membership of a seed.
+    pub(super) fn complete_join(&mut self) {
+        if std::mem::take(&mut self.seeds.is_joining) {
+            self.output.events.push(Event::Joined);
+            self.seeds.has_met_cluster = true;
+            self.seeds.reserves.clear();
+            self.finish_join();
+            self.subscribe();
+        }
+    }
+
+    /// Ask a node that has made contact during the join for its membership, or keep it in reserve if another one is being asked.
+    pub(super) fn join_through(&mut self, id: &NodeId) {
+        self.begin_sync(id);
+        let reserves = &mut self.seeds.reserves;
+        if self.syncs.peer() != Some(*id) && !reserves.contains(id) && reserves.len() < EngineConfig::MAX_SEEDS {
+            reserves.push(*id);
+        }
+        self.replace_departed_seed();
+    }
+
+    /// Turn to another seed if the one that is being asked has left.
+    pub(super) fn replace_departed_seed(&mut self) {
+        if self.seeds.is_joining && self.syncs.peer().is_some_and(|peer| self.has_status(&peer, Status::Left)) {
+            self.turn_to_reserve();
+        }
+    }
+
+    /// Ask a seed from the reserve instead of the current one. Return false if there is none.
+    pub(super) fn turn_to_reserve(&mut self) -> bool {
+        while let Some(id) = self.seeds.reserves.pop() {
+            if self.has_status(&id, Status::Alive) && self.syncs.peer() != Some(id) {
+                self.start_round(&id);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Let broadcasts continue without the join, so that a full log does not block the application for ever.
+    pub(super) fn release_broadcasts(&mut self) {
+        self.seeds.is_alone = true;
+        self.wake_broadcast_logs(self.clock.now);
     }
 
     /// Stop waiting for seeds. A node that restarts cannot tell whether a cluster exists, so it keeps its first broadcasts for a while.
@@ -93,8 +141,7 @@ impl Engine {
         self.seeds.attempts += 1;
         if self.seeds.attempts == ALONE_AFTER {
             self.output.events.push(Event::Alone);
-            self.seeds.is_alone = true;
-            self.wake_broadcast_logs(self.clock.now);
+            self.release_broadcasts();
         }
         let pause = f64::from(self.seeds.attempts).min(MAX_BACKOFF);
         let jitter = 0.75 + 0.5 * self.rng.unit();

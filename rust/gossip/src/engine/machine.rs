@@ -15,6 +15,7 @@ use super::gossip::GossipSchedule;
 use super::heal::RecentLosses;
 use super::identity::Identity;
 use super::join::SeedState;
+use super::join_diagnosis::JoinDiagnosis;
 use super::leave::LeaveProgress;
 use super::links::RealOrSimulatedLinks;
 use super::membership::ShownStatus;
@@ -98,6 +99,7 @@ pub struct Engine {
     pub(super) tags: TagStore,
     pub(super) syncs: AntiEntropyState,
     pub(super) seeds: SeedState,
+    pub(super) diagnosis: JoinDiagnosis,
     pub(super) leaving: LeaveProgress,
     /// Status that the application last saw for each member whose change has not been reported yet.
     pub(super) status_before: HashMap<NodeId, Option<ShownStatus>, IdHashBuilder>,
@@ -188,6 +190,7 @@ impl Engine {
             tags: TagStore::default(),
             syncs: AntiEntropyState::default(),
             seeds: SeedState::default(),
+            diagnosis: JoinDiagnosis::default(),
             leaving: LeaveProgress::default(),
             status_before: HashMap::with_hasher(hasher),
             row_journal: None,
@@ -301,6 +304,8 @@ impl Engine {
             Timer::ViewReport => self.report_view(),
             Timer::Sweep => self.sweep(),
             Timer::Join => self.retry_join(),
+            Timer::Inquiries => self.continue_diagnosis(),
+            Timer::SyncCheck => self.check_sync(),
             Timer::Leave => self.repeat_leave(),
             Timer::FlapHoldEnd(evidence, subject, returns) => self.end_flap_hold(evidence, subject, returns),
             Timer::LoadReport => self.gossip_vitals(),

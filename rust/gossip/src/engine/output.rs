@@ -153,7 +153,7 @@ pub enum Event {
         id: u64,
         /// Members that have not acknowledged a message, in ascending order. A member that can no longer do so is reported once.
         unconfirmed: Vec<NodeId>,
-        /// Whether broadcasts still wait for the first join, so that their receivers are unknown.
+        /// Whether broadcasts still wait for the first join, or have missed a cluster that this node cannot join.
         awaits_join: bool,
     },
     /// More members are unreachable than individual failures explain. No member is declared dead while this lasts.
@@ -182,6 +182,15 @@ pub enum Event {
     Joined,
     /// No seed has answered. The node continues to try.
     Alone,
+    /// Something keeps the node from joining through a seed, or from using TCP with it. Reported when the cause changes.
+    JoinProblem {
+        /// Address of the seed.
+        seed: SocketAddr,
+        /// Address that this node announces.
+        address: SocketAddr,
+        /// Cause.
+        cause: JoinCause,
+    },
     /// The node has left the cluster or is banned. No events follow.
     Stopped {
         /// Number of members that have acknowledged the departure.
@@ -191,6 +200,27 @@ pub enum Event {
         /// Whether all receivers that are still members have acknowledged this node's messages.
         is_flushed: bool,
     },
+}
+
+/// Cause of an [`Event::JoinProblem`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum JoinCause {
+    /// The seed does not admit this node, for this reason.
+    Refused(String),
+    /// The seed receives this node's datagrams, but reaches the announced address neither over UDP nor over TCP.
+    Address {
+        /// Address from which the seed receives the datagrams.
+        source: SocketAddr,
+    },
+    /// TCP works in both directions, but UDP does not.
+    Udp {
+        /// Address from which the seed receives this node's datagrams, if it is known to receive them.
+        source: Option<SocketAddr>,
+    },
+    /// UDP works in both directions, but TCP does not. The join completes in datagrams, unless the seed is of release 0.4 or earlier.
+    Tcp,
+    /// The cause that was reported before no longer shows, usually because the seed has stopped.
+    Ended,
 }
 
 /// First broadcast that is meant for this node, in one lane of one start of a member.

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use super::batch::{Batch, Lane};
 use super::budget::SignatureBudgetKey;
 use super::contact::VerifiedNodeRecord;
+use super::join_diagnosis::{INQUIRY, NOTICE};
 use super::links::{OVERHEAD, RealOrSimulatedLinks};
 use super::wire::{BATCH_KINDS, BULK_HEAD, Message};
 use super::{Engine, Event, OutgoingMessage, burst};
@@ -77,6 +78,10 @@ impl Engine {
         self.counters.received += 1;
         let result = if bytes.starts_with(&MAGIC) {
             self.handle_introduction(from, bytes, transport)
+        } else if bytes.starts_with(INQUIRY) {
+            self.handle_inquiry(from, bytes, transport)
+        } else if bytes.starts_with(NOTICE) {
+            self.handle_notice(bytes, transport)
         } else {
             self.receive_sealed(bytes, transport)
         };
@@ -144,7 +149,7 @@ impl Engine {
                 self.handle_node_record(body)?; // the encrypted packet proves that the sender owns the record
                 self.handle_opened(&opened, transport)?;
                 if self.seeds.is_joining {
-                    self.begin_sync(&contact.id);
+                    self.join_through(&contact.id);
                 }
                 Ok(())
             }
@@ -394,6 +399,8 @@ impl Engine {
                 self.handle_data(&sender, opened.header.epoch, &header, batches, false)?;
             }
             Message::SyncRequest { sums } => self.handle_sync_request(&sender, &sums),
+            Message::PageRequest { from, sums } => self.handle_page_request(&sender, from, &sums),
+            Message::Page { from, next, records } => self.handle_page(&sender, from, next, records)?,
             Message::SyncReply { more, buckets, records } => {
                 self.handle_sync_reply(&sender, more, &buckets, records)?;
             }

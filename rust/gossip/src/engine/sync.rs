@@ -4,12 +4,17 @@
 //! first one merges them and returns the records that the other lacks. All messages use streams. If many records were exchanged, as after a
 //! partition, the node starts another exchange with any member: gossip has room for only a few records in each packet, and pings are rare
 //! when many members have been unreachable.
+//!
+//! If the reply is late, the node also fetches the records [in datagrams](super::sync_pages), because TCP may be blocked. A joining node
+//! turns to another seed if the first one is silent.
 
 use std::collections::HashMap;
 
-use super::timers::Timer;
-use super::wire::Message;
-use super::{Engine, Event, FailureCertificate};
+use super::packets::Transport;
+use super::probe::NO_PROBE;
+use super::timers::{Alarm, Timer};
+use super::wire::{Message, PagePosition};
+use super::{Engine, Event, FailureCertificate, JoinCause};
 use crate::signed_body::SignedBody;
 use crate::{Error, MemberEntry, NodeId, NodeRecord, Status, Time, record};
 
@@ -19,6 +24,21 @@ pub(super) struct AntiEntropyState {
     mismatch_since: Option<Time>,
     started_at: Option<Time>,
     current: Option<AntiEntropyRound>,
+    /// Time of the next check of the current exchange.
+    alarm: Alarm,
+    /// Whether [`JoinCause::Tcp`] has been reported.
+    has_reported_tcp: bool,
+}
+
+impl AntiEntropyState {
+    /// Return the peer of the current exchange.
+    pub(super) fn peer(&self) -> Option<NodeId> {
+        self.current.as_ref().map(|round| round.peer)
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.current.is_some()
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -27,6 +47,14 @@ struct AntiEntropyRound {
     theirs: HashMap<NodeId, MemberVersion>,
     /// Number of records from the peer that were new to this node.
     merged: u64,
+    /// Whether the exchange is that of a join.
+    is_join: bool,
+    /// Time at which the exchange ends. Each page postpones it.
+    deadline: Time,
+    /// Position of the next page. None until the reply over TCP is late.
+    page: Option<PagePosition>,
+    /// Time of the peer's latest ping, ack or page during the exchange.
+    heard_at: Option<Time>,
 }
 
 /// Version of a node's data about one member. The greater value is newer.
@@ -54,6 +82,15 @@ const MISMATCH_GRACE: f64 = 0.5;
 /// Timeout of an anti-entropy exchange, in seconds.
 const ROUND_TIMEOUT: f64 = 5.0;
 
+/// Time after which a reply over TCP is late, in seconds: for a join, and for other exchanges.
+const LATE_REPLY: (f64, f64) = (0.25, 2.0);
+
+/// Interval at which an exchange with a late reply repeats its datagrams, in seconds.
+const RETRY_INTERVAL: f64 = 0.25;
+
+/// Time for which an answer shows that a peer is running, in seconds.
+const RECENT_ANSWER: f64 = 1.0;
+
 /// Number of records transferred in one anti-entropy exchange above which another exchange follows. A missed renewal stays below it.
 const REPEAT_THRESHOLD: u64 = 3;
 
@@ -66,7 +103,16 @@ impl Engine {
         if !self.config.rules.anti_entropy {
             return;
         }
-        if root == self.table.cached_root() {
+        let is_equal = root == self.table.cached_root();
+        if let Some(round) = self.syncs.current.as_mut().filter(|round| round.peer == *peer) {
+            round.heard_at = Some(self.clock.now);
+            // A seed of release 0.4 sends no pages, but gossip may have brought all of its records.
+            if is_equal && round.page.is_some() {
+                round.page = Some(PagePosition::END);
+                self.complete_join();
+            }
+        }
+        if is_equal {
             self.syncs.mismatch_since = None;
             return;
         }
@@ -78,14 +124,100 @@ impl Engine {
 
     /// Start an anti-entropy exchange with `peer`, unless one is running or has just been started.
     pub(super) fn begin_sync(&mut self, peer: &NodeId) {
-        let wait = if self.syncs.current.is_some() { ROUND_TIMEOUT } else { self.config.sync_interval };
-        if !self.clock.allows(&mut self.syncs.started_at, wait) {
-            return;
+        if !self.syncs.is_running() && self.clock.allows(&mut self.syncs.started_at, self.config.sync_interval) {
+            self.start_round(peer);
         }
+    }
+
+    /// Start an anti-entropy exchange with `peer`, in place of a running one.
+    pub(super) fn start_round(&mut self, peer: &NodeId) {
+        let is_join = self.seeds.is_joining;
         self.counters.syncs += 1;
-        self.syncs.current = Some(AntiEntropyRound { peer: *peer, theirs: HashMap::new(), merged: 0 });
+        self.syncs.current = Some(AntiEntropyRound {
+            peer: *peer,
+            theirs: HashMap::new(),
+            merged: 0,
+            is_join,
+            deadline: self.clock.after(ROUND_TIMEOUT),
+            page: None,
+            heard_at: None,
+        });
         let sums = Box::new(self.table.buckets());
         self.send_stream(peer, &Message::SyncRequest { sums });
+        self.syncs.alarm = Alarm::default();
+        self.schedule_sync_check(if is_join { LATE_REPLY.0 } else { LATE_REPLY.1 });
+    }
+
+    fn schedule_sync_check(&mut self, seconds: f64) {
+        let at = self.clock.after(seconds);
+        if self.syncs.alarm.advance_to(at) {
+            self.timers.set(at, Timer::SyncCheck);
+        }
+    }
+
+    /// Continue an exchange that has no reply over TCP: ask for a page, turn to another seed, or give up.
+    pub(super) fn check_sync(&mut self) {
+        if !self.syncs.alarm.rings(self.clock.now) {
+            return;
+        }
+        let Some(round) = &mut self.syncs.current else { return };
+        if self.clock.after(1e-5) >= round.deadline || self.leaving.is_leaving() {
+            self.abandon_round();
+            return;
+        }
+        let is_silent =
+            round.page.is_some() && round.heard_at.is_none_or(|at| self.clock.now.since(at) > RECENT_ANSWER);
+        let (peer, is_join, page) = (round.peer, round.is_join, *round.page.get_or_insert(PagePosition::START));
+        if is_silent && self.seeds.is_joining && self.turn_to_reserve() {
+            return;
+        }
+        if page < PagePosition::END && self.is_reachable(&peer) && !self.is_other_protocol() {
+            self.request_page(&peer, page);
+        }
+        if is_join && self.is_reachable(&peer) {
+            self.ping_with_own_record(&peer, NO_PROBE, Transport::Udp);
+        }
+        self.schedule_sync_check(RETRY_INTERVAL);
+    }
+
+    /// End an exchange without a reply over TCP. Report a seed that answers datagrams, because TCP is then at fault.
+    fn abandon_round(&mut self) {
+        let Some(round) = self.syncs.current.take() else { return };
+        let is_answering = round.heard_at.is_some_and(|at| self.clock.now.since(at) <= RECENT_ANSWER);
+        if round.is_join
+            && is_answering
+            && !self.leaving.is_leaving()
+            && let Some(seed) = self.address(&round.peer)
+            && !std::mem::replace(&mut self.syncs.has_reported_tcp, true)
+        {
+            self.output.events.push(Event::JoinProblem { seed, address: self.identity.address, cause: JoinCause::Tcp });
+        }
+        if self.seeds.is_joining && !self.leaving.is_leaving() {
+            self.release_broadcasts();
+            self.turn_to_reserve();
+        }
+    }
+
+    /// Merge a page, and ask for the next one if the current exchange has waited for this page.
+    pub(super) fn handle_page(
+        &mut self,
+        sender: &NodeId,
+        from: PagePosition,
+        next: PagePosition,
+        records: &[u8],
+    ) -> Result<(), Error> {
+        self.ingest(records)?;
+        let is_awaited =
+            |round: &&mut AntiEntropyRound| round.peer == *sender && round.page == Some(from) && next > from;
+        let Some(round) = self.syncs.current.as_mut().filter(is_awaited) else { return Ok(()) };
+        (round.page, round.heard_at) = (Some(next), Some(self.clock.now));
+        if next < PagePosition::END {
+            round.deadline = round.deadline.max(self.clock.after(LATE_REPLY.1));
+            self.request_page(sender, next);
+        } else {
+            self.complete_join();
+        }
+        Ok(())
     }
 
     pub(super) fn handle_sync_request(&mut self, sender: &NodeId, sums: &[u128; 256]) {
@@ -115,6 +247,9 @@ impl Engine {
         self.ingest(records)?;
         let merged = self.counters.records - before;
         let Some(round) = self.syncs.current.as_mut().filter(|current| current.peer == *sender) else {
+            if !more {
+                self.complete_join(); // a seed that was given up has replied after all
+            }
             return Ok(());
         };
         round.merged += merged;
@@ -146,12 +281,7 @@ impl Engine {
             let wait = self.config.sync_interval * (1.0 + 0.5 * self.rng.unit());
             self.schedule(wait, Timer::AntiEntropy);
         }
-        if std::mem::take(&mut self.seeds.is_joining) {
-            self.output.events.push(Event::Joined);
-            self.seeds.has_met_cluster = true;
-            self.finish_join();
-            self.subscribe();
-        }
+        self.complete_join();
         Ok(())
     }
 
@@ -180,7 +310,7 @@ impl Engine {
     }
 
     /// Return the members in the hash buckets whose bits are set in `buckets`, in ascending order of id.
-    fn entries_in_buckets(&self, buckets: &[u8; 32]) -> Vec<MemberEntry> {
+    pub(super) fn entries_in_buckets(&self, buckets: &[u8; 32]) -> Vec<MemberEntry> {
         let marked = |id: &NodeId| {
             let bucket = usize::from(id.as_bytes()[0]);
             buckets[bucket / 8] & 1 << (bucket % 8) != 0

@@ -35,6 +35,8 @@ pub(super) enum Timer {
     Sweep,
     /// Retry joining through the seeds.
     Join,
+    /// Ask silent seeds why they do not answer.
+    Inquiries,
     /// Retransmit the leave message, or stop the node after the leave timeout.
     Leave,
     /// End of flap damping for a recovered member: show it as alive, unless it has failed again.
@@ -43,6 +45,8 @@ pub(super) enum Timer {
     LoadReport,
     /// Start another anti-entropy exchange, after one that has transferred many records.
     AntiEntropy,
+    /// Check an anti-entropy exchange that has got no reply yet.
+    SyncCheck,
     /// Run a round of an outgoing log.
     Send(LogKey),
     /// Send the delayed acknowledgements of batches.

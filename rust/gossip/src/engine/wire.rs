@@ -22,6 +22,8 @@
 //! | 33 | starts request | – |
 //! | 34 | starts | first batch and first message for the receiver (8 each), of ordinary and of urgent broadcasts; records |
 //! | 35 | timed data | sending time in milliseconds of Unix time (8); as data |
+//! | 36 | page request | position: pass (1), member (16); low bits of 64 bucket sums from the member's bucket on (4 each) |
+//! | 37 | page | the request's position (17), the next position (17), records |
 //! | 40 | bulk data | as timed data, with a serial of its own |
 //! | 41 | bulk data | as type 40, with a burst in place of the batches |
 //! | 42 | forwarded burst | a burst of another origin |
@@ -51,6 +53,8 @@ pub(super) enum Message<'a> {
     SyncRequest { sums: Box<[u128; 256]> },
     SyncReply { more: bool, buckets: [u8; 32], records: &'a [u8] },
     SyncPush { records: &'a [u8] },
+    PageRequest { from: PagePosition, sums: Box<[u32; PAGE_BUCKETS]> },
+    Page { from: PagePosition, next: PagePosition, records: &'a [u8] },
     Data { header: DataHeader, batches: &'a [u8] },
     DataAck(Acknowledgement),
     RepairRequest(RepairRequest),
@@ -62,6 +66,49 @@ pub(super) enum Message<'a> {
     StartsRequest,
     Starts { starts: StreamPositions, records: &'a [u8] },
     TimedData { sent_at: u64, header: DataHeader, batches: &'a [u8] },
+}
+
+/// Number of bucket sums in a page request.
+pub(super) const PAGE_BUCKETS: usize = 64;
+
+/// Position in a transfer of the membership in pages. Pass 0 has the node records, and pass 1 the evidence that members have signed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PagePosition {
+    pub(super) pass: u8,
+    /// Lowest id that the pass has not covered yet.
+    pub(super) id: NodeId,
+}
+
+impl PagePosition {
+    pub(super) const BYTES: usize = 17;
+    pub(super) const START: Self = Self { pass: 0, id: NodeId::from_bytes([0; 16]) };
+    pub(super) const END: Self = Self { pass: 2, ..Self::START };
+
+    pub(super) fn bucket(self) -> usize {
+        usize::from(self.id.as_bytes()[0])
+    }
+
+    /// Return the beginning of the bucket that is `count` buckets further, or that of the next pass.
+    pub(super) fn after_buckets(self, count: usize) -> Self {
+        let Ok(bucket) = u8::try_from(self.bucket() + count) else {
+            return Self { pass: self.pass.saturating_add(1), ..Self::START };
+        };
+        let mut id = [0; 16];
+        id[0] = bucket;
+        Self { id: NodeId::from_bytes(id), ..self }
+    }
+
+    fn write(self, out: &mut Vec<u8>) {
+        out.push(self.pass);
+        out.extend_from_slice(self.id.as_bytes());
+    }
+
+    /// Return the position at the start of a payload, and the rest of the payload.
+    fn read(payload: &[u8]) -> Result<(Self, &[u8]), Error> {
+        let (&[pass, id @ ..], rest) =
+            payload.split_first_chunk::<{ Self::BYTES }>().ok_or(Error::Decode("a position must have 17 bytes"))?;
+        Ok((Self { pass, id: NodeId::from_bytes(id) }, rest))
+    }
 }
 
 /// Maximum number of batches from a member's cursor on that may have been sent, and that an acknowledgement describes.
@@ -187,6 +234,8 @@ impl<'a> Message<'a> {
             Self::StartsRequest => 33,
             Self::Starts { .. } => 34,
             Self::TimedData { .. } => 35,
+            Self::PageRequest { .. } => 36,
+            Self::Page { .. } => 37,
             Self::Bulk { is_burst: false, .. } => 40,
             Self::Bulk { is_burst: true, .. } => 41,
             Self::ForwardedBurst { .. } => 42,
@@ -251,6 +300,15 @@ impl<'a> Message<'a> {
             Self::Forwarded { batch: bytes } | Self::ForwardedBurst { burst: bytes } => out.extend_from_slice(bytes),
             Self::TagsRequest { subject, hash } => out = [&subject.as_bytes()[..], hash].concat(),
             Self::Tags { subject, tags } => out = [&subject.as_bytes()[..], tags].concat(),
+            Self::PageRequest { from, sums } => {
+                from.write(&mut out);
+                out.extend(sums.iter().flat_map(|sum| sum.to_le_bytes()));
+            }
+            Self::Page { from, next, records } => {
+                from.write(&mut out);
+                next.write(&mut out);
+                out.extend_from_slice(records);
+            }
             Self::SyncRequest { sums } => out = write_buckets(sums),
             Self::SyncReply { more, buckets, records } => {
                 out.push(u8::from(*more));
@@ -336,6 +394,19 @@ impl<'a> Message<'a> {
                 let Some(Self::Data { header, batches }) = Self::decode(27, data)? else { return Ok(None) };
                 Self::TimedData { sent_at: u64::from_le_bytes(*time), header, batches }
             }
+            36 => {
+                let (from, sums) = PagePosition::read(payload)?;
+                if sums.len() != 4 * PAGE_BUCKETS {
+                    return Err(Error::Decode("a page request must have 64 sums"));
+                }
+                let sums = sums.as_chunks::<4>().0;
+                Self::PageRequest { from, sums: Box::new(std::array::from_fn(|index| u32::from_le_bytes(sums[index]))) }
+            }
+            37 => {
+                let (from, rest) = PagePosition::read(payload)?;
+                let (next, records) = PagePosition::read(rest)?;
+                Self::Page { from, next, records }
+            }
             _ => return Ok(None),
         }))
     }
@@ -379,6 +450,8 @@ mod tests {
             Message::SyncRequest { sums: Box::new([5; 256]) },
             Message::SyncReply { more: true, buckets: [1; 32], records: b"r" },
             Message::SyncPush { records: b"r" },
+            Message::PageRequest { from: PagePosition { pass: 1, id: subject }, sums: Box::new([5; PAGE_BUCKETS]) },
+            Message::Page { from: PagePosition::START, next: PagePosition::END, records: b"r" },
             Message::Data { header, batches: b"b" },
             Message::Bulk { sent_at: 6, header, is_burst: false, batches: b"b" },
             Message::Bulk { sent_at: 6, header, is_burst: true, batches: b"b" },

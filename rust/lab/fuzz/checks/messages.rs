@@ -10,8 +10,8 @@ use palaver_gossip::{ClusterTag, IdHashBuilder, KeyManager, NodeMetadata, Pairwi
 
 const EPOCH: u64 = 5;
 /// Types of messages: data, acknowledgement, request for repair, forwarded batch, request for tags, tags, request for starts, starts,
-/// timed data, bulk data of both forms, and forwarded burst.
-const KINDS: [u8; 12] = [27, 28, 29, 30, 31, 32, 33, 34, 35, 40, 41, 42];
+/// timed data, page request, page, bulk data of both forms, and forwarded burst.
+const KINDS: [u8; 14] = [27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42];
 
 fn keys(node: u8) -> KeyManager {
     KeyManager::from_seed(&[node; 32])
@@ -94,6 +94,8 @@ impl Pair {
             29 => [&[lane][..], &epoch, &words(&numbers[..1]), &self.member_id].concat(),
             30 => batch,
             34 => [&words(&numbers[..4]), payload].concat(),
+            36 => [&[lane][..], &[numbers[0]; 16], &[numbers[1]; 256]].concat(),
+            37 => [&[lane][..], &[numbers[0]; 16], &[numbers[1]; 17], payload].concat(),
             35 | 40 => [words(&numbers[..1]), self.message(27, lane, numbers, payload)].concat(),
             _ => [&self.member_id[..], payload].concat(),
         }

@@ -11,6 +11,7 @@ mod flaps;
 mod heal;
 mod histories;
 mod idle;
+mod joins;
 mod messages;
 mod mutations;
 mod promises;
