@@ -43,7 +43,7 @@ __all__ += [
 
 __all__ += ["BlockingCluster", "PalaverError"]
 
-__all__ += ["Flushed", "StreamInterrupted", "StreamStart", "Subscribed"]
+__all__ += ["Flushed", "JoinProblem", "StreamInterrupted", "StreamStart", "Subscribed"]
 
 # New code imports the message path from palaver.native.
 __all__ += [

@@ -1013,7 +1013,7 @@ class ClusterDriver:
 
         Return the ids of the members that have not acknowledged one, sorted. These include members that were lost or skipped
         since the last flush, members of release 0.2, and unreachable members, for which no flush waits. Raise TimeoutError if
-        broadcasts still wait for ``Joined``.
+        broadcasts still wait for ``Joined``, or if the node has founded a cluster because of a ``JoinProblem``.
         """
     def begin_flush(self, timeout: float = 5.0) -> int:
         """Begin a ``flush`` without waiting, and return its id. ``Flushed`` follows, unless the node stops first."""

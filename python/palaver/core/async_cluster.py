@@ -25,7 +25,6 @@ from palaver.core.events import (
     Event,
     Flushed,
     IdentityConflict,
-    Joined,
     Member,
     MessageReceived,
     ReplyReceived,
@@ -36,6 +35,7 @@ from palaver.core.events import (
     Subscribed,
     Writable,
 )
+from palaver.core.join_status import JoinStatus
 from palaver.errors import SettingsError
 from palaver.storage.private_file import lock_directory
 
@@ -136,7 +136,8 @@ class AsyncCluster:
         self._node_id = self._driver.node_id
         self._pid = os.getpid()
         self.has_joined = False
-        """Whether a seed has answered, or the member is among its seeds and has founded the cluster."""
+        """Whether the member has joined, or is among its seeds and has founded the cluster without a `JoinProblem`."""
+        self._join = JoinStatus(self._seeds)
         self._events: deque[Event] = deque()
         self._other_events = 0
         self._own_bytes = 0
@@ -342,7 +343,7 @@ class AsyncCluster:
     async def flush(self, timeout: float | None = 5.0) -> list[str]:  # noqa: ASYNC109 - a timeout is no error here
         """Wait until all messages so far are acknowledged. Return the ids of the members that have not done so in time.
 
-        Unreachable members are not waited for. Raise TimeoutError if broadcasts still wait for the join.
+        Unreachable members are not waited for. Raise TimeoutError if broadcasts have been sent and the member has not joined.
         """
         self._check_running()
         id = self._driver.begin_flush(_finite(timeout))
@@ -352,7 +353,7 @@ class AsyncCluster:
         finally:
             del self._flushes[id]
         if flushed.awaits_join:
-            raise TimeoutError("no seed has answered yet, so the broadcasts still wait")
+            raise TimeoutError(f"the broadcasts have not reached the cluster: {self._join.explain()}")
         return list(flushed.unconfirmed)
 
     async def _with_room(self, send: Callable[..., T], *arguments: Any, **options: Any) -> T:
@@ -426,21 +427,20 @@ class AsyncCluster:
             case ReplyReceived() | RequestFailed():
                 self._resolve(event)
                 return
-            case Joined():
-                self.has_joined = True
             case Flushed():
                 if (flush := self._flushes.get(event.flush_id)) and not flush.done():
                     flush.set_result(event)
                 return
             case Subscribed():
                 self._is_subscribed = True
-                self.has_joined |= bool(self._seeds)
             case IdentityConflict():
                 self._has_conflict = True
             case Stopped():
                 if self._has_conflict:
                     event = Stopped(0, "another process uses its key")
                 self._stop(event)
+        self._join.record(event)
+        self.has_joined = self._join.has_joined
         if self._other_events < MAX_OTHER_EVENTS:
             self._other_events += 1
         else:

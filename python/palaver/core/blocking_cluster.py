@@ -162,7 +162,7 @@ class BlockingCluster:
 
     @property
     def has_joined(self) -> bool:
-        """Whether a seed has answered, or the member is among its seeds and has founded the cluster."""
+        """Whether the member has joined, or is among its seeds and has founded the cluster without a `JoinProblem`."""
         return self._started_cluster().has_joined
 
     def members(self) -> list[Member]:

@@ -165,7 +165,7 @@ class Flushed:
     unconfirmed: tuple[str, ...]
     """Members that have not acknowledged a message, sorted."""
     awaits_join: bool
-    """Whether broadcasts still wait for the first join, so that their receivers are unknown."""
+    """Whether broadcasts still wait for the first join, or have missed the cluster because of a ``JoinProblem``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,6 +233,21 @@ class Alone:
 
 
 @dataclass(frozen=True, slots=True)
+class JoinProblem:
+    """Something keeps this node from joining through a seed, or from using TCP. Reported when a seed's cause changes."""
+
+    why: Literal["refused", "address", "udp", "tcp", "ended"]
+    """``refused``: the seed does not admit this node. ``address``: nothing arrives at the announced address. ``udp``, ``tcp``:
+    only the other protocol works. ``ended``: the seed's earlier problem no longer shows, usually because the seed has stopped."""
+    seed: str
+    """``IP:PORT`` of the seed."""
+    address: str
+    """``IP:PORT`` that this node announces."""
+    text: str = ""
+    """Reason for a refusal, or else the ``IP:PORT`` from which the seed receives this node's datagrams, if that is known."""
+
+
+@dataclass(frozen=True, slots=True)
 class LinkOffered:
     """A process that claims to be another node has connected to establish a link (``ClusterDriver.take_links``)."""
 
@@ -287,6 +302,7 @@ Event = (
     | Refused
     | Joined
     | Alone
+    | JoinProblem
     | LinkOffered
     | LogFailed
     | Stopped

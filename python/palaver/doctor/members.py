@@ -48,7 +48,10 @@ async def check(target: CheckTarget) -> list[Finding]:
     if reachability["unreachable"] and (duplicates := list(check_duplicate_identity(recent["events"], time.time()))):
         return duplicates
     cluster = target.settings.cluster
-    findings = await _check_unjoined_seeds(cluster, view["seeds"], target.timeout) if is_alone(reachability) else []
+    findings: list[Finding] = []
+    if is_alone(reachability):
+        findings += check_join_problems(recent["events"])
+        findings = findings or await _check_unjoined_seeds(cluster, view["seeds"], target.timeout)
     names = {member["nodeId"]: member["name"] or member["nodeId"] for member in members["members"]}
     findings = findings or list(check_reachability(reachability, cluster.nats, names))
     if reachability["members"] == 1 and view["admission"] == "keys":
@@ -133,6 +136,14 @@ def check_refused_nodes(events: Iterable[dict[str, Any]], now: float) -> Iterato
         )
 
 
+def check_join_problems(events: Iterable[dict[str, Any]]) -> Iterator[Finding]:
+    """Report the causes that a lone node has found for its failed join, with one seed for each cause."""
+    by_seed = {event["facts"]["seed"]: event["facts"] for event in events if event["kind"] == "joinProblem"}
+    for why, explanation in {problem["why"]: problem["explanation"] for problem in by_seed.values()}.items():
+        if why != "ended":
+            yield Finding(f"this node is alone: {explanation}")
+
+
 def is_alone(reachability: dict[str, Any]) -> bool:
     """Return whether the node has seeds but is not connected to any other member."""
     reachable = reachability["members"] - len(reachability["unreachable"])
@@ -150,7 +161,7 @@ async def _check_unjoined_seeds(cluster: ClusterSettings, names: Sequence[str], 
     return [
         Finding(
             f"this node is alone, though {', '.join(map(format_address, reachable))} can be reached over TCP: if the other node "
-            'refuses this one, its log says why ("a node was refused as a member"); otherwise allow cluster.port '
+            'refuses this one, its log says why ("a node was refused admission"); otherwise allow cluster.port '
             "over UDP, too, in the firewall"
         )
     ]

@@ -10,6 +10,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from palaver.core import events
+from palaver.core.join_status import explain_problem
 
 MAX_ENTRIES: Final = 1_000
 """Number of recent cluster events that the journal keeps. Each takes about 500 bytes."""
@@ -17,6 +18,9 @@ MAX_ENTRIES: Final = 1_000
 LogEntry = tuple[int, str, str, dict[str, Any]]
 """Entry for the log and the event journal: log level, event kind, message, and structured fields."""
 
+_CREDENTIALS: Final = (
+    "correct cluster.name, this node's invitation (`palaver cluster invite`), or the seed's cluster.keys"
+)
 _PROBLEM_STATUSES = frozenset({"unreachable", "dead", "banned"})
 
 
@@ -79,6 +83,11 @@ def log_entries(event: events.Event) -> Iterator[LogEntry]:
             yield logging.INFO, "joined", "found the cluster", {}
         case events.Alone():
             yield logging.WARNING, "alone", "no seed or earlier member has answered; alone, trying again", {}
+        case events.JoinProblem(why=why, seed=seed):
+            explanation = explain_problem(event, advertise="cluster.advertise", credentials=_CREDENTIALS)
+            level, message = (logging.INFO, "has ended") if why == "ended" else (logging.WARNING, "was found")
+            fields = {"why": why, "seed": seed, "explanation": explanation}
+            yield level, "joinProblem", f"a problem with a seed {message}", fields
         case events.LogFailed(why=why):
             yield logging.ERROR, "logFailed", "the membership cannot be written to the disk", {"why": why}
         case events.Stopped(why="banned"):
