@@ -129,7 +129,9 @@ impl Engine {
         if !self.seeds.is_joining {
             return;
         }
-        if self.seeds.may_found && self.seeds.attempts > 0 && self.awaits_join() {
+        // The application should learn of a problem before it learns that the cluster is founded.
+        let attempts_before_founding = 1 + u32::from(self.is_diagnosis_pending());
+        if self.seeds.may_found && self.seeds.attempts >= attempts_before_founding && self.awaits_join() {
             self.found_cluster();
         }
         for address in self.seeds.configured.clone() {

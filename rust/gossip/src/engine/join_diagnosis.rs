@@ -119,6 +119,11 @@ impl Engine {
         !self.seeds.has_met_cluster && self.diagnosis.notices.values().any(|notices| notices.reported.is_some())
     }
 
+    /// Return whether a seed has sent notices whose cause has not been reported yet.
+    pub(super) fn is_diagnosis_pending(&self) -> bool {
+        self.diagnosis.notices.values().any(|notices| notices.reported.is_none())
+    }
+
     fn schedule_inquiries(&mut self) {
         let at = self.clock.after(PAUSES[self.diagnosis.rounds.min(PAUSES.len() - 1)]);
         if self.diagnosis.alarm.advance_to(at) {
