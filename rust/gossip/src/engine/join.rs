@@ -7,7 +7,7 @@ use super::packets::Transport;
 use super::probe::NO_PROBE;
 use super::timers::{Alarm, Timer};
 use super::{Engine, EngineConfig, Event};
-use crate::{Error, NodeId, NodeRecord, Time, record};
+use crate::{Error, NodeId, NodeRecord, Status, Time, record};
 
 /// Seed addresses, and the progress of joining the cluster through them.
 #[derive(Debug, Clone, Default)]
