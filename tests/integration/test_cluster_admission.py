@@ -56,7 +56,7 @@ def test_invited_nodes_form_a_cluster_and_others_are_refused(
     poll_until(lambda: any(event["kind"] == "refused" for event in first.events()))
     assert set(first.statuses()) == {"a", "b"}
     assert set(stranger.statuses()) == {"x"}
-    poll_until(lambda: stranger.logged("a problem with a seed was found"))
+    poll_until(lambda: any(event["kind"] == "joinProblem" for event in stranger.events()))
     said = palaver("doctor", "--state-dir", str(tmp_path / "x" / "state"), code=1)
     assert f"alone: the seed {first.gossip} refuses {stranger.gossip}, because its ticket is not signed by" in said
     said = palaver("doctor", "--state-dir", str(tmp_path / "a" / "state"))
@@ -136,7 +136,7 @@ def test_node_that_missed_an_authority_key_rotation_reports_that_it_is_not_admit
     second = cluster.start("b", "--set", "cluster.admission=authorities")
     poll_until(lambda: second.statuses()["a"] == "unreachable")
     poll_until(lambda: second.get("/v1/cluster/reachability")["seeds"] == "silent")
-    poll_until(lambda: second.logged("a problem with a seed was found"))
+    poll_until(lambda: any(event["kind"] == "joinProblem" for event in second.events()))
     said = palaver("doctor", "--state-dir", str(tmp_path / "b" / "state"), code=1)
     assert f"alone: the seed {first.gossip} refuses {second.gossip}" in said
 
