@@ -86,8 +86,8 @@ def log_entries(event: events.Event) -> Iterator[LogEntry]:
         case events.JoinProblem(why=why, seed=seed):
             explanation = explain_problem(event, advertise="cluster.advertise", credentials=_CREDENTIALS)
             level, message = (logging.INFO, "has ended") if why == "ended" else (logging.WARNING, "was found")
-            fields = {"why": why, "seed": seed, "explanation": explanation}
-            yield level, "joinProblem", f"a problem with a seed {message}", fields
+            facts = {"why": why, "seed": seed, "explanation": explanation}
+            yield level, "joinProblem", f"a problem with a seed {message}", facts
         case events.LogFailed(why=why):
             yield logging.ERROR, "logFailed", "the membership cannot be written to the disk", {"why": why}
         case events.Stopped(why="banned"):
