@@ -19,10 +19,21 @@ FIRST = offer(AUDIO, VIDEO)
 WITHOUT_TAG, WITHOUT_VIDEO = offer(NO_AUDIO, VIDEO, bundle="1"), offer(AUDIO, NO_VIDEO, bundle="0")
 RECYCLED_TAG = offer(AUDIO, VIDEO, bundle="2 1").replace("mid:0", "mid:2")
 REORDERED = offer(AUDIO, VIDEO, bundle="1 0")
+CANDIDATE = "a=candidate:0 1 UDP 2122252543 127.0.0.1 50000 typ host"
 
 
 def restarted(sdp):
     return sdp.replace("ufrag:kite", "ufrag:hawk")
+
+
+def with_candidate(sdp, *mids):
+    for mid in mids:
+        sdp = sdp.replace(f"a=mid:{mid}\r\n", f"a=mid:{mid}\r\n{CANDIDATE}\r\n")
+    return sdp
+
+
+def ice_credentials(sdp):
+    return {*re.findall(r"a=ice-(?:ufrag|pwd):\S+", sdp)}
 
 
 def with_tls_id(sdp, id="first-association-0001"):
@@ -47,6 +58,7 @@ APPLIED = {
     "reordered group": ([FIRST, REORDERED], "1 0"),
     "section outside the group": ([FIRST, offer(AUDIO, VIDEO, bundle="0")], "0"),
     "new tag on the same transport": ([WITHOUT_TAG, RECYCLED_TAG], "2 1"),
+    "new tag with the same candidates": ([WITHOUT_TAG, with_candidate(RECYCLED_TAG, 1, 2)], "2 1"),
     "new tag with the same tls-id": ([with_tls_id(WITHOUT_TAG), with_tls_id(restarted(RECYCLED_TAG))], "2 1"),
     "recycled as another kind": (
         [FIRST, WITHOUT_VIDEO, offer(AUDIO, AUDIO, bundle="0 2").replace("mid:1", "mid:2")],
@@ -69,6 +81,7 @@ RECONNECTED = {
     "stopped tag": ([FIRST, WITHOUT_TAG], "1"),
     "tag outside the group": ([offer(AUDIO, VIDEO, VIDEO), offer(AUDIO, VIDEO, VIDEO, bundle="1 2")], "1 2"),
     "recycled first m-line": ([FIRST, WITHOUT_TAG, restarted(RECYCLED_TAG)], "2 1"),
+    "new tag without the candidates": ([FIRST, WITHOUT_TAG, with_candidate(RECYCLED_TAG, 1)], "2 1"),
     "other DTLS role": ([FIRST, restarted(FIRST.replace("actpass", "passive"))], "0 1"),
     "other tls-id": ([with_tls_id(FIRST), with_tls_id(restarted(FIRST), "second-association-002")], "0 1"),
 }
@@ -97,6 +110,8 @@ async def test_later_offer_is_answered_with_candidates_in_its_tagged_section(nod
     assert {mid for _, is_accepted, _, mid in section_summaries(answer.sdp) if is_accepted} == {*group.split()}
     (tagged,) = (section for section in answer.sdp.split("\nm=") if f"a=mid:{group.split()[0]}\r" in section)
     assert "a=candidate:" in tagged
+    keeps_credentials = ice_credentials(later) == ice_credentials(earlier[-1])
+    assert (ice_credentials(answer.sdp) == ice_credentials(before.sdp)) == keeps_credentials
     if change in APPLIED:
         assert {*re.findall(r"a=setup:\w+", answer.sdp)} == {*re.findall(r"a=setup:\w+", before.sdp)}
 
@@ -133,7 +148,8 @@ async def test_section_that_carries_both_directions_keeps_them_on_a_new_connecti
 async def test_new_connection_continues_the_transport_wide_sequence_numbers(node):
     async def next_number_after(sdp):
         _, connection = await negotiate(node, sdp)
-        return int(await node._engine.request(node._engine.engine.export_state, connection.peer, []))
+        state = await node._engine.request(node._engine.engine.export_state, connection.peer, [])
+        return int(state.splitlines()[0])
 
     numbers = [await next_number_after(sdp) for sdp in (FIRST, WITHOUT_TAG, restarted(RECYCLED_TAG))]
     assert numbers[0] < numbers[1] < numbers[2]

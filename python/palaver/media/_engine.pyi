@@ -259,10 +259,11 @@ class Engine:
         The engine passes on at most 16 unacknowledged data channel messages of a peer, and holds back the peer's later events.
         """
 
-    def answer(self, request: int, peer: int, offer: str) -> None:
+    def answer(self, request: int, peer: int, offer: str, state: str | None = None) -> None:
         """Apply a peer's SDP offer, and create the peer if it is new. A refused offer changes nothing.
 
         The SDP answer arrives in `events` as `RequestCompleted` with the id `request`, or the error as `RequestRefused`.
+        `state` is the result of `export_state` for the connection that a new peer replaces.
         """
 
     def offer(self, request: int, peer: int, kinds: Sequence[str], restarts_ice: bool = False) -> None:
@@ -275,9 +276,6 @@ class Engine:
     def accept(self, request: int, peer: int, answer: str) -> None: ...
     def export_state(self, request: int, peer: int, mids: Sequence[str]) -> None:
         """Request the state that the replacement of a connection needs, as text. `mids` are the incoming sections."""
-
-    def import_state(self, peer: int, state: str) -> None:
-        """Give a new connection the result of `export_state`, after its first answer and before the peer gets that answer."""
 
     def subscribe(self, source: tuple[int, str], subscriber: tuple[int, str]) -> None:
         """Forward the media of the section `source` to an outgoing section, in place of any other. Sections are (peer, mid)."""

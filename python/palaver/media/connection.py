@@ -121,11 +121,12 @@ class MediaConnection(ABC):
         After a failure, the connection is unchanged. Raise BadSdp and MediaUnavailable.
         """
 
-    async def take_over(self, old: MediaConnection) -> None:  # noqa: B027
-        """Adopt what `old` has learned beyond the latest offer, if the client has kept its peer connection.
+    async def take_over(self, old: MediaConnection, offer: Offer, direction: Direction) -> str:
+        """Answer the first offer of a connection that replaces `old`, like `answer`.
 
-        Must be called after the first `answer` of the connection that replaces `old`. Raise MediaUnavailable.
+        If the client has kept its peer connection, an engine may adopt what `old` has learned beyond that offer.
         """
+        return await self.answer(offer, direction)
 
     async def offer(self, kinds: Sequence[str], *, restarts_ice: bool = False) -> str:
         """Return an offer of the node with one more outgoing section for each of `kinds`.

@@ -186,9 +186,10 @@ class EmbeddedMediaNode(ABC):
                 connection = self._create_connection(transport)
             connection.hangs_on_close |= "\no=FFmpeg " in sdp
             with self._use_connection(transport, connection):
-                answer = await connection.answer(offer, direction)
-                if transport.connection is not None and transport.connection is not connection:
-                    await connection.take_over(transport.connection)
+                if transport.connection is None or transport.connection is connection:
+                    answer = await connection.answer(offer, direction)
+                else:
+                    answer = await connection.take_over(transport.connection, offer, direction)
             transport.was_answered = True
             if local_candidates.is_marked(sdp):
                 answer = local_candidates.add_candidates(answer, self._own_addresses)

@@ -340,7 +340,7 @@ class AsyncEngineWrapper:
 
     def close_peer(self, peer: int) -> None:
         if (connection := self._peers.pop(peer, None)) is not None:
-            self.engine.end(peer, notify=not connection.hangs_on_close)
+            self.engine.end(peer, notify=not (connection.hangs_on_close or connection.is_taken_over))
             self.placement.release(connection.handle.room, peer)
 
     def close(self) -> None:
@@ -522,6 +522,9 @@ class NativeConnection(MediaConnection):
         self.on_layers = on_layers
         self.handle = handle
         self.peer = engine.new_peer(self)
+        self.is_taken_over = False
+        """Whether the client's peer connection goes on with a replacement. After a DTLS `close_notify`, Firefox would
+        never send its tracks again."""
         self._later_offers = LaterOffers()
         self._has_open_offer = False
         self._negotiated_before_offer = self._negotiated
@@ -537,11 +540,11 @@ class NativeConnection(MediaConnection):
         except SdpError as error:
             raise BadSdp(str(error), error.line) from error
 
-    async def answer(self, offer: Offer, direction: Direction) -> str:
+    async def answer(self, offer: Offer, direction: Direction, old_state: str | None = None) -> str:
         negotiated = self._negotiated.extend(offer)
         assert negotiated is not None, "the caller has checked can_answer"
         description = negotiated.description(offer, simulcast=True)
-        answer = await self._engine.negotiate(self._engine.engine.answer, self.peer, description.text)
+        answer = await self._engine.negotiate(self._engine.engine.answer, self.peer, description.text, old_state)
         self._check_open()
         for section in description.sections:
             if section.kind != "application":
@@ -550,10 +553,14 @@ class NativeConnection(MediaConnection):
         self._store_negotiation(negotiated, description)
         return complete_answer(offer, answer)
 
-    async def take_over(self, old: MediaConnection) -> None:
+    async def take_over(self, old: MediaConnection, offer: Offer, direction: Direction) -> str:
         assert isinstance(old, NativeConnection), "the connections of a transport belong to one engine"
-        if not self._is_current_peer(old.identity):
-            return
+        if not old._is_current_peer(offer.transport.identity):
+            return await self.answer(offer, direction)
+        state = await self._engine.request(self._engine.engine.export_state, old.peer, [*old.sources])
+        self._check_open()
+        answer = await self.answer(offer, direction, state)
+        old.is_taken_over = True
         # A sendrecv section carries media both ways only if an earlier offer has given it the other direction.
         for mid, source in old.sources.items():
             if mid not in self.sources and mid in self.downtracks and self.downtracks[mid].kind == source.kind:
@@ -561,8 +568,7 @@ class NativeConnection(MediaConnection):
         for mid, downtrack in old.downtracks.items():
             if mid not in self.downtracks and mid in self.sources and self.sources[mid].kind == downtrack.kind:
                 self.downtracks[mid] = _OutgoingSection(downtrack.kind, (self.peer, mid))
-        state = await self._engine.request(self._engine.engine.export_state, old.peer, [*self.sources])
-        self._engine.engine.import_state(self.peer, state)
+        return answer
 
     async def _make_offer(self, kinds: Sequence[str], restarts_ice: bool) -> str:
         if not self._negotiated.is_plain:

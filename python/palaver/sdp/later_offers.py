@@ -4,7 +4,8 @@
 |---|---|
 | the tagged section is stopped or leaves the BUNDLE group | new connection: browsers bind ICE and DTLS to that section |
 | a new section becomes the tagged one, with new ICE credentials | new connection, for the same reason |
-| the group has another order, or a new first section with the old credentials | applied (RFC 9143 § 7.5) |
+| a new tagged section lacks the candidates of the former one | new connection: Firefox keeps its credentials for it |
+| the group has another order, or a new first section on the old transport | applied (RFC 9143 § 7.5) |
 | another `a=tls-id` or DTLS role | new connection with new ICE credentials, otherwise refused |
 | a stopped data section, a reused mid, too many sections | new connection with new ICE credentials, otherwise refused |
 | the offer tags a section that it makes unusable | refused (RFC 9143 § 7.3.3) |
@@ -86,11 +87,17 @@ class LaterOffers:
             if keeps_dtls or not (restarts_ice or has_lost_tag):
                 raise SdpError(f"{obstacle}, which needs a new connection")
             return False
-        if restarts_ice and not keeps_dtls and offer.accepted[0].mid not in negotiated.client_mids:
+        has_new_tag = offer.accepted[0].mid not in negotiated.client_mids
+        if has_new_tag and not keeps_dtls and (restarts_ice or self._leaves_candidates_behind(offer)):
             return False
         for section in offer.accepted:
             self._check_terms(section, offer)
         return True
+
+    def _leaves_candidates_behind(self, offer: Offer) -> bool:
+        """Return whether the formerly tagged section lists candidates, and the newly tagged section lists none of them."""
+        former = {value for s in offer.accepted if s.mid == self._tag for value in s.text.values("candidate")}
+        return bool(former) and former.isdisjoint(offer.accepted[0].text.values("candidate"))
 
     def _check_tagged_section(self, offer: Offer) -> None:
         if offer.group and offer.group[0] == self._tag != offer.accepted[0].mid:

@@ -126,8 +126,10 @@ impl Engine {
         self.shards.state.events.descriptor()
     }
 
-    fn answer(&self, request: u64, peer: PeerId, offer: String) -> PyResult<()> {
-        self.request_reply(request, peer, move |sfu, now| sfu.answer(peer, &offer, now))
+    #[pyo3(signature = (request, peer, offer, state = None))]
+    fn answer(&self, request: u64, peer: PeerId, offer: String, state: Option<String>) -> PyResult<()> {
+        let state = state.unwrap_or_default();
+        self.request_reply(request, peer, move |sfu, now| sfu.answer_with_state(peer, &offer, &state, now))
     }
 
     #[pyo3(signature = (request, peer, kinds, restarts_ice = false))]
@@ -144,10 +146,6 @@ impl Engine {
     fn export_state(&self, request: u64, peer: PeerId, mids: Vec<String>) -> PyResult<()> {
         let mids: Vec<Mid> = mids.iter().map(|mid| Mid::from(mid.as_str())).collect();
         self.request_reply(request, peer, move |sfu, _| Ok(sfu.export_state(peer, &mids)))
-    }
-
-    fn import_state(&self, peer: PeerId, state: String) -> PyResult<()> {
-        self.submit(peer, move |reactor| reactor.sfu.import_state(peer, &state))
     }
 
     fn subscribe(&self, source: (PeerId, String), subscriber: (PeerId, String)) -> PyResult<()> {

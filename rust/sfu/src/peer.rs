@@ -143,7 +143,7 @@ pub(crate) struct Peer {
     /// Latest connectivity check from each address since ICE started or restarted. None once data has arrived.
     checks: Option<Vec<ConnectivityCheck>>,
     /// ICE credentials in the peer's last SDP, which str0m does not expose.
-    remote_credentials: Option<IceCreds>,
+    pub(crate) remote_credentials: Option<IceCreds>,
     /// STUN user name of the peer, and the time of its latest connectivity check. None until data have arrived.
     last_check: Option<(String, Instant)>,
     /// Time of the peer's first data since ICE started or restarted. None before, and once the peer has checked consent.
@@ -176,10 +176,27 @@ struct ConnectivityCheck {
     needs_triggered_check: bool,
 }
 
+/// Return the ICE credentials in a peer's offer.
+pub(crate) fn offered_credentials(offer: &SdpOffer) -> Option<IceCreds> {
+    offer.media_lines.iter().find_map(|media| media.ice_creds()).or(offer.session.ice_creds())
+}
+
 impl Peer {
     /// Create a connection. The node is an ICE-lite agent (RFC 8445 § 2.5) unless `is_full_agent`, which an ICE-lite peer requires.
     pub(crate) fn new(certificate: &DtlsCert, candidates: &[Candidate], is_full_agent: bool, now: Instant) -> Self {
+        Self::with_credentials(IceCreds::new(), certificate, candidates, is_full_agent, now)
+    }
+
+    /// Create a connection like `new`, with given local ICE credentials.
+    pub(crate) fn with_credentials(
+        credentials: IceCreds,
+        certificate: &DtlsCert,
+        candidates: &[Candidate],
+        is_full_agent: bool,
+        now: Instant,
+    ) -> Self {
         let builder = Rtc::builder()
+            .set_local_ice_credentials(credentials)
             .set_crypto_provider(CRYPTO.clone())
             .set_fingerprint_verification(false) // see `verify_certificate`
             .set_rtp_mode(true)
@@ -256,8 +273,7 @@ impl Peer {
 
     pub(crate) fn answer(&mut self, offer: SdpOffer) -> Result<String, RtcError> {
         self.pending = None;
-        self.remote_credentials =
-            offer.media_lines.iter().find_map(|media| media.ice_creds()).or(offer.session.ice_creds());
+        self.remote_credentials = offered_credentials(&offer);
         let mut formats = offer
             .media_lines
             .iter()

@@ -17,7 +17,7 @@ const MAX_ADDRESSES: usize = 32;
 const MAX_NEW_ADDRESSES: usize = 256;
 
 /// Protocol and source address of a datagram.
-type SourceAddress = (Protocol, SocketAddr);
+pub(crate) type SourceAddress = (Protocol, SocketAddr);
 
 /// Peers by local ICE username fragment and by remote address. Keeps the routes to its shard up to date.
 #[derive(Default)]
@@ -34,6 +34,8 @@ struct PeerAddresses {
     addresses: VecDeque<SourceAddress>,
     /// All addresses added since `ufrag` was set.
     admitted: HashSet<SourceAddress>,
+    /// Addresses of the connection that had `ufrag` before, which this peer may not use.
+    retired: Vec<SourceAddress>,
 }
 
 impl PeerDemux {
@@ -41,15 +43,37 @@ impl PeerDemux {
         Self { shard, ..Self::default() }
     }
 
-    /// Set the ICE username fragment that a peer addresses the node by. An ICE restart changes it.
+    /// Set the ICE username fragment that a peer addresses the node by. An ICE restart changes it, and the replacement of a
+    /// connection may take it over.
     pub(crate) fn set_ufrag(&mut self, ufrag: String, id: PeerId) {
         let (known, ufrag) = (self.by_peer.entry(id).or_default(), ufrag.into_bytes());
         if known.ufrag != ufrag {
-            self.by_ufrag.remove(&known.ufrag);
-            self.shard.remove_route(&RouteKey::Ufrag(std::mem::replace(&mut known.ufrag, ufrag.clone())));
-            self.shard.add_route(RouteKey::Ufrag(ufrag.clone()));
             known.admitted.clear();
+            known.retired.clear();
+            let old = std::mem::replace(&mut known.ufrag, ufrag.clone());
+            self.remove_ufrag(old, id);
+            self.shard.add_route(RouteKey::Ufrag(ufrag.clone()));
             self.by_ufrag.insert(ufrag, id);
+        }
+    }
+
+    /// Remove a peer's ICE username fragment, unless another peer has taken it over.
+    fn remove_ufrag(&mut self, ufrag: Vec<u8>, id: PeerId) {
+        if self.by_ufrag.get(&ufrag) == Some(&id) {
+            self.by_ufrag.remove(&ufrag);
+            self.shard.remove_route(&RouteKey::Ufrag(ufrag));
+        }
+    }
+
+    /// Return the present source addresses of a peer.
+    pub(crate) fn addresses_of(&self, id: PeerId) -> Vec<SourceAddress> {
+        self.by_peer.get(&id).map(|known| known.addresses.iter().copied().collect()).unwrap_or_default()
+    }
+
+    /// Refuse these source addresses for a peer until its next ICE restart.
+    pub(crate) fn retire(&mut self, addresses: Vec<SourceAddress>, id: PeerId) {
+        if let Some(known) = self.by_peer.get_mut(&id) {
+            known.retired = addresses;
         }
     }
 
@@ -69,8 +93,10 @@ impl PeerDemux {
 
     /// Return whether a peer may use this source address. An address that was replaced can always return.
     pub(crate) fn may_admit(&self, protocol: Protocol, from: SocketAddr, id: PeerId) -> bool {
-        let admitted = self.by_peer.get(&id).map(|known| &known.admitted);
-        admitted.is_none_or(|admitted| admitted.len() < MAX_NEW_ADDRESSES || admitted.contains(&(protocol, from)))
+        let address = (protocol, from);
+        self.by_peer.get(&id).is_none_or(|PeerAddresses { admitted, retired, .. }| {
+            !retired.contains(&address) && (admitted.len() < MAX_NEW_ADDRESSES || admitted.contains(&address))
+        })
     }
 
     /// Add a source address of a peer, after the peer has authenticated there.
@@ -102,8 +128,7 @@ impl PeerDemux {
 
     pub(crate) fn forget(&mut self, id: PeerId) {
         let Some(known) = self.by_peer.remove(&id) else { return };
-        self.by_ufrag.remove(&known.ufrag);
-        self.shard.remove_route(&RouteKey::Ufrag(known.ufrag));
+        self.remove_ufrag(known.ufrag, id);
         for (protocol, from) in known.addresses {
             self.by_address.remove(&(protocol, from));
             self.shard.remove_route(&RouteKey::Address(protocol, from));
@@ -173,5 +198,20 @@ mod tests {
         assert_eq!(demux.by_ufrag.keys().collect::<Vec<_>>(), [b"second"]);
         demux.forget(7);
         assert!(demux.by_ufrag.is_empty());
+    }
+
+    #[test]
+    fn replacement_keeps_the_ice_ufrag_and_refuses_the_old_addresses_until_an_ice_restart() {
+        let mut demux = PeerDemux::default();
+        demux.set_ufrag("node".to_owned(), 7);
+        demux.admit(Protocol::Udp, at(1), 7);
+        demux.set_ufrag("node".to_owned(), 8);
+        demux.retire(demux.addresses_of(7), 8);
+        demux.forget(7);
+        assert_eq!(demux.by_ufrag.get(&b"node"[..]), Some(&8));
+        assert_eq!(demux.shard.routes().get(&RouteKey::Ufrag(b"node".to_vec())), Some(0));
+        assert_eq!([1, 2].map(|port| demux.may_admit(Protocol::Udp, at(port), 8)), [false, true]);
+        demux.set_ufrag("restarted".to_owned(), 8);
+        assert!(demux.may_admit(Protocol::Udp, at(1), 8));
     }
 }

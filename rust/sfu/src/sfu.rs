@@ -12,7 +12,7 @@ use str0m::crypto::from_feature_flags;
 use str0m::media::{MediaKind, Mid, Pt};
 use str0m::net::{Protocol, Receive};
 use str0m::rtp::{RtpPacket, Ssrc};
-use str0m::{Candidate, Event as RtcEvent, IceConnectionState, Input, Output, RtcError};
+use str0m::{Candidate, Event as RtcEvent, IceConnectionState, IceCreds, Input, Output, RtcError};
 
 use crate::applied_sections::AppliedSections;
 use crate::data::{Admission, DataChannels, DataMessage};
@@ -21,7 +21,7 @@ use crate::handover;
 use crate::outbox::{Outbox, TransportTuple};
 use crate::overload::{LoadSample, OverloadController};
 use crate::packet::{AudioLevel, Packet};
-use crate::peer::{CHECK_COST, NetworkPath, Peer, PeerId, REPORT_COST, State, guarded};
+use crate::peer::{CHECK_COST, NetworkPath, Peer, PeerId, REPORT_COST, State, guarded, offered_credentials};
 use crate::peer_demux::PeerDemux;
 use crate::peers::Peers;
 use crate::pipe::{PipeTraffic, Pipes, piped_source};
@@ -167,19 +167,36 @@ impl Sfu {
 
     /// Apply a peer's offer and return the answer. Create the peer if it is new.
     pub fn answer(&mut self, id: PeerId, offer: &str, now: Instant) -> Result<String, NegotiationError> {
+        self.answer_with_state(id, offer, "", now)
+    }
+
+    /// Answer like `answer`. A new peer continues from `state`, the result of `export_state` for the connection that the peer replaces.
+    pub fn answer_with_state(
+        &mut self,
+        id: PeerId,
+        offer: &str,
+        state: &str,
+        now: Instant,
+    ) -> Result<String, NegotiationError> {
         let (reduced, applied) = match self.peers.get(id) {
             Some(peer) => peer.applied.reduce(offer),
             None => AppliedSections::default().reduce(offer),
         };
         let parsed = guarded(|| SdpOffer::from_sdp_string(&reduced).map_err(RtcError::Sdp))?;
         let is_from_lite_agent = parsed.session.ice_lite();
+        let (credentials, old_addresses) = offered_credentials(&parsed)
+            .and_then(|offered| handover::read_ice_session(state, &offered))
+            .unwrap_or_else(|| (IceCreds::new(), Vec::new()));
         // A failing offer leaves str0m half changed, so a new connection tries the offer first, even if the peer exists.
-        let mut new_peer = Peer::new(&self.certificate, &self.candidates, is_from_lite_agent, now);
+        let mut new_peer =
+            Peer::with_credentials(credentials, &self.certificate, &self.candidates, is_from_lite_agent, now);
         let Some(peer) = self.peers.get(id) else {
             new_peer.read_fingerprints(offer)?;
             let answer = new_peer.answer(parsed)?;
             new_peer.applied = applied;
+            handover::import(&mut new_peer, state);
             self.add_peer(id, new_peer, now);
+            self.demux.retire(old_addresses, id);
             return Ok(answer);
         };
         guarded(|| new_peer.rtc.sdp_api().accept_offer((*parsed).clone().into()))?;
@@ -230,14 +247,7 @@ impl Sfu {
 
     /// Return the state that the replacement of a connection needs, or nothing for an unknown peer. `mids` are the incoming sections.
     pub fn export_state(&mut self, id: PeerId, mids: &[Mid]) -> String {
-        self.peers.get(id).map(|peer| handover::export(peer, mids)).unwrap_or_default()
-    }
-
-    /// Give a new connection the result of `export_state`. Must be called after its first answer, and before the peer gets that answer.
-    pub fn import_state(&mut self, id: PeerId, state: &str) {
-        if let Some(peer) = self.peers.get(id) {
-            handover::import(peer, state);
-        }
+        self.peers.get(id).map(|peer| handover::export(peer, &self.demux.addresses_of(id), mids)).unwrap_or_default()
     }
 
     fn add_peer(&mut self, id: PeerId, peer: Peer, now: Instant) {
