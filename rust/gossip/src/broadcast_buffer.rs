@@ -258,10 +258,10 @@ impl BroadcastBuffer {
         true
     }
 
-    /// Return whether a queued change with one of the record types in `kinds` has been gossiped fewer than `times` times.
-    pub fn has_pending_sends(&self, kinds: &[u8], times: u8) -> bool {
+    /// Return whether a queued change whose key `is_selected` accepts has been gossiped fewer than `times` times.
+    pub fn has_pending_sends(&self, is_selected: impl Fn(&ChangeKey) -> bool, times: u8) -> bool {
         let mut slots = self.index.values().map(|&slot| &self.slab[slot as usize]);
-        slots.any(|change| change.sent < times && kinds.contains(&change.key.kind))
+        slots.any(|change| change.sent < times && is_selected(&change.key))
     }
 
     /// Return whether a new change would displace another one.

@@ -16,7 +16,7 @@ use crate::arguments::{
 use crate::convert::{
     self, DictItems, NumberArgument, StatusArgument, TextArgument, random, seconds, status_text, wall_clock, wrong_type,
 };
-use crate::error::{CoreException, CoreResult};
+use crate::error::CoreResult;
 use crate::exit;
 use crate::gossip::cluster_arguments::{
     Address, PublicKeys, addresses, admission, admission_ticket, configure, tags as tags_of,

@@ -1,9 +1,12 @@
 //! Leaving the cluster, and the departure of other members.
 
+use std::collections::BTreeSet;
+
+use super::message_sending::batch_subject;
 use super::timers::Timer;
 use super::wire::Message;
 use super::{Engine, Event};
-use crate::{Error, NodeId, Status, Time, record};
+use crate::{ChangeKey, Error, NodeId, Status, Time, record};
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct LeaveProgress {
@@ -86,8 +89,12 @@ impl Engine {
     /// Return whether enough members have acknowledged the departure, and pending broadcasts have been sent.
     fn is_departure_complete(&self) -> bool {
         let kinds = [record::KIND_BROADCAST, record::KIND_BATCH, record::KIND_BAN];
+        // An origin that has left has flushed its own batches. Where workers come and go, such batches would delay each departure by seconds.
+        let departed = self.incoming.logs.keys().filter(|(origin, ..)| self.has_status(origin, Status::Left));
+        let flushed: BTreeSet<NodeId> = departed.map(|(origin, _, lane)| batch_subject(origin, *lane)).collect();
+        let is_awaited = |key: &ChangeKey| kinds.contains(&key.kind) && !flushed.contains(&key.subject);
         let has_sent_broadcasts =
-            self.peers.ids().is_empty() || !self.buffer.has_pending_sends(&kinds, MIN_FINAL_SENDS);
+            self.peers.ids().is_empty() || !self.buffer.has_pending_sends(is_awaited, MIN_FINAL_SENDS);
         self.leaving.unacknowledged.is_empty() && has_sent_broadcasts
     }
 

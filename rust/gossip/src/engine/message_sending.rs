@@ -282,8 +282,13 @@ impl Engine {
 
     /// Queue a signed batch for gossip. It replaces an older batch of the same origin and lane.
     pub(super) fn gossip_batch(&mut self, origin: &NodeId, lane: Lane, batch: &[u8]) {
-        let subject = NodeId::from_bytes(*MessageId::of(&[&origin.as_bytes()[..], &[lane as u8]].concat()).as_bytes());
+        let subject = batch_subject(origin, lane);
         let priority = Priority::of_broadcast(lane == Lane::Urgent);
         self.queue(subject, priority, &record::framed(record::KIND_BATCH, batch), NO_LIMIT);
     }
+}
+
+/// Return the subject under which the gossip buffer keeps the newest batch of an origin and lane.
+pub(super) fn batch_subject(origin: &NodeId, lane: Lane) -> NodeId {
+    NodeId::from_bytes(*MessageId::of(&[&origin.as_bytes()[..], &[lane as u8]].concat()).as_bytes())
 }

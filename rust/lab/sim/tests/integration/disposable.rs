@@ -113,6 +113,19 @@ fn workers_that_leave_during_a_crash_loop_are_not_missed() {
 }
 
 #[test]
+fn the_broadcasts_of_workers_that_have_left_do_not_delay_a_departure() {
+    let mut world = settled(8, 1, 1);
+    for worker in 1..8 {
+        world.join(worker, [0]).unwrap();
+        run_for(&mut world, 0.3);
+        assert_eq!(flush(&mut world, worker), Some(Vec::new()));
+        world.command(worker, Command::Leave, &mut |_| {});
+        let has_stopped = run_for(&mut world, 0.1).iter().any(|event| matches!(event, Event::Stopped { .. }));
+        assert!(has_stopped, "worker {worker}");
+    }
+}
+
+#[test]
 fn a_member_that_joins_during_a_partition_declares_no_deaths() {
     let mut world = settled(13, 12, 1);
     world.group(6..12, 1);
