@@ -51,8 +51,8 @@ class MessageSize(NamedTuple):
 
 SIZES: Final = (
     MessageSize("100 B", 100, 200_000, (1.0, 0.8)),
-    MessageSize("1 KiB", 1 << 10, 60_000, (1.5, 1.0)),
-    MessageSize("64 KiB", 64 << 10, 2_000, (1.5, 1.0)),
+    MessageSize("1 KiB", 1 << 10, 60_000, (1.0, 0.8)),
+    MessageSize("64 KiB", 64 << 10, 2_000, (1.1, 0.8)),
 )
 
 PATHS: Final = (
