@@ -35,7 +35,7 @@ from palaver.core.events import (
     Subscribed,
     Writable,
 )
-from palaver.core.join_status import JoinStatus
+from palaver.core.join_status import JoinStatus, restate_for_secret
 from palaver.errors import SettingsError
 from palaver.storage.private_file import lock_directory
 
@@ -136,7 +136,7 @@ class AsyncCluster:
         self._node_id = self._driver.node_id
         self._pid = os.getpid()
         self.has_joined = False
-        """Whether the member has joined, or is among its seeds and has founded the cluster without a `JoinProblem`."""
+        """Whether the member has joined, or is among its seeds and has founded the cluster with no seed out of its reach."""
         self._join = JoinStatus(self._seeds)
         self._events: deque[Event] = deque()
         self._other_events = 0
@@ -439,6 +439,8 @@ class AsyncCluster:
                 if self._has_conflict:
                     event = Stopped(0, "another process uses its key")
                 self._stop(event)
+        if self._authority is not None:
+            event = restate_for_secret(event)
         self._join.record(event)
         self.has_joined = self._join.has_joined
         if self._other_events < MAX_OTHER_EVENTS:

@@ -162,7 +162,7 @@ class BlockingCluster:
 
     @property
     def has_joined(self) -> bool:
-        """Whether the member has joined, or is among its seeds and has founded the cluster without a `JoinProblem`."""
+        """Whether the member has joined, or is among its seeds and has founded the cluster with no seed out of its reach."""
         return self._started_cluster().has_joined
 
     def members(self) -> list[Member]:

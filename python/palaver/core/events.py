@@ -236,15 +236,18 @@ class Alone:
 class JoinProblem:
     """Something keeps this node from joining through a seed, or from using TCP. Reported when a seed's cause changes."""
 
-    why: Literal["refused", "address", "udp", "tcp", "ended"]
-    """``refused``: the seed does not admit this node. ``address``: nothing arrives at the announced address. ``udp``, ``tcp``:
-    only the other protocol works. ``ended``: the seed's earlier problem no longer shows, usually because the seed has stopped."""
+    why: Literal["refused", "address", "seed_address", "udp", "tcp", "cluster", "ended"]
+    """``refused``: the seed does not admit this node. ``address``: nothing arrives at the announced address. ``seed_address``:
+    nothing answers at the address that the seed announces. ``udp``, ``tcp``: only the other protocol works. ``cluster``: the seed
+    has another cluster name, and this node founds its own cluster. ``ended``: the seed's earlier problem no longer shows, usually
+    because the seed has stopped."""
     seed: str
     """``IP:PORT`` of the seed."""
     address: str
     """``IP:PORT`` that this node announces."""
     text: str = ""
-    """Reason for a refusal, or else the ``IP:PORT`` from which the seed receives this node's datagrams, if that is known."""
+    """Reason for a refusal, the ``IP:PORT`` that the seed announces (``seed_address``), or else the ``IP:PORT`` from which the
+    seed receives this node's datagrams, if that is known."""
 
 
 @dataclass(frozen=True, slots=True)

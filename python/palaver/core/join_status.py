@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import ipaddress
 import logging
+import socket
+import threading
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
 from palaver.core.events import Alone, Event, Joined, JoinProblem, Refused, Subscribed
@@ -12,6 +16,21 @@ log = logging.getLogger(__name__)
 
 CREDENTIALS: Final = "give all members the same `cluster` and `secret`, or keys and tickets that admit each other"
 """Cure for a refusal, in the terms of `AsyncCluster`."""
+SECRET_REFUSALS: Final = {
+    "its ticket is not signed by a known authority": "it has another secret",
+    "it has no ticket": "it has no secret",
+}
+"""Reasons for a refusal as the engine gives them, and in the terms of a program that has given a `secret`."""
+
+
+def restate_for_secret(event: Event) -> Event:
+    """Return the event with the reason for a refusal in terms of `secret`, from which the member derives its ticket."""
+    match event:
+        case Refused():
+            return replace(event, why=SECRET_REFUSALS.get(event.why, event.why))
+        case JoinProblem(why="refused"):
+            return replace(event, text=SECRET_REFUSALS.get(event.text, event.text))
+    return event
 
 
 def explain_problem(problem: JoinProblem, *, advertise: str = "`advertise`", credentials: str = CREDENTIALS) -> str:
@@ -24,6 +43,16 @@ def explain_problem(problem: JoinProblem, *, advertise: str = "`advertise`", cre
             return (
                 f"the seed {seed} receives datagrams from {problem.text}, but its answers to the announced address {address} "
                 f"do not arrive: correct {advertise}, or open that address for UDP and TCP"
+            )
+        case "seed_address":
+            return (
+                f"the seed {seed} announces the address {problem.text}, where nothing answers: "
+                f"correct {advertise} of the seed, or open that address for UDP and TCP"
+            )
+        case "cluster":
+            return (
+                f"the seed {seed} has another cluster name than {address}: "
+                "give all members the same cluster name, or give each cluster its own ports"
             )
         case "udp":
             blocked = f"from the seed {seed} to {address}" if problem.text else f"between {address} and the seed {seed}"
@@ -48,6 +77,9 @@ class JoinStatus:
         """Current problems by seed."""
         self._logged: set[str] = set()
         """Values of `JoinProblem.why` that have been logged. Many seeds usually show the same cause."""
+        self._failed_lookups: dict[str, str] = {}
+        """Description of the failure by host name, from the lookups after the first `Alone`."""
+        self._has_checked_names = False
 
     @property
     def has_joined(self) -> bool:
@@ -58,7 +90,7 @@ class JoinStatus:
         """Return why the member has not joined."""
         if self._problems:
             return explain_problem(next(iter(self._problems.values())))
-        return "no seed has answered yet"
+        return "; ".join(["no seed has answered yet", *self._failed_lookups.values()])
 
     def record(self, event: Event) -> None:
         match event:
@@ -69,18 +101,47 @@ class JoinStatus:
             case JoinProblem(why="ended"):
                 self._problems.pop(event.seed, None)
             case JoinProblem():
-                self._problems[event.seed] = event
+                if event.why != "cluster":  # programs with different cluster names may share a range of ports
+                    self._problems[event.seed] = event
                 if event.why not in self._logged:
                     self._logged.add(event.why)
-                    effect = "is slow with large amounts of data" if self._has_met_cluster else "cannot join"
-                    log.warning("a cluster member %s: %s", effect, explain_problem(event))
+                    log.warning("a cluster member %s: %s", self._describe_effect(event), explain_problem(event))
             case Alone() if self._seeds and not self._is_subscribed and not self._problems:
                 log.warning(
                     "a cluster member cannot join, because no seed has answered (%s): start one, open its port for UDP and "
                     "TCP, and check `secret` and `advertise`; until then, only the last 4 MiB of broadcasts are kept",
                     ", ".join(self._seeds),
                 )
+                if not self._has_checked_names:
+                    self._has_checked_names = True
+                    # A daemon, because a lookup cannot be cancelled and must not delay the end of the program.
+                    threading.Thread(target=self._check_names, name="palaver-resolve", daemon=True).start()
             case Refused():
                 log.warning(
                     "a cluster member refuses the node %s, because %s: %s", event.node_id, event.why, CREDENTIALS
                 )
+
+    def _describe_effect(self, problem: JoinProblem) -> str:
+        if problem.why == "cluster":
+            return "ignores a seed"
+        return "is slow with large amounts of data" if self._has_met_cluster else "cannot join"
+
+    def _check_names(self) -> None:
+        """Look up the host names of the seeds, and log each failure. The driver does not report the results of its lookups."""
+        for host in dict.fromkeys(seed.rpartition(":")[0] for seed in self._seeds):
+            if _is_ip_address(host):
+                continue
+            try:
+                socket.getaddrinfo(host, None, type=socket.SOCK_DGRAM)
+            except (OSError, UnicodeError) as error:
+                failure = f"the lookup of the seed's host name {host} has failed ({error})"
+                self._failed_lookups = self._failed_lookups | {host: failure}  # a copy, because the loop reads it
+                log.warning("a cluster member cannot join: %s: correct `seeds`, or the name server", failure)
+
+
+def _is_ip_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host.strip("[]"))
+    except ValueError:
+        return False
+    return True

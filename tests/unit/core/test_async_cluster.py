@@ -441,7 +441,7 @@ async def test_secret_admits_its_holders_and_nobody_else(join: Join) -> None:
     first = await join(secret=SECRET, on_request=echo)
     for form in (f"{SECRET}\n", SECRET.encode()):
         assert await (await join(first, secret=form)).request(first.node_id, b"in", timeout=None) == b"in"
-    for secret, why in [(SECRET[::-1], "not signed by a known authority"), (None, "no ticket")]:
+    for secret, why in [(SECRET[::-1], "another secret"), (None, "no secret")]:
         member = await join(secret=SECRET)
         async with AsyncCluster(seeds=[member.address], secret=secret, join_timeout=0) as stranger:
             (refusal,) = await read(member, Refused)

@@ -10,6 +10,7 @@ import pytest
 
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import Alone, AsyncCluster, BroadcastReceived, JoinProblem
+from palaver.core.join_status import JoinStatus
 from palaver.doctor.members import check_join_problems
 from palaver.gossip.journal import log_entries
 
@@ -35,7 +36,7 @@ async def mapped_member(protocols, seed, *, is_own_seed=False, **options):
     """Yield a member that announces another port, from which only `protocols` are forwarded."""
     udp, tcp = bind_both()
     address = f"127.0.0.1:{udp.getsockname()[1]}"
-    seeds = [seed.address, address] if is_own_seed else [seed.address]
+    seeds = ([seed.address] if seed else []) + ([address] if is_own_seed else [])
     member = AsyncCluster(advertise=address, seeds=seeds, join_timeout=TIMEOUT_SECONDS, **{"secret": SECRET} | options)
 
     def target():
@@ -98,7 +99,7 @@ async def test_member_without_inbound_tcp_is_warned(caplog):
     [
         (["tcp"], SECRET, "udp", "UDP is blocked"),
         ([], SECRET, "address", "do not arrive: correct"),
-        (["udp", "tcp"], "w" * 32, "refused", "not signed by a known authority"),
+        (["udp", "tcp"], "w" * 32, "refused", "it has another secret"),
     ],
     ids=["udp", "address", "secret"],
 )
@@ -123,14 +124,48 @@ async def test_member_that_founds_a_cluster_beside_a_running_seed_is_told_why(ca
     assert not list(check_join_problems([{"kind": kind, "facts": facts}, {"kind": kind, "facts": ended}]))
 
 
-async def test_other_cluster_name_is_a_problem_only_for_a_member_that_may_not_found_a_cluster():
+async def test_other_cluster_name_is_a_warning_for_a_founder_and_a_refusal_for_other_members(caplog):
     async with (
         AsyncCluster(secret=SECRET) as seed,
         mapped_member(["udp", "tcp"], seed, is_own_seed=True, cluster="other") as founder,
         AsyncCluster(seeds=[seed.address], cluster="other", join_timeout=0) as member,
     ):
         assert (await read(member, JoinProblem)).text == "it has another cluster name"
+        assert await read(founder, JoinProblem) == JoinProblem("cluster", seed.address, founder.address)
+        assert f"the seed {seed.address} has another cluster name than {founder.address}" in caplog.text
         assert (founder.has_joined, member.has_joined) == (True, False)
+        await founder.broadcast(b"for its own cluster")
+        assert await founder.flush(0) == []
+
+
+async def test_newcomers_are_told_that_nothing_answers_at_the_address_that_their_seed_announces(caplog):
+    async with mapped_member([], None) as seed:
+        bound = seed.driver.address
+        cause = f"the seed {bound} announces the address {seed.address}, where nothing answers"
+
+        async def check(is_own_seed):
+            async with AsyncCluster(secret=SECRET, seeds=[bound], join_timeout=0) as member:
+                if is_own_seed:
+                    member.driver.join([bound, member.address])
+                problem = await read(member, JoinProblem)
+                assert problem == JoinProblem("seed_address", bound, member.address, seed.address)
+                assert not member.has_joined
+                await member.broadcast(b"unheard")
+                with pytest.raises(TimeoutError, match=cause):
+                    await member.flush(0)
+                await member.leave(0)
+
+        await asyncio.gather(check(is_own_seed=False), check(is_own_seed=True))
+        assert cause in caplog.text
+
+
+async def test_failed_lookup_of_a_seed_is_logged_and_explained(caplog):
+    host = "x" * 64 + ".invalid"  # a label of more than 63 bytes fails without a query to a name server
+    status = JoinStatus([f"{host}:7946", "127.0.0.1:7946", "[::1]:7946"])
+    status.record(Alone())
+    failure = f"the lookup of the seed's host name {host} has failed"
+    await wait_until(lambda: failure in caplog.text)
+    assert failure in status.explain() and status.explain().count("lookup") == 1
 
 
 @pytest.mark.release

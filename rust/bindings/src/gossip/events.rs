@@ -142,6 +142,8 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
                 JoinCause::Refused(reason) => ("refused", reason),
                 JoinCause::Address { source } => ("address", source.to_string()),
                 JoinCause::Udp { source } => ("udp", source.map(|source| source.to_string()).unwrap_or_default()),
+                JoinCause::SeedAddress { announced } => ("seed_address", announced.to_string()),
+                JoinCause::OtherCluster => ("cluster", String::new()),
                 JoinCause::Tcp => ("tcp", String::new()),
                 JoinCause::Ended => ("ended", String::new()),
             };

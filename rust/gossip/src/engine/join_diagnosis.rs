@@ -11,6 +11,9 @@
 //! | any | lost | arrives | [`JoinCause::Udp`] |
 //! | arrives | lost | lost | [`JoinCause::Address`] |
 //!
+//! A seed that answers a greeting but announces another address than the greeted one gets a ping at that address in each round. If no
+//! ping is answered, the cause is [`JoinCause::SeedAddress`].
+//!
 //! | packet | fields |
 //! |---|---|
 //! | inquiry | `PI`, version (1), token (8), cluster tag (8), length of the record (2), the sender's node record, padding |
@@ -19,14 +22,16 @@
 //! Neither packet is encrypted, and neither changes the membership or the course of a join. A notice reveals no record, and the notices for
 //! an inquiry are together shorter than the inquiry. Releases up to 0.4 drop both packets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use super::budget::SignatureBudgetKey;
+use super::contact::VerifiedNodeRecord;
 use super::packets::Transport;
+use super::probe::NO_PROBE;
 use super::timers::{Alarm, Timer};
 use super::{Engine, Event, JoinCause};
-use crate::{Error, Gcra};
+use crate::{Error, Gcra, NodeId};
 
 /// Magic and version of an inquiry.
 pub(super) const INQUIRY: &[u8] = b"PI\x01";
@@ -42,6 +47,8 @@ const PAUSES: [f64; 7] = [0.24, 0.24, 0.24, 1.0, 2.0, 4.0, 10.0];
 const FOUNDER_ROUNDS: usize = 3;
 /// Number of notices on one path after which the silence of another path is not taken for packet loss.
 const ENOUGH_NOTICES: u32 = 2;
+/// Number of unanswered pings after which the address that a seed announces counts as wrong.
+const ENOUGH_PINGS: u32 = 3;
 /// Number of rounds without a notice after which a seed counts as gone.
 const SILENT_ROUNDS: u32 = 3;
 /// Rate limits on answered inquiries over UDP and over TCP, as (per second, burst). A notice over TCP can hold a connection for seconds.
@@ -58,12 +65,22 @@ const AT_SOURCE: u8 = 2;
 /// Kind of a notice: an admission, to the announced address, over the protocol of the inquiry.
 const AT_ANNOUNCED: u8 = 3;
 
+/// Address that a seed announces instead of the one at which it was greeted. The address can be right, as behind a port mapping.
+#[derive(Debug, Clone)]
+struct AnnouncedAddress {
+    id: NodeId,
+    address: SocketAddr,
+    pings: u32,
+    is_confirmed: bool,
+}
+
 /// Summary of the notices from one seed.
 #[derive(Debug, Clone, Default)]
 struct SeedNotices {
     refusal: Option<String>,
     /// Address from which the seed receives this node's datagrams.
     source: Option<SocketAddr>,
+    announced: Option<AnnouncedAddress>,
     at_source: u32,
     over_tcp: u32,
     is_udp_open: bool,
@@ -72,12 +89,20 @@ struct SeedNotices {
 }
 
 impl SeedNotices {
+    /// Return the address that the seed announces, if no ping to that address has been answered.
+    fn silent_address(&self) -> Option<SocketAddr> {
+        let announced = self.announced.as_ref()?;
+        (!announced.is_confirmed && announced.pings >= ENOUGH_PINGS).then_some(announced.address)
+    }
+
     /// Return the cause that the notices show, by the table at the top of this file.
     fn diagnose(&self) -> Option<JoinCause> {
         if self.silent_rounds >= SILENT_ROUNDS {
             None
         } else if let Some(reason) = &self.refusal {
             Some(JoinCause::Refused(reason.clone()))
+        } else if let Some(announced) = self.silent_address() {
+            Some(JoinCause::SeedAddress { announced })
         } else if self.is_udp_open || self.at_source.max(self.over_tcp) < ENOUGH_NOTICES {
             None
         } else if self.over_tcp > 0 {
@@ -93,6 +118,8 @@ impl SeedNotices {
 pub(super) struct JoinDiagnosis {
     /// Notices by the seed that has sent them, for at most [`super::EngineConfig::MAX_SEEDS`] seeds.
     notices: BTreeMap<SocketAddr, SeedNotices>,
+    /// Seeds for which [`JoinCause::OtherCluster`] has been reported.
+    foreign: BTreeSet<SocketAddr>,
     rounds: usize,
     alarm: Alarm,
     /// States of the rate limiters for [`ANSWER_LIMITS`].
@@ -103,6 +130,7 @@ impl Engine {
     /// Schedule the inquiries to new seeds. A join that is answered at once sends none.
     pub(super) fn begin_diagnosis(&mut self) {
         self.diagnosis.rounds = 0;
+        self.diagnosis.foreign.retain(|seed| self.seeds.configured.contains(seed));
         if self.needs_diagnosis() {
             self.schedule_inquiries();
         } else {
@@ -143,8 +171,9 @@ impl Engine {
         if seeds.is_empty() && self.diagnosis.notices.is_empty() {
             return;
         }
-        if !self.syncs.is_running() {
-            for seed in seeds {
+        for seed in seeds {
+            let has_pinged = self.ping_announced_address(seed);
+            if has_pinged || !self.syncs.is_running() {
                 let inquiry = self.encode_inquiry(seed);
                 self.transmit(seed, inquiry.clone(), Transport::Udp);
                 self.transmit(seed, inquiry, Transport::Tcp);
@@ -152,6 +181,41 @@ impl Engine {
         }
         self.diagnosis.rounds += 1;
         self.schedule_inquiries();
+    }
+
+    /// Record the address that a seed announces, from an authenticated datagram whose source is `from`.
+    pub(super) fn record_seed_address(&mut self, from: SocketAddr, contact: &VerifiedNodeRecord) {
+        if !self.needs_diagnosis() || !self.seeds.configured.contains(&from) {
+            return;
+        }
+        let Some(address) = contact.address.filter(|address| *address != from) else {
+            self.diagnosis.notices.entry(from).and_modify(|notices| notices.announced = None);
+            return;
+        };
+        let notices = self.diagnosis.notices.entry(from).or_default();
+        (notices.silent_rounds, notices.is_udp_open) = (0, true);
+        if notices.announced.as_ref().is_none_or(|known| (known.id, known.address) != (contact.id, address)) {
+            notices.announced = Some(AnnouncedAddress { id: contact.id, address, pings: 0, is_confirmed: false });
+            self.begin_diagnosis();
+        }
+    }
+
+    /// Record that a node has answered a ping, which shows that its announced address is right.
+    pub(super) fn confirm_seed_address(&mut self, id: &NodeId) {
+        if self.needs_diagnosis() {
+            let all = self.diagnosis.notices.values_mut().filter_map(|notices| notices.announced.as_mut());
+            all.filter(|announced| announced.id == *id).for_each(|announced| announced.is_confirmed = true);
+        }
+    }
+
+    /// Ping a seed at its announced address, if that address is in doubt. Return whether a ping was sent.
+    fn ping_announced_address(&mut self, seed: SocketAddr) -> bool {
+        let announced = self.diagnosis.notices.get_mut(&seed).and_then(|notices| notices.announced.as_mut());
+        let Some(announced) = announced.filter(|announced| !announced.is_confirmed) else { return false };
+        announced.pings = announced.pings.saturating_add(1);
+        let id = announced.id;
+        self.ping_with_own_record(&id, NO_PROBE, Transport::Udp);
+        true
     }
 
     /// Report each seed whose cause has changed, and forget the seeds that have fallen silent.
@@ -233,11 +297,18 @@ impl Engine {
         if text.len() > MAX_TEXT || !text.iter().all(|byte| (b' '..=b'~').contains(byte)) {
             return Err(FORM);
         }
-        // Programs with different cluster names may share a range of ports, and each founds its own cluster.
-        if !self.needs_diagnosis() || (kind == FOREIGN && self.seeds.may_found) {
+        if !self.needs_diagnosis() {
             return Ok(());
         }
         let seed = self.seeds.configured.iter().find(|seed| self.inquiry_token(**seed) == token).ok_or(FORM)?;
+        // Programs with different cluster names may share a range of ports, and each founds its own cluster.
+        if kind == FOREIGN && self.seeds.may_found {
+            if self.diagnosis.foreign.insert(*seed) {
+                let (address, cause) = (self.identity.address, JoinCause::OtherCluster);
+                self.output.events.push(Event::JoinProblem { seed: *seed, address, cause });
+            }
+            return Ok(());
+        }
         let (notices, text) = (self.diagnosis.notices.entry(*seed).or_default(), String::from_utf8_lossy(text));
         notices.silent_rounds = 0;
         notices.refusal = None;

@@ -212,6 +212,13 @@ pub enum JoinCause {
         /// Address from which the seed receives the datagrams.
         source: SocketAddr,
     },
+    /// The seed answers greetings, but announces another address, at which nothing answers.
+    SeedAddress {
+        /// Address that the seed announces.
+        announced: SocketAddr,
+    },
+    /// The seed has another cluster name, and this node may found its own cluster. Reported once, and no obstacle to a flush.
+    OtherCluster,
     /// TCP works in both directions, but UDP does not.
     Udp {
         /// Address from which the seed receives this node's datagrams, if it is known to receive them.

@@ -147,6 +147,9 @@ impl Engine {
         match self.links.open(rest) {
             Ok(Some(opened)) if opened.sender == contact.id => {
                 self.handle_node_record(body)?; // the encrypted packet proves that the sender owns the record
+                if transport == Transport::Udp {
+                    self.record_seed_address(from, &contact);
+                }
                 self.handle_opened(&opened, transport)?;
                 if self.seeds.is_joining {
                     self.join_through(&contact.id);
@@ -360,6 +363,7 @@ impl Engine {
             Message::Ping(ping) => self.handle_ping(&sender, &ping, transport)?,
             Message::Ack(ack) => {
                 self.handle_ack(&sender, &ack, transport)?;
+                self.confirm_seed_address(&sender);
                 self.record_ack_for_subscription(&sender, opened.header.epoch);
             }
             Message::PingRequest { nonce, subject } => self.handle_ping_request(&sender, nonce, &subject),
