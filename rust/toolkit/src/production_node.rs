@@ -333,6 +333,7 @@ pub fn gossip(one: &Mutex<ProductionNode>, other: &Mutex<ProductionNode>, now: T
     if std::ptr::eq(one, other) || cluster != lock(other).config.cluster {
         return Ok(false);
     }
+    lock(one).command(Command::Restore(Vec::new()), now)?; // a stopped node must fail before it changes the other one
     let root = |node| lock(node).engine.root();
     let before = [root(one), root(other)];
     for [from, to] in [[one, other], [other, one]] {

@@ -20,6 +20,7 @@ from palaver.core import (
     NodeRecord,
     ProductionNode,
     SignatureError,
+    StoppedError,
     sign_ban,
 )
 
@@ -236,3 +237,14 @@ def test_message_may_exceed_the_payload_of_other_envelopes():
     message = GossipMessage.decode(data, cluster="palaver")
     assert len(message.membership_snapshot) == 1601
     assert ada.receive_gossip(message, now=0.0)
+
+
+def test_gossip_of_a_node_that_has_left_changes_nothing():
+    staying, leaving = ProductionNode("staying"), ProductionNode("leaving")
+    staying.membership.merge(leaving.membership)
+    leaving.update_status("left")
+    root = staying.root
+    for one, other in ((leaving, staying), (staying, leaving)):
+        with pytest.raises(StoppedError, match="nothing was changed"):
+            one.gossip_to(other)
+        assert staying.root == root

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::batch::Lane;
 use super::message_sending::LogKey;
 use super::timers::Timer;
 use super::{Engine, Event};
@@ -55,7 +56,10 @@ impl Engine {
 
     /// Iterate over the members that still owe an acknowledgement for a flush.
     fn debtors<'a>(&'a self, flush: &'a PendingFlush) -> impl Iterator<Item = NodeId> + 'a {
-        let logs = flush.ends.iter().filter_map(|(key, end)| Some((self.outgoing.logs.get(key)?, *end)));
+        // A request to an unreachable member has failed, and its caller knows that.
+        let is_open = move |(lane, to): &LogKey| *lane != Lane::Request || to.is_some_and(|to| self.is_awaited(&to));
+        let ends = flush.ends.iter().filter(move |(key, _)| is_open(key));
+        let logs = ends.filter_map(|(key, end)| Some((self.outgoing.logs.get(key)?, *end)));
         logs.flat_map(|(log, end)| {
             log.cursors.iter().filter(move |(_, cursor)| cursor.next < end && !cursor.is_dead).map(|(id, _)| *id)
         })

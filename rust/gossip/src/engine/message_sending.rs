@@ -268,7 +268,7 @@ impl Engine {
             }
             log.cursors.insert(*id, cursor);
         }
-        if unconfirmed > 0 {
+        if unconfirmed > 0 && key.0 != Lane::Request {
             self.outgoing.missed.insert(*id);
             if key.0 == Lane::Direct {
                 self.output.events.push(Event::MessagesUnconfirmed { node: *id, count: unconfirmed });

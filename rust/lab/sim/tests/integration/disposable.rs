@@ -126,6 +126,25 @@ fn the_broadcasts_of_workers_that_have_left_do_not_delay_a_departure() {
 }
 
 #[test]
+fn a_failed_request_to_a_crashed_worker_counts_neither_in_a_flush_nor_in_a_departure() {
+    let mut world = settled(3, 3, 1);
+    let to = world.nodes[2].id;
+    world.crash(2);
+    world.command(0, Command::Request { to, id: 1, payload: Vec::new(), timeout: 30.0 }, &mut |_| {});
+    for status in [Unreachable, Dead] {
+        assert!((0..600).any(|_| {
+            run_for(&mut world, 0.1);
+            count(&world, 0, status) == 1
+        }));
+        let mut events = Vec::new();
+        world.command(0, Command::Flush { id: 1, timeout: 5.0 }, &mut |seen| events.push(seen.event.clone()));
+        assert!(events.contains(&Event::Flushed { id: 1, unconfirmed: Vec::new(), awaits_join: false }), "{events:?}");
+    }
+    world.command(0, Command::Leave, &mut |_| {});
+    assert!(run_for(&mut world, 5.0).iter().any(|event| matches!(event, Event::Stopped { is_flushed: true, .. })));
+}
+
+#[test]
 fn a_member_that_joins_during_a_partition_declares_no_deaths() {
     let mut world = settled(13, 12, 1);
     world.group(6..12, 1);
