@@ -237,6 +237,25 @@ protocol.request: Identified=InvalidRequestId Refused=UndecodableRequest WideEnv
 protocol.schema: protocol.tables portable=to_ecma_pattern
 protocol.text: protocol.free_text FREE=palaver.protocol.types.FREE_TEXT compose=normalize_fields fault_of=broken_rule
     find_fault=find_invalid_text
+recording.media_file: client.media_file
+recording.media_watch: client.media_watch
+recording.mixes: node.mixes
+recording.mixing.audio_decoder: client.mixing.audio_decoder
+recording.mixing.audio_mixer: client.mixing.audio_mixer
+recording.mixing.canvas: client.mixing.canvas
+recording.mixing.cpu_pacer: client.mixing.cpu_pacer
+recording.mixing.labels: client.mixing.labels
+recording.mixing.layout: client.mixing.layout
+recording.mixing.mixer: client.mixing.mixer
+recording.mixing.stream_reader: client.mixing.stream_reader
+recording.part_folder: node.part_folder
+recording.part_processor: node.part_processor
+recording.recorders: node.recorders
+recording.recording_folder: client.recording_folder
+recording.recording_result: node.recording_result
+recording.recording_watch: node.recording_watch
+recording.room_recorder: client.room_recorder
+recording.stream_recorder: client.stream_recorder
 rooms.event_dispatcher: rooms.conversation rooms.telling Conversation=RoomChat Telling=EventDispatcher
 rooms.fault_injection: rooms.faults Faults=FaultInjector
 rooms.merge: rooms.reunion reunite=merge_rooms

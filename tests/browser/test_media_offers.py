@@ -18,12 +18,12 @@ from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_app import serve_application
 from harness.whip import WHIP_ENABLED, endpoint_url
 from palaver.client import connect
-from palaver.client.media_file import video_decoder
-from palaver.client.mixing.mixer import mix_recording
-from palaver.client.recording_folder import read_index
-from palaver.client.room_recorder import RoomRecorder
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.mixes import Mp4Options
+from palaver.recording.media_file import video_decoder
+from palaver.recording.mixing.mixer import mix_recording
+from palaver.recording.recording_folder import read_index
+from palaver.recording.room_recorder import RoomRecorder
 from palaver.signaling.administration import OPERATOR
 
 # `client.negotiate` offers what `client.pc` has, and returns which sections the node accepts.

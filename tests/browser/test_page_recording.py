@@ -14,7 +14,7 @@ from harness.media import LOOPBACK
 from harness.meeting_page import ROOM, Meeting, join_url, wait_for_mutual_video
 from harness.node import running_node
 from palaver.client import connect
-from palaver.client.room_recorder import RoomRecorder
+from palaver.recording.room_recorder import RoomRecorder
 
 
 async def played(browser: Browser, file: Path) -> list[int]:

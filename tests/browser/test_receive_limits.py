@@ -20,9 +20,9 @@ from harness.waiting import wait_until
 from palaver.client import Client, connect
 from palaver.client.bot import Bot
 from palaver.client.events import Event
-from palaver.client.recording_folder import read_index
-from palaver.client.room_recorder import RoomRecorder
 from palaver.client.subscription import Subscription
+from palaver.recording.recording_folder import read_index
+from palaver.recording.room_recorder import RoomRecorder
 
 NATIVE = {"engine": "native"}
 # Starts a call with a tile for each participant. `client.missing` has the tracks of the last event `missing`.

@@ -32,8 +32,8 @@ from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_app import serve_application
 from palaver.client import TestTone, connect
-from palaver.client.recording_folder import read_index
 from palaver.protocol.mixes import Mix, Mp4Options
+from palaver.recording.recording_folder import read_index
 from palaver.server import Admin, AdminError
 
 YELLOW = 220, 220, 20

@@ -18,8 +18,9 @@ from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.check_target import RunningNode as DiagnosedNode
 from palaver.doctor.checks import reported_issues
 from palaver.errors import StartError
-from palaver.node import SignalingNode, recording_watch
+from palaver.node import SignalingNode
 from palaver.node.report import node_report
+from palaver.recording import recording_watch
 
 
 async def test_missing_track_and_frozen_recorder_are_reported_until_they_are_over(

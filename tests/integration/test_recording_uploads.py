@@ -24,8 +24,8 @@ from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET, node_settings
 from harness.waiting import wait_until
 from palaver.client import Client, TestTone, connect
-from palaver.client.upload import CHUNK_BYTES, UploadJob, run_job
 from palaver.protocol.object_store import S3Store
+from palaver.recording.upload import CHUNK_BYTES, UploadJob, run_job
 from palaver.settings import Override, load
 
 pytestmark = needs_store

@@ -28,10 +28,11 @@ from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
 from harness.video_measurements import NATIVE
 from harness.waiting import poll_until, wait_until
-from palaver.client import Client, Event, connect, recording_folder, room_recorder, stream_recorder
+from palaver.client import Client, Event, connect
 from palaver.client.recording import RecordingError
-from palaver.client.room_recorder import RoomRecorder
 from palaver.protocol.close_codes import CloseCode
+from palaver.recording import recording_folder, room_recorder, stream_recorder
+from palaver.recording.room_recorder import RoomRecorder
 from palaver.rtc import fanout, peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
 

@@ -27,8 +27,8 @@ import numpy as np
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from harness.mp4 import encoded_tone, encoded_video
-from palaver.client.recording_folder import LiveStream, RecordingFolder
-from palaver.client.stream_recorder import StreamRecorder
+from palaver.recording.recording_folder import LiveStream, RecordingFolder
+from palaver.recording.stream_recorder import StreamRecorder
 from palaver.rtc.timeline import FrameTimestampConverter, MediaTimeline
 
 DRIFT = 100e-6

@@ -18,9 +18,9 @@ from harness.settings import node_settings
 from harness.waiting import wait_until
 from palaver.admin import AdminResponse
 from palaver.admin.requests import AdminRequest, decode_request, encode_result
-from palaver.node import mixes, part_folder
 from palaver.protocol.mixes import Mix, Mp4Options, Period, RecordingPart
 from palaver.protocol.object_store import S3Store, store_problem
+from palaver.recording import mixes, part_folder
 from palaver.sdp.local_candidates import is_marked, mark_offer
 from palaver.settings import LiveSettings, RecordingSettings
 from palaver.tasks import cancel_and_wait

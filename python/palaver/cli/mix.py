@@ -54,9 +54,9 @@ def mix(
     """
     import msgspec
 
-    from palaver.client.file_repair import NICENESS
-    from palaver.client.mixing.mixer import NothingRecorded, mix_recording
     from palaver.protocol.mixes import DEFAULT_FILE, Mp4Options, encoding_problem, format_of
+    from palaver.recording.file_repair import NICENESS
+    from palaver.recording.mixing.mixer import NothingRecorded, mix_recording
 
     try:
         options = msgspec.json.decode(mp4, type=Mp4Options)

@@ -97,7 +97,7 @@ def record(
     import secrets
 
     from palaver.client import connect
-    from palaver.client.room_recorder import NO_NODE_SECONDS, RoomRecorder
+    from palaver.recording.room_recorder import NO_NODE_SECONDS, RoomRecorder
 
     room = protocol_name("--room", room)
     url = find_gateway(url, state_dir)
@@ -112,7 +112,7 @@ def record(
     async def run_recorder() -> None:
         client = connect(url, secret, addresses=tuple(address or ()), tls=trust, decode=False)
         recorder = RoomRecorder(client, folder, waits=not for_node, report=RecordingProgressPrinter(json).report)
-        if for_node:  # node/recorders.py lists the signals
+        if for_node:  # recording/recorders.py lists the signals
             node_pid, hand_over = os.getppid(), partial(recorder.stop, goes_on_elsewhere=True)
             # systemd restarts a crashed node only after its recorders have ended, so its recorders must exit at once.
             handle_signals(

@@ -25,7 +25,7 @@ from palaver.client.room import Lease, Peer, Producer, Room
 
 if TYPE_CHECKING:
     from palaver.client.bot import Bot
-    from palaver.client.room_recorder import RoomRecorder
+    from palaver.recording.room_recorder import RoomRecorder
     from palaver.rtc.patterns import TestPicture, TestTone
 else:
     from palaver.lazy_imports import lazy_getattr
@@ -33,7 +33,7 @@ else:
     __getattr__ = lazy_getattr(
         {
             "palaver.client.bot": ["Bot"],
-            "palaver.client.room_recorder": ["RoomRecorder"],
+            "palaver.recording.room_recorder": ["RoomRecorder"],
             "palaver.rtc.patterns": ["TestPicture", "TestTone"],
         }
     )

@@ -12,12 +12,12 @@ from palaver.node.drain import NodeDrain
 from palaver.node.engine_switch import EngineSwitch
 from palaver.node.machine_drain import MachineDrain
 from palaver.node.overload import OverloadMonitor
-from palaver.node.recorders import RecorderManager
 from palaver.node.reload import ReloadableParts, SettingsReloader
 from palaver.node.state_lock import StateLock
 from palaver.node.turn import TurnDriver
 from palaver.observe import BackgroundSpanExporter, LoopLag
 from palaver.observe.load import LoadMeter
+from palaver.recording.recorders import RecorderManager
 from palaver.webhooks import WebhookService
 
 if TYPE_CHECKING:

@@ -40,12 +40,9 @@ from palaver.node.health_checks import find_issues
 from palaver.node.machine_drain import MachineDrain
 from palaver.node.membership import create_membership
 from palaver.node.metrics import metric_sources
-from palaver.node.mixes import RecordingCluster
 from palaver.node.overload import OverloadMonitor
 from palaver.node.page_config import page_config
-from palaver.node.part_processor import why_no_upload
 from palaver.node.parts import NodeParts
-from palaver.node.recorders import RecorderManager, missing_packages
 from palaver.node.reload import SettingsReloader
 from palaver.node.report import node_vitals
 from palaver.node.state_lock import StateLock
@@ -53,6 +50,9 @@ from palaver.node.turn import TurnDriver
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
 from palaver.observe.load import LoadMeter
+from palaver.recording.mixes import RecordingCluster
+from palaver.recording.part_processor import why_no_upload
+from palaver.recording.recorders import RecorderManager, missing_packages
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from palaver.client.mixing.cpu_pacer import CpuPacer
 from palaver.observe.cpu_usage import QuotaUsage
+from palaver.recording.mixing.cpu_pacer import CpuPacer
 
 
 @pytest.mark.parametrize(

@@ -18,11 +18,11 @@ import pytest
 from av import AudioFrame, Packet, VideoFrame
 
 from harness.waiting import poll_until
-from palaver.client import file_repair
-from palaver.client.file_repair import repair_file, repair_folder
-from palaver.client.media_file import SILENCE, MediaFile
-from palaver.client.recording_folder import RecordingFolder
-from palaver.client.stream_recorder import DECODERS, StreamRecorder
+from palaver.recording import file_repair
+from palaver.recording.file_repair import repair_file, repair_folder
+from palaver.recording.media_file import SILENCE, MediaFile
+from palaver.recording.recording_folder import RecordingFolder
+from palaver.recording.stream_recorder import DECODERS, StreamRecorder
 from palaver.rtc.encoded import is_key_frame
 from palaver.rtc.timeline import ClockOffsetEstimator
 

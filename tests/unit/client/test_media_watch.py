@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from palaver.client.media_watch import LiveTrack, MediaWatch
+from palaver.recording.media_watch import LiveTrack, MediaWatch
 
 
 def run(watch: MediaWatch, sources: list[str], arriving: list[int], start: int, end: int) -> str:

@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 
 from harness.mp4 import needs_fonts
-from palaver.client.mixing.labels import render_label
-from palaver.client.recording_folder import LiveStream
+from palaver.recording.mixing.labels import render_label
+from palaver.recording.recording_folder import LiveStream
 
 pytestmark = needs_fonts
 

@@ -12,12 +12,12 @@ from typer.testing import CliRunner
 
 from harness.mp4 import BLUE, GREEN, RED, Mp4, encoded_tone, encoded_video, needs_fonts
 from palaver.cli.app import build_app
-from palaver.client.file_repair import repair_file
-from palaver.client.mixing.layout import MAX_TILES, arrange
-from palaver.client.mixing.mixer import NothingRecorded, mix_recording
 from palaver.client.recording import RecordingError
-from palaver.client.recording_folder import LiveStream, RecordingFolder
 from palaver.protocol.mixes import Layout, Mp4Options
+from palaver.recording.file_repair import repair_file
+from palaver.recording.mixing.layout import MAX_TILES, arrange
+from palaver.recording.mixing.mixer import NothingRecorded, mix_recording
+from palaver.recording.recording_folder import LiveStream, RecordingFolder
 
 SMALL = Mp4Options(width=320, height=180, fps=10)
 ALICE, BOB = LiveStream("a", "alice", "Alice", "camera", True), LiveStream("b", "bob", "", "camera", True)
@@ -221,7 +221,7 @@ def test_mix_has_no_labels_on_request(call: Path, tmp_path: Path) -> None:
 def test_mix_without_pango_has_no_labels_and_says_what_to_install(
     call: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("palaver.client.mixing.labels.LIBRARY", str(tmp_path / "absent.so"))
+    monkeypatch.setattr("palaver.recording.mixing.labels.LIBRARY", str(tmp_path / "absent.so"))
     result = mix_recording(call, tmp_path / "a.mp4", "grid", SMALL)
     assert Mp4(Path(result.path)).share(RED, 0.5) == 1
     assert result.missing == ["the tiles have no names: install Pango (libpangocairo-1.0-0 in Debian) and fonts"]

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from palaver.client.recording_folder import RecordingFolder, read_index
+from palaver.recording.recording_folder import RecordingFolder, read_index
 
 
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)], ids=["replaced recorder first", "new recorder first"])

@@ -11,7 +11,7 @@ import pytest
 
 from harness.nodes import Cluster, ClusterClient
 from harness.takeover import drain
-from palaver.node.recorders import RecorderManager
+from palaver.recording.recorders import RecorderManager
 from palaver.rooms.room import Room
 from palaver.settings import LiveSettings
 from palaver.signaling.administration import OPERATOR

@@ -32,17 +32,16 @@ from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import Awaitable, Callable, Mapping
 from importlib.util import find_spec
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Final, Protocol
 
 from palaver.admin import AdminResponse
 from palaver.admin.requests import AdminRequest
 from palaver.gateway import ClientGateway
-from palaver.node.drain import NodeDrain
-from palaver.node.mixes import MixManager, is_requested_at_owner
-from palaver.node.part_folder import read_index
-from palaver.node.part_processor import why_no_upload
-from palaver.node.recording_watch import RecordingWatch
 from palaver.protocol.methods.recording import WANTS_REPLACEMENT
+from palaver.recording.mixes import MixManager, is_requested_at_owner
+from palaver.recording.part_folder import read_index
+from palaver.recording.part_processor import why_no_upload
+from palaver.recording.recording_watch import RecordingWatch
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -77,6 +76,12 @@ MIN_FREE_BYTES: Final = 200_000_000
 """Free disk space that a new recording needs, in bytes. Recorders stop when only 100 MB are free."""
 
 
+class DrainState(Protocol):
+    @property
+    def is_on(self) -> bool:
+        """Whether the node drains."""
+
+
 class RecorderManager:
     """Supervisor of this node's recorder processes. Keep `run` running as a task while the node serves, then call `close`."""
 
@@ -85,7 +90,7 @@ class RecorderManager:
         settings: LiveSettings,
         sessions: SessionManager,
         gateway: ClientGateway,
-        drain: NodeDrain,
+        drain: DrainState,
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
     ) -> None:
         """Create the supervisor. `administer` executes an admin operation at the node that owns the room."""
@@ -170,7 +175,7 @@ class RecorderManager:
         folder = self._settings.recording.folder
         interrupted = await asyncio.to_thread(_find_interrupted, Path(folder)) if folder else []
         if interrupted:
-            from palaver.client.file_repair import start_repair
+            from palaver.recording.file_repair import start_repair
 
             names = [recording.name for recording in interrupted]
             log.info("finishing interrupted recordings", extra={"recordings": names})

@@ -15,7 +15,7 @@ from typing import Any, Final, cast
 import av
 from av import AudioFifo, AudioResampler, Packet
 
-from palaver.client.media_file import MediaFile, frame_size
+from palaver.recording.media_file import MediaFile, frame_size
 
 VIDEO_WAIT_SECONDS: Final = 5.0
 """Maximum time for which audio is buffered while a published video has sent no key frame yet, in seconds."""

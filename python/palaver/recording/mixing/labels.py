@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from av import VideoFrame
 
-from palaver.client.recording_folder import LiveStream
+from palaver.recording.recording_folder import LiveStream
 
 LIBRARY: Final = "libpangocairo-1.0.0.dylib" if sys.platform == "darwin" else "libpangocairo-1.0.so.0"
 FUNCTIONS: Final[dict[str, tuple[Any, ...]]] = {

@@ -11,9 +11,9 @@ import av
 from av import VideoFrame
 from av.error import FFmpegError
 
-from palaver.client.media_file import video_decoder
-from palaver.client.mixing.audio_decoder import RATE, SAMPLE_BYTES, AudioDecoder
-from palaver.client.recording_folder import RecordedFile
+from palaver.recording.media_file import video_decoder
+from palaver.recording.mixing.audio_decoder import RATE, SAMPLE_BYTES, AudioDecoder
+from palaver.recording.recording_folder import RecordedFile
 
 DEMUXER_OPTIONS: Final = {"indexmem": "4096"}
 """Limit of FFmpeg's index for seeking, in bytes. The index would grow with every audio packet, and a mix never seeks."""

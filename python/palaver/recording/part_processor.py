@@ -17,10 +17,10 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from palaver.node import part_folder
-from palaver.node.recording_result import MAX_MISSING, MAX_SPANS, NEVER_BEGAN
 from palaver.protocol.mixes import Mix, Period, RecordingPart
 from palaver.protocol.object_store import S3Store, configured_store, store_problem
+from palaver.recording import part_folder
+from palaver.recording.recording_result import MAX_MISSING, MAX_SPANS, NEVER_BEGAN
 from palaver.settings import LiveSettings
 
 MAX_MIXERS: Final = 2
@@ -57,7 +57,7 @@ class PartProcessor:
             return
         part.missing = index.get("missing", [])[:MAX_MISSING]
         if not index.get("ended"):
-            async with self._mixers, _process("palaver.client.file_repair", str(folder), stdout=DEVNULL) as repair:
+            async with self._mixers, _process("palaver.recording.file_repair", str(folder), stdout=DEVNULL) as repair:
                 await repair.wait()
         if mix.layout != "none":
             async with self._mixers:
@@ -105,7 +105,7 @@ class PartProcessor:
 
     async def upload(self, mix: Mix, part: RecordingPart, folder: Path, report: Callable[[str], None]) -> None:
         """Upload a part if it has a store. `report` gets the cause of each failed attempt. Raise PartFailed or OSError."""
-        from palaver.client.upload import UploadJob, UploadResult
+        from palaver.recording.upload import UploadJob, UploadResult
 
         requested = await asyncio.to_thread(part_folder.read_store, folder)
         began, pause = time.monotonic(), 1.0
@@ -115,7 +115,7 @@ class PartProcessor:
             result = UploadResult(error=why_no_upload() or (store_problem(store, settings) if requested else ""))
             if not result.error:
                 files = await asyncio.to_thread(self._object_keys, mix, part, folder, requested)
-                async with self._uploaders, _process("palaver.client.upload", stdin=PIPE) as process:
+                async with self._uploaders, _process("palaver.recording.upload", stdin=PIPE) as process:
                     output, _ = await process.communicate(msgspec.json.encode(UploadJob(store, str(folder), files)))
                 died = UploadResult(error=f"the uploader exited with {process.returncode}")
                 result = died if process.returncode else msgspec.json.decode(output, type=UploadResult)

@@ -8,8 +8,8 @@ from typing import Final
 from av import VideoFrame
 from av.video.reformatter import VideoReformatter
 
-from palaver.client.mixing.layout import Box
-from palaver.client.recording_folder import LiveStream
+from palaver.recording.mixing.layout import Box
+from palaver.recording.recording_folder import LiveStream
 
 BLACK: Final = 16
 PLACEHOLDER: Final = 48

@@ -8,7 +8,7 @@ from typing import Any, Final
 import av
 from av import Packet
 
-from palaver.client.media_file import GAP_MS, SILENCE
+from palaver.recording.media_file import GAP_MS, SILENCE
 
 RATE: Final = 48_000
 SAMPLE_BYTES: Final = 8

@@ -19,18 +19,18 @@ from av import Packet
 
 from palaver.client.client import Client
 from palaver.client.errors import ClientError, ConnectionLost, MediaEnded, RequestRefused, SessionLost
-from palaver.client.file_repair import start_repair
-from palaver.client.media_file import MediaFile
-from palaver.client.media_watch import STALL_SECONDS, LiveTrack, MediaWatch
 from palaver.client.peer_calls import TRANSPORT
 from palaver.client.reconnector import repeat_while_busy
 from palaver.client.recording import RecordingError
-from palaver.client.recording_folder import LiveStream, RecordingFolder
 from palaver.client.room import Peer, Producer
-from palaver.client.stream_recorder import StreamRecorder
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.recording import REPORT_SECONDS, WANTS_REPLACEMENT
 from palaver.protocol.types import LIVEKIT_KIND
+from palaver.recording.file_repair import start_repair
+from palaver.recording.media_file import MediaFile
+from palaver.recording.media_watch import STALL_SECONDS, LiveTrack, MediaWatch
+from palaver.recording.recording_folder import LiveStream, RecordingFolder
+from palaver.recording.stream_recorder import StreamRecorder
 from palaver.tasks import cancel_and_wait
 
 Report = Callable[[str, Mapping[str, Any]], None]

@@ -23,15 +23,17 @@ import av
 from av.error import FFmpegError
 from msgspec import Struct
 
-from palaver.client.mixing.audio_decoder import RATE
-from palaver.client.mixing.audio_mixer import AudioMixer, Side, level
-from palaver.client.mixing.canvas import Canvas
-from palaver.client.mixing.cpu_pacer import CpuPacer
-from palaver.client.mixing.labels import render_label
-from palaver.client.mixing.layout import Box, SpeakerSelector, arrange
-from palaver.client.mixing.stream_reader import StreamReader
 from palaver.client.recording import RecordingError
-from palaver.client.recording_folder import (
+from palaver.observe.cpu_usage import CpuQuotas
+from palaver.protocol.mixes import Channels, Format, Layout, Mp4Options, format_of
+from palaver.recording.mixing.audio_decoder import RATE
+from palaver.recording.mixing.audio_mixer import AudioMixer, Side, level
+from palaver.recording.mixing.canvas import Canvas
+from palaver.recording.mixing.cpu_pacer import CpuPacer
+from palaver.recording.mixing.labels import render_label
+from palaver.recording.mixing.layout import Box, SpeakerSelector, arrange
+from palaver.recording.mixing.stream_reader import StreamReader
+from palaver.recording.recording_folder import (
     INDEX,
     RESERVED_BYTES,
     LiveStream,
@@ -40,8 +42,6 @@ from palaver.client.recording_folder import (
     read_index,
     read_scenes,
 )
-from palaver.observe.cpu_usage import CpuQuotas
-from palaver.protocol.mixes import Channels, Format, Layout, Mp4Options, format_of
 
 BLOCK_SAMPLES: Final = RATE // 5
 BLOCK_SECONDS: Final = BLOCK_SAMPLES / RATE

@@ -20,9 +20,9 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from palaver.client.media_file import MediaFile
 from palaver.client.recording import RecordingError
 from palaver.protocol.mixes import LOCK_FILE
+from palaver.recording.media_file import MediaFile
 
 INDEX: Final = "recording.json"
 SCENES: Final = "scenes.jsonl"

@@ -6,7 +6,7 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from palaver.client.recording_folder import LiveStream
+from palaver.recording.recording_folder import LiveStream
 
 MAX_TILES: Final = 25
 """Maximum number of tiles in a grid. Further participants are only heard."""

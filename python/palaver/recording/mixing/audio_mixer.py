@@ -10,7 +10,7 @@ from av import AudioFrame
 from av.error import BlockingIOError, EOFError
 from av.filter import Graph
 
-from palaver.client.mixing.audio_decoder import RATE, SAMPLE_BYTES
+from palaver.recording.mixing.audio_decoder import RATE, SAMPLE_BYTES
 
 Side = Literal["left", "right"]
 

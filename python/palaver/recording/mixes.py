@@ -28,11 +28,11 @@ from msgspec import Struct
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
-from palaver.node import part_folder
-from palaver.node.part_processor import PartFailed, PartProcessor, delete_uploaded
-from palaver.node.recording_result import final_status
 from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart
 from palaver.protocol.webhooks import EventName
+from palaver.recording import part_folder
+from palaver.recording.part_processor import PartFailed, PartProcessor, delete_uploaded
+from palaver.recording.recording_result import final_status
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
