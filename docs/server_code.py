@@ -92,6 +92,8 @@ RESULTS: Final = (
     schemas.CloseRoomResult,
     participants.MoveResult,
     recordings.StartRecordingResult,
+    recordings.RetryRecordingResult,
+    recordings.DeleteRecordingResult,
     ChangedFlagResult,
     Empty,
     Invitation,
@@ -111,6 +113,7 @@ KEYWORDS: Final[dict[str, tuple[type[msgspec.Struct], set[str]]]] = {
     "MuteOptions": (schemas.MuteTargetBody, set()),
     "PrepareOptions": (schemas.PrepareRoomBody, {"id"}),
     "RecordingOptions": (recordings.StartRecordingBody, set()),
+    "RetryRecordingOptions": (recordings.RetryRecordingBody, set()),
     "UpdateOptions": (schemas.RoomBody, set()),
 }
 """Keyword arguments of the admin clients: the Struct of the request, and the fields that the method fills in itself."""

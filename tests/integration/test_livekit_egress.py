@@ -288,7 +288,7 @@ async def test_composite_recording_cannot_escape_the_recording_folder_through_a_
     assert info.error == "out/call.mp4 leads out of recording.folder through a symbolic link"
 
 
-async def test_composite_recording_survives_a_node_restart_and_a_killed_mixer_process_is_reported(
+async def test_composite_recording_survives_a_node_restart_and_a_mixer_that_always_dies_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The setting asks for the mix, a moderator starts the recording, and the operator watches through `palaver.server`."""
@@ -330,6 +330,7 @@ async def test_composite_recording_survives_a_node_restart_and_a_killed_mixer_pr
         return process
 
     monkeypatch.setattr(asyncio, "create_subprocess_exec", start_and_kill)
+    monkeypatch.setattr("palaver.recording.lifecycle.MIN_PAUSE_SECONDS", 0.0)
     async with running_node(media={"embedded": False}, **parts) as node:
         status = await final_status(node)
     assert (status["state"], status["error"]) == ("failed", "the mixer was killed by signal 9")

@@ -10,6 +10,7 @@ import logging
 import random
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import av
@@ -18,14 +19,19 @@ from livekit import api
 
 from harness.livekit.server_sdks import http_url
 from harness.media import LOOPBACK
+from harness.mp4 import encoded_tone
 from harness.node import RunningNode, running_node
 from harness.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore, needs_store
 from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET, node_settings
 from harness.waiting import wait_until
 from palaver.client import Client, TestTone, connect
+from palaver.protocol.mixes import Mix, Mp4Options, RecordingPart
 from palaver.protocol.object_store import S3Store
+from palaver.recording import part_folder
+from palaver.recording.recording_folder import RecordingFolder
 from palaver.recording.upload import CHUNK_BYTES, UploadJob, run_job
+from palaver.server import Admin
 from palaver.settings import Override, load
 
 pytestmark = needs_store
@@ -134,9 +140,9 @@ async def test_livekit_egress_uploads_only_to_allowed_stores_and_reveals_no_cred
             request = api.RoomCompositeEgressRequest(room_name="../r", audio_only=True, file_outputs=[output])
             id = (await server.egress.start_room_composite_egress(request)).egress_id
             await wait_for_audio(tmp_path / id.removeprefix("EG_"))
-            assert [file.stat().st_mode & 0o077 for file in tmp_path.glob("*/.store.json")] == [0]
+            assert (tmp_path / id.removeprefix("EG_") / ".store.json").stat().st_mode & 0o077 == 0
             await server.egress.stop_egress(api.StopEgressRequest(egress_id=id))
-            await wait_until(lambda: not any(tmp_path.glob("*/.store.json")), "the credentials are deleted")
+            await wait_until(lambda: all(mix.is_final for mix in node.node.recorders.mixes.current()), "it has ended")
             return (await server.egress.list_egress(api.ListEgressRequest(egress_id=id))).items[0]
 
         with pytest.raises(api.TwirpError, match="s3_allowed_endpoints"):
@@ -144,25 +150,105 @@ async def test_livekit_egress_uploads_only_to_allowed_stores_and_reveals_no_cred
         (tmp_path / "secret").write_text(SECRET_KEY)
         refused = await record(secret=f"file:{tmp_path}/secret")  # a request must not read the node's files
         uploaded = await record(metadata={"topic": "costs"}, tagging="team=a", content_disposition="attachment")
-        replies = [(await node.ask(path)).text for path in ("/v1/events", "/v1/mixes", "/v1/node", "/v1/rooms/..%2Fr")]
+        assert is_audible(Path(refused.file.location).read_bytes())
+        s3 = {"bucket": BUCKET, "endpoint": store.url, "accessKey": ACCESS_KEY, "secret": SECRET_KEY}
+        retry = f"/v1/recordings/{refused.egress_id.removeprefix('EG_')}/retry"
+        assert (await node.ask(retry, "POST", {"s3": s3 | {"endpoint": f"{store.url}/another"}})).status == 400
+        head = store.client.head_object(Bucket=BUCKET, Key=".talks/%2E%2E%2Fr.mp4")
+        tags = store.client.get_object_tagging(Bucket=BUCKET, Key=".talks/%2E%2E%2Fr.mp4")["TagSet"]
+        reply = await node.ask(retry, "POST", {"s3": s3})
+        await wait_until(lambda: not any(tmp_path.glob("*/.store.json")), "the credentials are deleted")
+        assert [mix.state for mix in node.node.recorders.mixes.current()] == ["complete"] * 2
+        replies = [reply.text] + [
+            (await node.ask(path)).text for path in ("/v1/events", "/v1/mixes", "/v1/node", "/v1/rooms/..%2Fr")
+        ]
 
     assert (refused.status, "SignatureDoesNotMatch" in refused.error) == (api.EGRESS_FAILED, True)
-    assert is_audible(Path(refused.file.location).read_bytes())
     assert (uploaded.status, uploaded.file.location) == (
         api.EGRESS_COMPLETE,
         f"{store.url}/calls/.talks/%252E%252E%252Fr.mp4",
     )
     assert is_audible(store.read(uploaded.file.filename))
-    head = store.client.head_object(Bucket=BUCKET, Key=".talks/%2E%2E%2Fr.mp4")
     assert (head["ContentType"], head["ContentDisposition"]) == ("video/mp4", "attachment")
     assert [*head["Metadata"].values()] == ["costs"]
-    assert store.client.get_object_tagging(Bucket=BUCKET, Key=".talks/%2E%2E%2Fr.mp4")["TagSet"] == [
-        {"Key": "team", "Value": "a"}
-    ]
+    assert tags == [{"Key": "team", "Value": "a"}]
     assert len([*tmp_path.glob("*/alice.webm")]) == 2, "the store of a request has not confirmed these files"
     files = [file.read_bytes() for file in tmp_path.rglob("*.json")]
     visible = str([refused, uploaded, replies, files, [vars(record) for record in caplog.records]])
     assert ACCESS_KEY not in visible and SECRET_KEY not in visible
+
+
+def write_stopped_recording(root: Path, id: str, file: str = "") -> Path:
+    """Write the folder of a recording with a second of audio, which waits for its mix."""
+    folder = RecordingFolder(root / id, "r", 0)
+    media = folder.open_file("alice", "", ["microphone"], 0, "", (0, 0), "a")
+    for packet in encoded_tone(400, 0, 1):
+        media.write(packet, False)
+    media.close()
+    folder.save(1)
+    folder.close()
+    part = RecordingPart(part_folder.part_id(folder.path), 1, "", "pending", 1, 1)
+    options = Mp4Options(file=file or f"{id}.ogg")
+    part_folder.write_status(folder.path, Mix(id, "r", 1, "audio", options, "mixing", 1, 1, stopped=2, parts=[part]))
+    return folder.path
+
+
+async def test_mix_outlasts_a_full_disk_and_a_signal_and_its_files_end_with_the_retention_time(
+    store: ObjectStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder = write_stopped_recording(tmp_path, "tuesday")
+    part_folder.write_store(folder, S3Store(BUCKET, store.url, "", ACCESS_KEY, SECRET_KEY, force_path_style=True))
+    start_process, mixers = asyncio.create_subprocess_exec, []
+
+    async def terminate_first_mixer(*arguments: Any, **options: Any) -> asyncio.subprocess.Process:
+        process = await start_process(*arguments, **options)
+        if "mix" in arguments:
+            mixers.append(process)
+            if len(mixers) == 1:
+                process.terminate()
+        return process
+
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", terminate_first_mixer)
+    monkeypatch.setattr("palaver.recording.lifecycle.MIN_PAUSE_SECONDS", 0.05)
+    recording = {"folder": str(tmp_path), "s3_allowed_endpoints": (store.url,), "delete_uploaded": True}
+    with monkeypatch.context() as full_disk:
+        full_disk.setattr("palaver.recording.part_processor.RESERVED_BYTES", 10**18)
+        async with running_node(recording=recording | {"retention_seconds": 0}, **PARTS) as node:
+            await wait_until(lambda: part_folder.read_status(folder).parts[0].objects, "the sources are uploaded")
+            assert store.read("tuesday/alice.webm") == (folder / "alice.webm").read_bytes()
+            assert "the disk is full" in (await node.ask("/v1/mixes")).json["mixes"][0]["problem"]
+            assert (await node.ask("/v1/recordings/tuesday", "DELETE")).status == 409
+            full_disk.undo()
+            await wait_until(lambda: not (folder / "recording.json").exists(), "the files are removed")
+            statuses = [event["mix"] for event in (await node.ask("/v1/events")).json["events"] if "mix" in event]
+    assert [status["state"] for status in statuses if "ended" in status] == ["complete"]
+    assert (len(mixers), is_audible(store.read("tuesday.ogg"))) == (2, True)
+    assert {file.name for file in tmp_path.rglob("*")} == {"tuesday", "mix.json", ".part", ".lock"}
+
+
+async def test_failed_mix_uploads_its_sources_and_the_operator_repeats_it_and_deletes_the_recording(
+    store: ObjectStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder = write_stopped_recording(tmp_path / "calls", "friday", "out/friday.ogg")
+    (link := folder.with_name("out")).symlink_to(tmp_path)
+    monkeypatch.setattr("palaver.recording.mixes.SWEEP_SECONDS", 0.05)
+    monkeypatch.setattr(
+        "palaver.recording.retention.shutil", SimpleNamespace(disk_usage=lambda _: SimpleNamespace(free=1))
+    )
+    recording = {"folder": str(folder.parent), "s3_bucket": BUCKET, "s3_endpoint": store.url}
+    recording |= {"s3_access_key": ACCESS_KEY, "s3_secret": SECRET_KEY}
+    async with running_node(recording=recording, **PARTS) as node:
+        admin = Admin("http://{}:{}".format(*node.node.http_address), ADMIN_TOKEN)
+        mixes, issues = node.node.recorders.mixes.current, node.node.health.current_issues
+        await wait_until(lambda: any("pile up" in issue.message for issue, _ in issues()), "the operator is warned")
+        monkeypatch.undo()
+        assert ([mix.state for mix in mixes()], is_audible(store.read("friday/alice.webm"))) == (["failed"], True)
+        link.unlink()
+        assert (await asyncio.to_thread(admin.retry_recording, "friday"))["mix"]["state"] == "mixing"
+        await wait_until(lambda: mixes()[0].state == "complete", "the retry has succeeded")
+        assert await asyncio.to_thread(admin.delete_recording, "friday") == {"deleted": "friday", "unreached": []}
+        assert (mixes(), [*folder.parent.rglob("*")]) == ([], [link])
+    assert is_audible(store.read("out/friday.ogg"))
 
 
 async def test_rooms_with_similar_names_get_their_own_objects_and_local_files(

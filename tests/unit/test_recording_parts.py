@@ -18,9 +18,11 @@ from harness.settings import node_settings
 from harness.waiting import wait_until
 from palaver.admin import AdminResponse
 from palaver.admin.requests import AdminRequest, decode_request, encode_result
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mix, Mp4Options, Period, RecordingPart
 from palaver.protocol.object_store import S3Store, store_problem
 from palaver.recording import mixes, part_folder
+from palaver.recording.finished_recordings import FinishedRecordings
 from palaver.sdp.local_candidates import is_marked, mark_offer
 from palaver.settings import LiveSettings, RecordingSettings
 from palaver.tasks import cancel_and_wait
@@ -58,8 +60,20 @@ class Nodes:
 
     async def _ask_others(self, asker: str, data: bytes) -> list[AdminResponse]:
         request = msgspec.msgpack.decode(data, type=AdminRequest)
-        operations = [manager.part_operation for name, (manager, _) in self.running.items() if name != asker]
-        return [encode_result(each, each.handler(decode_request(each, request))) for each in operations]
+        responses = []
+        for manager in [manager for name, (manager, _) in self.running.items() if name != asker]:
+            operations = (manager.part_operation, *FinishedRecordings(manager).internal_operations)
+            (operation,) = [operation for operation in operations if operation.id == request.operation]
+            responses.append(encode_result(operation, await operation.execute(decode_request(operation, request))))
+        return responses
+
+    async def stop(self, name: str) -> None:
+        manager, task = self.running.pop(name)
+        await cancel_and_wait(task)
+        await manager.close()
+
+    def admin(self, name: str) -> FinishedRecordings:
+        return FinishedRecordings(self.running[name][0])
 
     async def final_event(self) -> Mix:
         await wait_until(lambda: all(any(mix.is_final for mix in each.current()) for each, _ in self.running.values()))
@@ -76,9 +90,8 @@ async def nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     monkeypatch.setattr(mixes, "CHECK_SECONDS", 0.005)
     monkeypatch.setattr(mixes, "MAX_POLL_SECONDS", 0.005)
     yield (nodes := Nodes(tmp_path))
-    for manager, task in nodes.running.values():
-        await cancel_and_wait(task)
-        await manager.close()
+    for name in [*nodes.running]:
+        await nodes.stop(name)
 
 
 @pytest.mark.parametrize("order", ["a b c", "c a b", "b c a", "a1 a2 c b"])
@@ -107,6 +120,53 @@ async def test_lost_part_fails_the_recording_and_its_late_node_corrects_the_stat
 async def test_recording_whose_end_no_node_has_seen_is_reported_as_cut_off(nodes: Nodes) -> None:
     nodes.start("a", wait_seconds=0.05)
     assert "cut off" in (await nodes.final_event()).missing[0]
+
+
+@pytest.mark.parametrize(
+    ("names", "asked", "absent"), [("a b c", "c", ""), ("a b1 b2 c", "a", ""), ("a b c", "b", "a")]
+)
+async def test_retry_at_any_node_repeats_the_failed_part_and_ends_with_one_further_event(
+    nodes: Nodes, tmp_path: Path, names: str, asked: str, absent: str
+) -> None:
+    index = tmp_path / "b" / "monday" / "recording.json"
+    intact = index.read_text()
+    index.write_text("damaged")
+    nodes.start(*names.split())
+    assert (await nodes.final_event()).error.startswith("the part of b")
+    await wait_until(lambda: not any(tmp_path.glob(f"*/*/{part_folder.UNRELEASED_FILE}")))
+    index.write_text(intact)
+    nodes.events.clear()
+    if absent:
+        for name in names.split():
+            await nodes.stop(name)
+        nodes.start("b", "c", wait_seconds=0.05)
+    reopened = (await nodes.admin(asked).retry("monday", None)).mix
+    assert [part.state for part in reopened.parts] == ["complete", "pending", "complete"]
+    mix = await nodes.final_event()
+    assert (mix.state, mix.error, mix.retries, mix.gaps) == ("complete", "", 1, [Period(130, 133)])
+    with pytest.raises(ProtocolError, match="no mix or upload has failed"):
+        await nodes.admin(asked).retry("monday", None)
+
+
+async def test_deletion_needs_a_finished_recording_and_names_the_nodes_that_keep_their_parts(
+    nodes: Nodes, tmp_path: Path
+) -> None:
+    nodes.start("a1", "a2", "b")
+    with pytest.raises(ProtocolError, match="not finished"):
+        await nodes.admin("b").delete("monday")
+    nodes.start("c")
+    await nodes.final_event()
+    await wait_until(lambda: part_folder.read_status(tmp_path / "c" / "monday").is_final)
+    await nodes.stop("c")
+    assert (await nodes.admin("b").delete("monday")).unreached == ["c"]
+    assert [folder.parent.name for folder in tmp_path.glob("*/monday")] == ["c"]
+    assert not any(manager.current() for manager, _ in nodes.running.values())
+    for id in ("monday", "../c/monday", "..", "\0"):
+        with pytest.raises(ProtocolError, match="no node that answers"):
+            await nodes.admin("b").delete(id)
+    nodes.start("c")
+    await nodes.admin("b").delete("monday")
+    assert not any(tmp_path.glob("*/monday"))
 
 
 @pytest.mark.parametrize(

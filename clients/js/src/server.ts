@@ -293,6 +293,16 @@ export class Admin {
     return this.call("DELETE", `${pathOf(room)}/recording`);
   }
 
+  /** Repeat the failed mixes and uploads of a finished recording. `s3` replaces its store and the credentials. */
+  async retryRecording(id: string, options: { s3?: S3Store } = {}): Promise<{ mix: Mix }> {
+    return this.call("POST", `recordings/${encodeURIComponent(id)}/retry`, options);
+  }
+
+  /** Delete the files and the status of a finished recording. `unreached` names the nodes whose files may remain. */
+  async deleteRecording(id: string): Promise<{ deleted: string; unreached: string[] }> {
+    return this.call("DELETE", `recordings/${encodeURIComponent(id)}`);
+  }
+
   /** Return the status of the recordings' mixes at all nodes, oldest first. `unmixed` adds the recordings without a mix. */
   async mixes({ unmixed, ...filters }: { room?: string; id?: string; unmixed?: boolean } = {}): Promise<Mix[]> {
     return this.#listAll("mixes", "mixes", { cluster: "true", ...filters, ...(unmixed && { unmixed: "true" }) });

@@ -109,10 +109,8 @@ def merge_pages(
     list_field = kind.__struct_fields__[0]
     all_entries: list[Any] = [entry for _, page in pages for entry in getattr(page, list_field)]
     # After a partition, two nodes may own the same room. The one with the greater term keeps it.
-    # Of a mix that several nodes know, the final or else the latest status counts.
-    all_entries.sort(
-        key=lambda entry: (getattr(entry, "term", 0), getattr(entry, "ended", 0), getattr(entry, "updated", 0))
-    )
+    # Of a mix that several nodes know, the latest retry counts, and of that the final or else the latest status.
+    all_entries.sort(key=lambda entry: [getattr(entry, field, 0) for field in ("term", "retries", "ended", "updated")])
     entries = {entry.id: entry for entry in all_entries}
     cursor = None
     if order == "name":

@@ -1,9 +1,9 @@
-"""Admin operations that start and stop recordings, and list their status."""
+"""Admin operations that start, stop, list, retry and delete recordings."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Annotated
+from typing import Annotated, Protocol
 
 from msgspec import Meta
 
@@ -14,7 +14,7 @@ from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.recording import StartRecording
 from palaver.protocol.mixes import Channels, Format, Labels, Mix, Mp4Options
 from palaver.protocol.object_store import S3Store
-from palaver.protocol.types import Result
+from palaver.protocol.types import Params, Result
 from palaver.signaling.administration import OPERATOR, ModerationService, RecordingController
 
 
@@ -43,6 +43,43 @@ class MixQuery(ListQuery, frozen=True):
 
 class MixPage(ListPage):
     mixes: list[Mix]
+
+
+class RetryRecordingBody(Params, forbid_unknown_fields=True):
+    s3: Annotated[S3Store | None, Meta(description="Store with new credentials. Default: the recording's store.")] = (
+        None
+    )
+
+
+class RetryRecordingResult(Result):
+    mix: Annotated[Mix, Meta(description="Status in which the repeated parts are `pending`.")]
+
+
+class DeleteRecordingResult(Result):
+    deleted: Annotated[str, Meta(description="Id of the recording.")]
+    unreached: Annotated[
+        list[str], Meta(description="Nodes whose parts no answering node has. Their files may remain.")
+    ]
+
+
+class FinishedRecordingsPort(Protocol):
+    """Changes to a finished recording at all nodes that have a part of it. Methods raise ProtocolError."""
+
+    async def retry(self, id: str, store: S3Store | None) -> RetryRecordingResult: ...
+
+    async def delete(self, id: str) -> DeleteRecordingResult: ...
+
+
+def finished_recording_operations(recordings: FinishedRecordingsPort) -> tuple[Operation, ...]:
+    return (
+        Operation("POST", "/v1/recordings/{id}/retry", "retryRecording",
+                  "Repeat the failed mixes and uploads of a finished recording.",
+                  lambda call: recordings.retry(call.path["id"], call.body.s3), RetryRecordingResult,
+                  body=RetryRecordingBody),
+        Operation("DELETE", "/v1/recordings/{id}", "deleteRecording",
+                  "Delete the files and the status of a finished recording at all nodes. Uploaded objects stay.",
+                  lambda call: recordings.delete(call.path["id"]), DeleteRecordingResult),
+    )  # fmt: skip
 
 
 class RecordingsApi:

@@ -20,10 +20,12 @@ from palaver.admin import (
     RequestExecutor,
     RoomsApi,
 )
+from palaver.admin.recordings import finished_recording_operations
 from palaver.cluster import ClusterMember
 from palaver.node.admin_nodes import LinkedClusterAdminClient
 from palaver.node.cluster_admin import GossipClusterAdmin, NatsClusterAdmin, StatusSource
 from palaver.node.report import node_report, node_view
+from palaver.recording.finished_recordings import FinishedRecordings
 from palaver.sharing.owner_requests import RequestHandler
 
 if TYPE_CHECKING:
@@ -60,12 +62,14 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     sessions, administration = plane.sessions, plane.administration
     node_api = NodeApi(lambda: node_report(node), lambda: node_view(node))
     participants: ParticipantsApi = ParticipantsApi(plane.moves, lambda request: door_api.execute(request))
+    finished = FinishedRecordings(node.recorders.mixes)
     # Only other nodes and other protocols may call these operations.
     internal_operations = (
         *node.doors.operations,
         *node.agents.operations,
         *participants.internal_operations,
         node.recorders.mixes.part_operation,
+        *finished.internal_operations,
     )
     nodes = LinkedClusterAdminClient(rooms, cluster, sessions) if rooms and cluster else None
     events = EventsApi(sessions.rooms, webhooks, nodes)
@@ -106,6 +110,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         *events.operations,
         refusals.list_operation,
         *feature_operations,
+        *finished_recording_operations(finished),
         *node_api.operations,
     ]
     statuses: StatusSource = dict if rooms is None else rooms.statuses

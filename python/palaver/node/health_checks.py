@@ -276,6 +276,13 @@ def check_recording(node: NodeParts) -> Iterator[HealthIssue]:
         summary = "calls cannot be recorded, because a recorder cannot be started"
         advice = f"check the installation, and the limits and system call filter of the service or container ({cause})"
         yield HealthIssue("recording", summary, advice, subject="start", may_wait=True)
+    kept, free = node.recorders.mixes.disk_use
+    if kept > free:
+        advice = (
+            f"they take {kept // 1_000_000} MB, and {free // 1_000_000} MB are free: upload them and set "
+            "recording.retention_seconds, or delete them with DELETE /v1/recordings/{id}"
+        )
+        yield HealthIssue("recording", "files of finished recordings pile up", advice, subject="files", may_wait=True)
     for id, problem in node.recorders.mixes.problems():
         # The summary is public, and so names no room and no participant.
         yield HealthIssue("recording", "a recording has a problem", f"see {id}, where {problem}", subject=id)

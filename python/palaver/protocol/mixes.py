@@ -26,6 +26,8 @@ DEFAULT_FILE: Final = "room.mp4"
 """Name of a mix in the folder of its recording."""
 LOCK_FILE: Final = ".lock"
 """File in the folder of a recording. Recorders hold a shared lock on the file, and a node that mixes an exclusive lock."""
+RESERVED_BYTES: Final = 100_000_000
+"""Disk space that a recording leaves free for other programs, in bytes."""
 MAX_FILE_CHARACTERS: Final = 512
 """Maximum length of the path of a mix below the folder of the recordings."""
 MIN_PIXELS: Final = 128
@@ -133,6 +135,7 @@ class Mix(Result):
     has_store: Annotated[bool, Meta(description="Whether the recording had a store for its upload when it began.")] = (
         False
     )
+    retries: Annotated[int, Meta(description="Number of admin requests that have repeated failed steps.")] = 0
 
     def merge_parts(self, parts: Iterable[RecordingPart]) -> None:
         """Add unknown parts, and replace known ones by later versions."""

@@ -22,8 +22,9 @@ from typing import Any, Final
 import av
 from av.error import FFmpegError
 
+from palaver.protocol.mixes import RESERVED_BYTES
 from palaver.recording.media_file import OPTIONS
-from palaver.recording.recording_folder import INDEX, RESERVED_BYTES, read_index
+from palaver.recording.recording_folder import INDEX, read_index
 
 NICENESS: Final = 10
 """Nice value of the repair process, so that the repair does not take CPU time from live calls."""

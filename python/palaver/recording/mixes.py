@@ -4,11 +4,14 @@ A recording has one *part* for each disk on which a recorder has run. While the 
 is in the room's replicated state. A node also stores the status in the folder of its part, because a recording outlives its room
 and must survive a restart of the node. After the end of the recording:
 
-1. Each node mixes and uploads its part, once no recorder holds LOCK_FILE. That lock selects one node if several share the disk.
+1. Each node does the steps that the `PartLife` of its part selects, once no recorder holds LOCK_FILE. That lock selects one node
+   if several share the disk.
 2. Each node asks all others for their status, until one has the final status.
 3. When all parts are done, the node with the lowest part id announces the result. It does so only after the nodes of all parts
    have answered in one round, since an absent one may have announced the result, and after a node has seen the end, since only
    that node knows all parts. After `recording.part_wait_seconds`, the node continues without the absent ones.
+
+A retry by the operator begins these steps again, with a greater `Mix.retries`. A final status with a smaller one is outdated.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ import contextlib
 import json
 import logging
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from copy import copy
 from pathlib import Path
 from typing import Final
@@ -28,11 +31,14 @@ from msgspec import Struct
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart
+from palaver.protocol.object_store import S3Store, store_problem
 from palaver.protocol.webhooks import EventName
-from palaver.recording import part_folder
-from palaver.recording.part_processor import PartFailed, PartProcessor, delete_uploaded
-from palaver.recording.recording_result import final_status
+from palaver.recording import part_folder, retention
+from palaver.recording.lifecycle import PartLife, Step, StepFailed, why_no_retry
+from palaver.recording.part_processor import PartProcessor, cause_of, why_no_upload
+from palaver.recording.recording_result import final_status, reopened_status
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -50,6 +56,10 @@ JOIN_SECONDS: Final = 10.0
 another node still records seems to be closed."""
 MAX_FINISHED: Final = 1000
 """Number of finished recordings that a node lists. Older ones keep their files."""
+SWEEP_SECONDS: Final = 30.0
+"""Minimum interval at which the disk is searched for recordings whose retention time is over, in seconds."""
+SWEEP_CPU_SHARE: Final = 0.002
+"""Share of a core that the searches may take. With many recordings, their interval grows."""
 FAILURE_REPORT_SECONDS: Final = 3600.0
 """Time for which a failed recording stays in the node's health report, in seconds."""
 
@@ -81,6 +91,10 @@ class PartReport(Struct):
     """Id of the part on the node's disk, if any."""
     is_requested: bool = False
     """Whether the node owns the room, and the room is still recorded."""
+    obstacle: str = ""
+    """Reason why a retry cannot repeat the part. Only `MixManager.inspect` sets this field and the next."""
+    lacks_store: bool = False
+    """Whether a store in the retry's request removes the obstacle."""
 
 
 class _Recording(Struct, eq=False):
@@ -113,6 +127,7 @@ class MixManager:
         self._recordings: dict[str, _Recording] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_closed = False
+        self.disk_use = retention.DiskUse()
         self.part_operation = Operation("GET", "/parts/{id}", "getRecordingPart", "", self._report, PartReport | None)
         """Operation with which other nodes ask for this node's part of a recording."""
 
@@ -125,9 +140,25 @@ class MixManager:
                     if not mix.is_final:
                         mix.problem = ""
                         self._follow(recording, JOIN_SECONDS if self._settings.tree.cluster.enabled else 0)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._sweep_repeatedly(), name="retention of recordings")
+            while True:
+                self._update()
+                await asyncio.sleep(CHECK_SECONDS)
+
+    async def _sweep_repeatedly(self) -> None:
+        def sweep() -> float:
+            began = time.thread_time()
+            self.disk_use = retention.sweep(self._settings.recording, time.time(), MAX_FINISHED)
+            return time.thread_time() - began
+
         while True:
-            self._update()
-            await asyncio.sleep(CHECK_SECONDS)
+            cpu_seconds = 0.0
+            if self._settings.recording.folder:
+                cpu_seconds = await asyncio.to_thread(sweep)
+            else:
+                self.disk_use = retention.DiskUse()
+            await asyncio.sleep(max(SWEEP_SECONDS, cpu_seconds / SWEEP_CPU_SHARE))
 
     async def close(self) -> None:
         """Stop all mixers and uploaders. The next start of the node continues their work."""
@@ -136,7 +167,8 @@ class MixManager:
         self._update()
         for recording in [*self._recordings.values()]:
             if recording.part and recording.mix.state == "mixing":  # other nodes may not know of the end yet
-                await self._save(recording)
+                with contextlib.suppress(OSError):
+                    await self._save(recording)
 
     def current(self) -> list[Mix]:
         self._update()
@@ -171,6 +203,71 @@ class MixManager:
         if store is not None:
             await asyncio.to_thread(part_folder.write_store, folder, store)
         await asyncio.to_thread(part_folder.write_status, folder, copy(recording.mix))
+
+    # --- requests of the operator about finished recordings ---
+
+    def check_store(self, store: S3Store) -> None:
+        """Raise ProtocolError if a request must not name a store."""
+        if problem := why_no_upload() or store_problem(store, self._settings.recording):
+            raise ProtocolError("invalid_params", problem, path="$.s3")
+
+    async def inspect(self, id: str) -> PartReport | None:
+        """Return what this node knows of a recording, also of one that it no longer lists. Raise OSError."""
+        if (recording := await self._load(id)) is None:
+            return None
+        mix, folder, report = recording.mix, recording.folder, PartReport(recording.mix, recording.part)
+        if recording.part and mix.is_final:
+            part = self._own_part(recording)
+            report.obstacle = why_no_retry(
+                mix, part, await asyncio.to_thread(part_folder.list_files, folder, mix, part)
+            )
+            # Release 0.4.0 deleted the credentials of a failed upload.
+            if not report.obstacle and mix.has_store and not self._settings.recording.s3_bucket:
+                report.lacks_store = await asyncio.to_thread(part_folder.read_store, folder) is None
+                report.obstacle = "the recording's store is no longer known: pass s3" if report.lacks_store else ""
+        return report
+
+    async def reopen(self, id: str, retries: int, parts: Collection[str], now: float, store: S3Store | None) -> str:
+        """Begin the retry number `retries` of a recording for some of its parts. Return this node's part id. Raise OSError."""
+        if (recording := await self._load(id)) is None or not recording.part:
+            self._forget(id)
+            return ""
+        if recording.mix.retries >= retries:  # two requests at once
+            return recording.part
+        mix = reopened_status(recording.mix, retries, parts, now)
+        new_store = store if recording.part in parts else None
+        while not await asyncio.to_thread(part_folder.try_reopen, recording.folder, copy(mix), new_store):  # noqa: ASYNC110
+            await asyncio.sleep(CHECK_SECONDS)
+        recording.mix, self._recordings[id] = mix, recording
+        if recording.part == min(parts):
+            self._announce(mix)
+        self._follow(recording)
+        return recording.part
+
+    async def erase(self, id: str) -> str:
+        """Delete the files and the status of a finished recording. Return this node's part id. Raise OSError."""
+        if (recording := await self._load(id)) is None:
+            return ""
+        if recording.part:
+            if recording.task is not None:
+                await cancel_and_wait(recording.task)
+            await asyncio.to_thread(retention.delete_recording, recording.folder)
+        self._forget(id)
+        return recording.part
+
+    async def _load(self, id: str) -> _Recording | None:
+        self._update()
+        recording = self._recordings.get(id)
+        if recording is None and self._settings.recording.folder and id.isprintable() and "/" not in id:
+            mix = await asyncio.to_thread(part_folder.read_status, self._folder_of(id))
+            recording = _Recording(mix, self._folder_of(id)) if mix is not None and mix.id == id else None
+        if recording is not None:
+            await self._find_part(recording)
+        return recording
+
+    def _forget(self, id: str) -> None:
+        if (recording := self._recordings.pop(id, None)) is not None and recording.task is not None:
+            recording.task.cancel()
 
     # --- while the room is recorded ---
 
@@ -233,11 +330,11 @@ class MixManager:
         mix.state = "mixing"
         await self._exchange(recording)
         if recording.part:
-            async with self._locked(recording):
-                await self._process_part(recording)
-        await self._conclude(recording)
-        finished = sorted(id for id, other in self._recordings.items() if other.mix.is_final)
-        for old in finished[:-MAX_FINISHED]:
+            await self._finish_part(recording)
+        else:
+            recording.mix = await self._wait_for_result(recording) or self._announce_result(mix)
+        finished = sorted((other.mix.ended, id) for id, other in self._recordings.items() if other.mix.is_final)
+        for _, old in finished[:-MAX_FINISHED]:
             del self._recordings[old]
 
     async def _find_part(self, recording: _Recording) -> None:
@@ -263,49 +360,78 @@ class MixManager:
                     await asyncio.sleep(CHECK_SECONDS)
             yield
 
-    async def _process_part(self, recording: _Recording) -> None:
-        """Mix and upload this node's part, as far as no earlier start or node on the same disk has done so."""
+    async def _finish_part(self, recording: _Recording) -> None:
+        """Do the steps of this node's part, as far as no earlier start or node on the same disk has done them."""
+        async with self._locked(recording):
+            stored = await self._read(recording)
+            life = PartLife(recording.mix, self._own_part(recording))
+            if stored is None:
+                await self._do_steps(recording, life)
+        final = await self._wait_for_result(recording)
+        async with self._locked(recording):
+            stored = await self._read(recording)
+            recording.mix = life.mix = self._conclude(recording, stored or final)
+            if recording.mix != stored:
+                life.succeed(Step.CONCLUDE)
+                await self._do_steps(recording, life)
+        await asyncio.to_thread(retention.dispose, recording.folder, self._settings.recording, time.time())
+
+    async def _do_steps(self, recording: _Recording, life: PartLife) -> None:
+        """Do the steps that a part's state machine selects, until the next one needs the other nodes or none is left."""
+        while (step := life.next_step(time.monotonic())) not in (Step.RECORD, Step.CONCLUDE, Step.DONE):
+            if step is Step.WAIT:
+                await asyncio.sleep(life.resume_at - time.monotonic())
+                continue
+            try:
+                await self._do_step(step, recording, life.part)
+            except StepFailed as failure:
+                life.fail(step, failure, time.monotonic(), self._settings.recording.upload_seconds)
+            except (OSError, ValueError, KeyError) as error:
+                subject = "the status cannot be stored" if step is Step.SAVE else "the recording cannot be processed"
+                failed = StepFailed(f"{subject}: {getattr(error, 'strerror', error)}", cause_of(error))
+                if step is Step.SAVE and str(failed) != life.problem:
+                    log.warning("a recording has a problem", extra={"recording": life.mix.id, "why": str(failed)})
+                life.fail(step, failed, time.monotonic(), self._settings.recording.upload_seconds)
+            else:
+                life.succeed(step)
+            # The free space in brackets changes all the time, and is worth no event.
+            if not life.mix.is_final and life.problem.partition(" (")[0] != life.mix.problem.partition(" (")[0]:
+                self._set_problem(life.mix, life.problem)
+
+    async def _do_step(self, step: Step, recording: _Recording, part: RecordingPart) -> None:
         mix, folder = recording.mix, recording.folder
-        if await self._save(recording) or (part := self._own_part(recording)).state != "pending":
-            return
-        try:
-            if not part.path:
-                part.node = self.cluster.name
-                await self._processor.prepare(mix, part, folder)
-                await self._save(recording, part)
-            if part.state == "pending":
+        if step is Step.REPAIR:
+            part.node = self.cluster.name
+            await self._processor.repair(folder)
+        elif step is Step.MIX:
+            await self._processor.prepare(mix, part, folder)
+        elif step is Step.UPLOAD:
+            part.objects = []
+            if part.path or await asyncio.to_thread(part_folder.media_files, folder):
                 await self._processor.upload(mix, part, folder, lambda problem: self._set_problem(mix, problem))
-                part.state = "complete"
-        except PartFailed as error:
-            part.state, part.error = "failed", str(error)
-        except (OSError, ValueError, KeyError) as error:
-            part.state, part.error = "failed", f"the recording cannot be read: {getattr(error, 'strerror', error)}"
-        self._set_problem(mix, "")
-        await self._save(recording, part)
+        elif mix.is_final:
+            await self._write(recording)
+        else:
+            if part not in mix.parts:
+                part.updated = max(time.time(), part.updated + 0.001)  # the clock of another node may be ahead
+                mix.merge_parts([copy(part)])
+            await self._save(recording)
 
-    async def _save(self, recording: _Recording, part: RecordingPart | None = None) -> Mix | None:
-        """Merge a changed part and the stored status into the recording, and store the result.
-
-        If the stored status is final, leave and return that one.
-        """
-        if part is not None:
-            part.updated = max(time.time(), part.updated + 0.001)  # the clock of another node may be ahead
-            recording.mix.merge_parts([copy(part)])
+    async def _read(self, recording: _Recording) -> Mix | None:
+        """Merge the stored status into the recording. Return the stored status if it is final and not outdated."""
         stored = await asyncio.to_thread(part_folder.read_status, recording.folder)
-        if stored is not None:
-            _learn(recording.mix, stored)
-            if stored.is_final:
-                return stored
-        await self._write(recording)
-        return None
+        if stored is None or (stored.is_final and stored.retries < recording.mix.retries):
+            return None
+        _learn(recording.mix, stored)
+        return stored if stored.is_final else None
+
+    async def _save(self, recording: _Recording) -> None:
+        """Store the status, merged with the stored one, unless that is final. Raise OSError."""
+        if await self._read(recording) is None:
+            await self._write(recording)
 
     async def _write(self, recording: _Recording) -> None:
-        try:
-            await asyncio.shield(asyncio.to_thread(part_folder.write_status, recording.folder, copy(recording.mix)))
-        except OSError as error:  # the next start of the node repeats the work
-            log.warning(
-                "the status of a mix cannot be stored", extra={"recording": recording.mix.id, "why": str(error)}
-            )
+        await asyncio.shield(asyncio.to_thread(part_folder.write_status, recording.folder, copy(recording.mix)))
 
     # --- the result of all parts ---
 
@@ -328,13 +454,18 @@ class MixManager:
         """Return the final status of another node, or None when this node has to announce the result."""
         mix, complete_at, pause = recording.mix, time.monotonic(), CHECK_SECONDS
         while True:
-            reports = await self._exchange(recording)
+            answers = await self._exchange(recording)
+            # A node with an outdated final status has missed the retry, and neither works nor announces.
+            reports = [report for report in answers if not report.mix.is_final or report.mix.retries >= mix.retries]
             if final := next((report.mix for report in reports if report.mix.is_final), None):
                 return final
             present = {recording.part, *(report.part for report in reports)} - {""}
-            absent = [part.node for part in mix.parts if part.id not in present]
+            idle = {report.part for report in answers} - {part.id for part in mix.parts if part.state == "pending"}
+            absent = [part.node for part in mix.parts if part.id not in present | idle]
             is_requested = any(report.is_requested for report in reports)
-            is_complete = is_requested or (not absent and bool(mix.stopped or not self.cluster.has_other_disks))
+            is_complete = is_requested or (
+                not absent and bool(mix.stopped or mix.retries or not self.cluster.has_other_disks)
+            )
             if is_complete:
                 complete_at = time.monotonic()
             waited = time.monotonic() - complete_at
@@ -347,28 +478,19 @@ class MixManager:
             await asyncio.sleep(pause)
             pause = min(1.2 * pause, MAX_POLL_SECONDS)
 
-    async def _conclude(self, recording: _Recording) -> None:
-        """Announce or adopt the final status, store it, and remove the files that the part needs no more."""
-        final = await self._wait_for_result(recording)
-        if not recording.part:
-            recording.mix = final or self._announce_result(recording.mix)
-            return
-        async with self._locked(recording):
-            stored, own = await self._save(recording), self._own_part(recording)
-            final = stored or final
-            if final is not None and own.state == "complete" and own not in final.parts:
-                log.warning("a part of a recording is complete after the final event", extra={"file": own.path})
-                final.merge_parts([own])
-                final.error = recording.mix.error
-                final = final_status(final, time.time())
-            recording.mix = final or self._announce_result(recording.mix)
-            await self._write(recording)
-            try:
-                await asyncio.to_thread((recording.folder / part_folder.STORE_FILE).unlink, missing_ok=True)
-                if self._settings.recording.delete_uploaded and own.state == "complete" and stored is None:
-                    await asyncio.to_thread(delete_uploaded, recording.mix, own, recording.folder)
-            except OSError as error:
-                log.warning("files of a recording cannot be deleted", extra={"why": str(error)})
+    def _conclude(self, recording: _Recording, final: Mix | None) -> Mix:
+        """Announce the final status, or adopt that of another node. Add this node's part to a status that lists it as lost."""
+        if final is None:
+            return self._announce_result(recording.mix)
+        own = self._own_part(recording)
+        is_listed = own in final.parts or any(part.id == own.id and part.objects for part in final.parts)
+        if is_listed or own.state == "pending":
+            return final
+        log.warning("a part of a recording is finished after the final event", extra={"file": own.path})
+        corrected = copy(final)
+        corrected.merge_parts([own])
+        corrected.error = recording.mix.error
+        return final_status(corrected, time.time())
 
     # --- events ---
 
@@ -403,3 +525,4 @@ class MixManager:
 def _learn(mix: Mix, other: Mix) -> None:
     mix.merge_parts(other.parts)
     mix.stopped, mix.error = mix.stopped or other.stopped, mix.error or other.error
+    mix.retries = max(mix.retries, other.retries)

@@ -11,16 +11,20 @@ from typing import IO, Any, Final
 
 import msgspec
 
-from palaver.protocol.mixes import Mix
+from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart
 from palaver.protocol.object_store import S3Store
+from palaver.recording.lifecycle import PartFiles
 from palaver.storage.files import write_atomically
 
 STATUS_FILE: Final = "mix.json"
 PART_FILE: Final = ".part"
 """File with the random id of the part. Nodes that share the disk read the same id, and so have one part."""
 STORE_FILE: Final = ".store.json"
-"""File with the store and the credentials of the recording's request, which exists until the part is done."""
+"""File with the store and the credentials of the recording's request, which exists while an upload may need them."""
+UNRELEASED_FILE: Final = ".unreleased"
+"""Empty file that exists from the final event until the step RELEASE, so that a restarted node makes up for that step."""
 INDEX_FILE: Final = "recording.json"
+SCENES_FILE: Final = "scenes.jsonl"
 
 
 def part_id(folder: Path) -> str:
@@ -43,6 +47,8 @@ def read_store(folder: Path) -> S3Store | None:
 
 
 def write_status(folder: Path, mix: Mix) -> None:
+    if mix.is_final:
+        (folder / UNRELEASED_FILE).touch()
     write_atomically(folder / STATUS_FILE, msgspec.json.format(msgspec.json.encode(mix), indent=2) + b"\n", mode=0o644)
 
 
@@ -78,6 +84,44 @@ def read_index(folder: Path) -> dict[str, Any]:
 def media_files(folder: Path) -> list[Path]:
     """Return the files of the participants. After a crash, the index may lack the newest ones."""
     return sorted(file for file in folder.glob("[!.]*") if file.suffix in (".webm", ".mkv"))
+
+
+def stored_part(folder: Path, mix: Mix) -> RecordingPart:
+    """Return the entry of a folder's part in a final status. Raise OSError."""
+    id = ""
+    with suppress(FileNotFoundError):
+        id = (folder / PART_FILE).read_text()
+    # A status of release 0.3.0 has no parts.
+    path = "" if mix.parts else mix.path
+    unlisted = RecordingPart(id, 1, "", "complete", mix.started, mix.updated, path=path, bytes=mix.bytes)
+    return next((part for part in mix.parts if part.id == id), unlisted)
+
+
+def list_files(folder: Path, mix: Mix, part: RecordingPart) -> PartFiles:
+    """Return the files that a finished part still has. Raise OSError."""
+    sources, has_mix = {}, False
+    for file in media_files(folder):
+        with suppress(FileNotFoundError):  # a node on the same disk is deleting the files
+            sources[file.name] = file.stat().st_size
+    if part.path and mix.layout != "none":
+        with suppress(FileNotFoundError):
+            # Once the mix is deleted, a later recording can get its name.
+            mixed, status = Path(part.path).stat(), (folder / STATUS_FILE).stat()
+            has_mix = mixed.st_size == part.bytes and mixed.st_mtime <= status.st_mtime
+    return PartFiles(sources, has_mix, (folder / INDEX_FILE).exists(), not (folder / UNRELEASED_FILE).exists())
+
+
+def try_reopen(folder: Path, mix: Mix, store: S3Store | None) -> bool:
+    """Store the status with which a retry begins, and its store. Return False if the folder is locked. Raise OSError."""
+    with (folder / LOCK_FILE).open("a+b") as lock:
+        is_locked, stored = try_lock(lock), read_status(folder)
+        if stored is not None and stored.retries >= mix.retries:  # a node on the same disk was first
+            return True
+        if is_locked:
+            if store is not None:
+                write_store(folder, store)
+            write_status(folder, mix)
+        return is_locked
 
 
 def try_lock(file: IO[bytes]) -> bool:

@@ -1,9 +1,12 @@
-"""Work on one part of a recording after its end: the mix and the upload, each in a separate process."""
+"""Steps of a part of a recording after its end: the repair, the mix and the upload, each in a separate process."""
 
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
+import os
+import shutil
 import sys
 import time
 from asyncio.subprocess import DEVNULL, PIPE, STDOUT, Process
@@ -11,15 +14,16 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from datetime import datetime
 from importlib.util import find_spec
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
 
-from palaver.protocol.mixes import Mix, Period, RecordingPart
+from palaver.protocol.mixes import RESERVED_BYTES, Mix, Period, RecordingPart
 from palaver.protocol.object_store import S3Store, configured_store, store_problem
 from palaver.recording import part_folder
+from palaver.recording.lifecycle import Cause, StepFailed
 from palaver.recording.recording_result import MAX_MISSING, MAX_SPANS, NEVER_BEGAN
 from palaver.settings import LiveSettings
 
@@ -32,8 +36,12 @@ MAX_RETRY_SECONDS: Final = 60.0
 """Upper limit of the pause between two attempts at an upload, in seconds. The pause doubles from one second on."""
 
 
-class PartFailed(Exception):
-    """Failure that ends the work on a part. The message is shown to operators and applications."""
+SHORTAGES: Final = (errno.ENOSPC, errno.EDQUOT, errno.ENOMEM, errno.EAGAIN, errno.EMFILE, errno.ENFILE)
+"""Errors of the system that pass when other work ends, or when files are deleted."""
+
+
+def cause_of(error: Exception) -> Cause:
+    return Cause.SHORTAGE if isinstance(error, OSError) and error.errno in SHORTAGES else Cause.ERROR
 
 
 def why_no_upload() -> str:
@@ -49,36 +57,36 @@ class PartProcessor:
         self._mixers = asyncio.Semaphore(MAX_MIXERS)
         self._uploaders = asyncio.Semaphore(MAX_UPLOADERS)
 
-    async def prepare(self, mix: Mix, part: RecordingPart, folder: Path) -> None:
-        """Make the files of a part ready for players, or abort a part without media. Raise PartFailed or OSError."""
-        index = await asyncio.to_thread(part_folder.read_index, folder)
-        if not index:
-            part.state, part.error = "aborted", NEVER_BEGAN
-            return
-        part.missing = index.get("missing", [])[:MAX_MISSING]
-        if not index.get("ended"):
+    async def repair(self, folder: Path) -> None:
+        """Complete the files that a crashed recorder has left. Raise StepFailed or OSError."""
+        if not (await asyncio.to_thread(_read_index, folder)).get("ended"):
             async with self._mixers, _process("palaver.recording.file_repair", str(folder), stdout=DEVNULL) as repair:
-                await repair.wait()
+                _raise_if_killed("repair", await repair.wait())
+
+    async def prepare(self, mix: Mix, part: RecordingPart, folder: Path) -> None:
+        """Mix a part, or describe its sources if the recording has no mix. Raise StepFailed or OSError."""
+        index = await asyncio.to_thread(_read_index, folder)
+        part.missing = index.get("missing", [])[:MAX_MISSING]
         if mix.layout != "none":
             async with self._mixers:
                 await self._mix(mix, part, folder)
         elif files := await asyncio.to_thread(part_folder.media_files, folder):
-            part.path, part.bytes = (
-                str(folder),
-                await asyncio.to_thread(lambda: sum(file.stat().st_size for file in files)),
-            )
             part.first_media, part.seconds = datetime.fromisoformat(index["started"]).timestamp(), index["seconds"]
+            part.bytes = await asyncio.to_thread(lambda: sum(file.stat().st_size for file in files))
+            part.path = str(folder)
         else:
-            part.state, part.error = "aborted", "the recording has no media"
+            raise StepFailed("the recording has no media", Cause.NO_MEDIA)
         # Recorders of release 0.3.0 store no spans.
         spans = index.get("spans") or [(part.first_media, part.first_media + part.seconds)]
         longest = sorted(spans, key=lambda span: span[0] - span[1])[:MAX_SPANS]
-        part.spans = [Period(*span) for span in sorted(longest)] if part.path else []
+        part.spans = [Period(*span) for span in sorted(longest)]
 
     async def _mix(self, mix: Mix, part: RecordingPart, folder: Path) -> None:
         target = folder.parent / mix.file
         if not await asyncio.to_thread(lambda: target.parent.resolve().is_relative_to(folder.parent.resolve())):
-            raise PartFailed(f"{mix.mp4.file} leads out of recording.folder through a symbolic link")
+            raise StepFailed(f"{mix.mp4.file} leads out of recording.folder through a symbolic link")
+        if (free := await asyncio.to_thread(_free_bytes, target)) < RESERVED_BYTES:
+            raise StepFailed(f"the disk is full ({free // 1_000_000} MB free)", Cause.SHORTAGE, has_run=False)
         options = msgspec.json.encode(replace(mix.mp4, file="")).decode()
         arguments = ["mix", str(folder), "--json", "--layout", mix.layout, "--to", str(target), "--mp4", options]
         arguments += ["--channels", mix.channels, "--labels" if mix.labels else "--no-labels"]
@@ -97,14 +105,16 @@ class PartProcessor:
             part.path, part.bytes, part.seconds = report["path"], report["bytes"], report["seconds"]
             part.first_media, part.missing = report["firstMedia"], report["missing"][:MAX_MISSING]
         elif report["event"] == "empty":
-            part.state, part.error = "aborted", last_text
-        elif code < 0:
-            raise PartFailed(f"the mixer was killed by signal {-code}")
+            raise StepFailed(last_text, Cause.NO_MEDIA)
         else:
-            raise PartFailed(last_text or f"the mixer exited with {code}")
+            _raise_if_killed("mixer", code)
+            is_short = last_text.startswith(("the disk is full", "MemoryError")) or last_text.endswith(
+                tuple(map(os.strerror, SHORTAGES))
+            )
+            raise StepFailed(last_text or f"the mixer exited with {code}", Cause.SHORTAGE if is_short else Cause.ERROR)
 
     async def upload(self, mix: Mix, part: RecordingPart, folder: Path, report: Callable[[str], None]) -> None:
-        """Upload a part if it has a store. `report` gets the cause of each failed attempt. Raise PartFailed or OSError."""
+        """Upload a part if it has a store. `report` gets the cause of each failed attempt. Raise StepFailed or OSError."""
         from palaver.recording.upload import UploadJob, UploadResult
 
         requested = await asyncio.to_thread(part_folder.read_store, folder)
@@ -123,7 +133,7 @@ class PartProcessor:
             if not result.error:
                 return
             if (requested and result.is_refused) or time.monotonic() - began >= settings.upload_seconds:
-                raise PartFailed(f"the upload has failed, and the files stay at {part.path}: {result.error}")
+                raise StepFailed(f"the upload has failed, and the files stay at {part.path or folder}: {result.error}")
             report(f"the upload has failed and will be repeated: {result.error}")
             await asyncio.sleep(pause)
             pause = min(2 * pause, MAX_RETRY_SECONDS)
@@ -133,23 +143,33 @@ class PartProcessor:
         prefix = "" if requested else self._settings.recording.s3_prefix
         suffix = "" if part.number == 1 else f"-part{part.number}-{part.id}"  # a partition can repeat a number
         keys = {}
-        if mix.layout != "none":
+        if mix.layout != "none" and part.path:
             stem, _, format = mix.object_key.rpartition(".")
             keys[part.path] = f"{prefix}{stem}{suffix}.{format}"
         if not (keys and requested):
-            files = [*part_folder.media_files(folder), *folder.glob("scenes.jsonl"), folder / part_folder.INDEX_FILE]
+            files = [
+                *part_folder.media_files(folder),
+                *folder.glob(part_folder.SCENES_FILE),
+                *folder.glob(part_folder.INDEX_FILE),
+            ]
             keys |= {str(file): f"{prefix}{mix.id}{suffix}/{file.name}" for file in files}
         return keys
 
 
-def delete_uploaded(mix: Mix, part: RecordingPart, folder: Path) -> None:
-    """Delete the media files of a part that the store has confirmed with their present size. Raise OSError."""
-    if mix.layout != "none" and part.objects:
-        Path(part.path).unlink(missing_ok=True)
-    confirmed = {(PurePosixPath(uploaded.key).name, uploaded.bytes) for uploaded in part.objects}
-    for file in part_folder.media_files(folder):
-        if (file.name, file.stat().st_size) in confirmed:
-            file.unlink()
+def _read_index(folder: Path) -> dict[str, Any]:
+    try:
+        return dict(json.loads((folder / part_folder.INDEX_FILE).read_bytes()))
+    except FileNotFoundError:
+        raise StepFailed(NEVER_BEGAN, Cause.NO_MEDIA) from None
+
+
+def _free_bytes(file: Path) -> int:
+    return shutil.disk_usage(next(folder for folder in file.parents if folder.exists())).free
+
+
+def _raise_if_killed(name: str, code: int) -> None:
+    if code < 0 or code > 128:  # a program that handles a signal exits with 128 and the signal's number
+        raise StepFailed(f"the {name} was killed by signal {-code if code < 0 else code - 128}", Cause.CRASH)
 
 
 @asynccontextmanager

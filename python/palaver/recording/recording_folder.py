@@ -21,13 +21,11 @@ import msgspec
 from msgspec import Struct
 
 from palaver.client.recording import RecordingError
-from palaver.protocol.mixes import LOCK_FILE
+from palaver.protocol.mixes import LOCK_FILE, RESERVED_BYTES
 from palaver.recording.media_file import MediaFile
 
 INDEX: Final = "recording.json"
 SCENES: Final = "scenes.jsonl"
-RESERVED_BYTES: Final = 100_000_000
-"""Disk space that a recording leaves free for other programs, in bytes."""
 
 
 class RecordedFile(Struct, rename="camel", kw_only=True):

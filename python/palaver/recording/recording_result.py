@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from msgspec.structs import replace
@@ -25,12 +25,7 @@ def final_status(mix: Mix, now: float) -> Mix:
     lost = "its node has not answered; the files may still be on that node's disk"
     parts = [replace(part, state="failed", error=lost) if part.state == "pending" else part for part in mix.parts]
     recorded = [part for part in parts if part.state == "complete" or part.path]
-    failures = [
-        part.error if len(parts) == 1 else f"the part of {part.node}: {part.error}"
-        for part in parts
-        if part.state == "failed"
-    ]
-    error = mix.error or "; ".join(failures)
+    error = mix.error or _part_errors(parts)
     state: MixState = "failed" if error else "complete" if recorded else "aborted"
     if state == "aborted":
         error = parts[-1].error if parts else NEVER_BEGAN
@@ -44,6 +39,27 @@ def final_status(mix: Mix, now: float) -> Mix:
         result.first_media, result.seconds = first.first_media, first.seconds
         result.gaps = _gaps(recorded, parts[0].started, mix.stopped)
     return result
+
+
+def reopened_status(final: Mix, retries: int, part_ids: Collection[str], now: float) -> Mix:
+    """Return the status with which a retry begins: the named parts are pending again, and keep a mix that they have."""
+    parts = [
+        replace(part, state="pending", error="", updated=max(now, part.updated + 0.001))
+        if part.id in part_ids
+        else part
+        for part in final.parts
+    ]
+    # No retry makes up for a failure of the recorder.
+    error = "" if final.state != "failed" or final.error == _part_errors(final.parts) else final.error
+    return replace(final, state="mixing", error=error, parts=parts, retries=retries, updated=now, ended=0.0, gaps=[])
+
+
+def _part_errors(parts: list[RecordingPart]) -> str:
+    return "; ".join(
+        part.error if len(parts) == 1 else f"the part of {part.node}: {part.error}"
+        for part in parts
+        if part.state == "failed"
+    )
 
 
 def _gaps(parts: Iterable[RecordingPart], start: float, end: float) -> list[Period]:

@@ -140,6 +140,17 @@ class AsyncAdmin:
     async def stop_recording(self, room: str | int | UUID) -> types.ChangedFlagResult:
         return cast("types.ChangedFlagResult", await self.call("DELETE", f"{room_path(room)}/recording"))
 
+    async def retry_recording(
+        self, id: str, **options: Unpack[types.RetryRecordingOptions]
+    ) -> types.RetryRecordingResult:
+        """Repeat the failed mixes and uploads of a finished recording. `s3` replaces its store and the credentials."""
+        path = f"recordings/{to_segment(id)}/retry"
+        return cast("types.RetryRecordingResult", await self.call("POST", path, to_fields(options)))
+
+    async def delete_recording(self, id: str) -> types.DeleteRecordingResult:
+        """Delete the files and the status of a finished recording at all nodes. Uploaded objects stay."""
+        return cast("types.DeleteRecordingResult", await self.call("DELETE", f"recordings/{to_segment(id)}"))
+
     async def mixes(self, **filters: Unpack[types.MixFilters]) -> list[types.Mix]:
         """Return the status of the recordings' mixes at all nodes, oldest first. Filters: `room`, `id`, `unmixed`.
 

@@ -22,6 +22,7 @@ SilenceSeconds = Annotated[float, Meta(ge=2, le=86_400)]
 LinkTimeoutSeconds = Annotated[float, Meta(ge=1.5, le=60)]
 Leeway = Annotated[float, Meta(ge=0, le=600)]
 LifeTime = Annotated[float, Meta(gt=0, le=31_536_000)]
+RetentionSeconds = Annotated[int, Meta(ge=-1, le=10 * 31_536_000)]
 PingMillis = Annotated[int, Meta(ge=100, le=600_000)]
 GraceMillis = Annotated[int, Meta(ge=0, le=3_600_000)]
 LagMillis = Annotated[int, Meta(ge=10, le=60_000)]
@@ -596,9 +597,15 @@ class RecordingSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "stands for Amazon S3.",
     ] = ()
     upload_seconds: Annotated[
-        LifeTime, "Time for which a running node repeats a failed upload. Then the recording fails, and its files stay."
+        LifeTime,
+        "Time for which a running node repeats a failed upload, or lets a mix wait for disk space. Then the recording fails.",
     ] = 86_400.0
     delete_uploaded: Annotated[bool, "Delete the media files of a recording that the store has confirmed."] = False
+    retention_seconds: Annotated[
+        RetentionSeconds,
+        "Time from the final event of a recording until its local files are removed, if a store has confirmed its result. "
+        "Also applies to earlier recordings. -1: the files stay.",
+    ] = -1
     part_wait_seconds: Annotated[
         PositiveSeconds,
         "Time for which the final event of a recording waits for an absent node with a part. Then the part counts as lost.",

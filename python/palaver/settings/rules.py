@@ -94,6 +94,12 @@ def _broken_upload_rules(recording: RecordingSettings) -> Iterator[InvalidSettin
         if getattr(recording, name) and not getattr(recording, required):
             paths = (f"recording.{name}", f"recording.{required}")
             yield InvalidSetting(paths, " requires ".join(paths))
+    if recording.retention_seconds >= 0 and not (recording.s3_bucket or recording.s3_allowed_endpoints):
+        message = (
+            "recording.retention_seconds only removes uploaded recordings, and so requires recording.s3_bucket or "
+            "recording.s3_allowed_endpoints"
+        )
+        yield InvalidSetting(("recording.retention_seconds", "recording.s3_bucket"), message)
 
 
 # The first setting must be less than the second (<), or not greater (<=).

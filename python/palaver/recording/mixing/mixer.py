@@ -25,7 +25,7 @@ from msgspec import Struct
 
 from palaver.client.recording import RecordingError
 from palaver.observe.cpu_usage import CpuQuotas
-from palaver.protocol.mixes import Channels, Format, Layout, Mp4Options, format_of
+from palaver.protocol.mixes import RESERVED_BYTES, Channels, Format, Layout, Mp4Options, format_of
 from palaver.recording.mixing.audio_decoder import RATE
 from palaver.recording.mixing.audio_mixer import AudioMixer, Side, level
 from palaver.recording.mixing.canvas import Canvas
@@ -35,7 +35,6 @@ from palaver.recording.mixing.layout import Box, SpeakerSelector, arrange
 from palaver.recording.mixing.stream_reader import StreamReader
 from palaver.recording.recording_folder import (
     INDEX,
-    RESERVED_BYTES,
     LiveStream,
     RecordedFile,
     Scene,

@@ -1,0 +1,124 @@
+"""Admin requests that repeat the failed steps of a finished recording, or delete it, at all nodes that have a part.
+
+| operation | to | purpose |
+|---|---|---|
+| `inspectRecording` | all nodes | get the status, and whether the node's part can be repeated |
+| `reopenRecording` | all nodes | begin the next attempt; nodes with a finished part only take part in its final event |
+| `eraseRecording` | all nodes | delete the files and the status |
+"""
+
+from __future__ import annotations
+
+import time
+from typing import TypeVar
+
+import msgspec
+
+from palaver.admin.operation import Operation, OperationCall
+from palaver.admin.recordings import DeleteRecordingResult, RetryRecordingResult
+from palaver.admin.requests import AdminRequest, decode_response
+from palaver.protocol.errors import ProtocolError
+from palaver.protocol.mixes import Mix
+from palaver.protocol.object_store import S3Store
+from palaver.protocol.types import Params
+from palaver.recording.mixes import MixManager, PartReport
+from palaver.recording.recording_result import reopened_status
+
+T = TypeVar("T")
+
+
+class ReopenBody(Params):
+    retries: int
+    parts: list[str]
+    """Ids of the parts that become pending."""
+    at: float
+    s3: S3Store | None = None
+
+
+class ChangeReport(Params):
+    part: str = ""
+    """Id of the part on the node's disk, if any."""
+    error: str = ""
+
+
+class FinishedRecordings:
+    """Coordinator of the requests at the node that the operator asks, and their handler at every node."""
+
+    def __init__(self, mixes: MixManager) -> None:
+        self._mixes = mixes
+        self._inspect = Operation(
+            "GET", "/parts/{id}/files", "inspectRecording", "", self._inspect_here, PartReport | None
+        )
+        self._reopen = Operation(
+            "POST", "/parts/{id}", "reopenRecording", "", self._reopen_here, ChangeReport, body=ReopenBody
+        )
+        self._erase = Operation("DELETE", "/parts/{id}", "eraseRecording", "", self._erase_here, ChangeReport)
+        self.internal_operations = (self._inspect, self._reopen, self._erase)
+
+    async def retry(self, id: str, store: S3Store | None) -> RetryRecordingResult:
+        """Repeat the failed mixes and uploads of a recording, optionally with another store. Raise ProtocolError."""
+        mix, reports = await self._find(id, store)
+        repeatable = {report.part for report in reports if report.part and not report.obstacle}
+        if not repeatable:
+            present = {report.part for report in reports}
+            if absent := [part.node for part in mix.parts if part.state == "failed" and part.id not in present]:
+                raise ProtocolError("unavailable", f"no node that answers has the failed part of {', '.join(absent)}")
+            failed = {part.id for part in mix.parts if part.state == "failed"}
+            obstacles = (report.obstacle for report in reports if report.part in failed)
+            raise ProtocolError("wrong_state", next(obstacles, "no mix or upload has failed"))
+        body = ReopenBody(mix.retries + 1, sorted(repeatable), time.time(), store)
+        changes = await self._ask_all(self._reopen, id, ChangeReport, body)
+        if not repeatable <= {change.part for change in changes if not change.error}:
+            cause = next((change.error for change in changes if change.error), "a node does not answer")
+            raise ProtocolError("unavailable", f"not all failed parts are repeated: {cause}")
+        return RetryRecordingResult(reopened_status(mix, body.retries, body.parts, body.at))
+
+    async def delete(self, id: str) -> DeleteRecordingResult:
+        """Delete the files and the status of a recording at all nodes that answer. Raise ProtocolError."""
+        mix, _ = await self._find(id, None)
+        changes = await self._ask_all(self._erase, id, ChangeReport)
+        if cause := next((change.error for change in changes if change.error), ""):
+            raise ProtocolError("unavailable", f"not all files are deleted: {cause}")
+        erased = {change.part for change in changes}
+        return DeleteRecordingResult(id, [part.node for part in mix.parts if part.id not in erased])
+
+    async def _find(self, id: str, store: S3Store | None) -> tuple[Mix, list[PartReport]]:
+        """Return the latest status of a finished recording, and the reports of the nodes that know it."""
+        reports = await self._ask_all(self._inspect, id, PartReport)
+        if not reports:
+            raise ProtocolError("not_found", "no node that answers has this recording")
+        mix = max((report.mix for report in reports), key=lambda mix: (mix.retries, mix.ended))
+        if any(not report.mix.is_final and (report.part or not mix.is_final) for report in reports):
+            raise ProtocolError("wrong_state", "the recording is not finished")
+        if store is not None:
+            self._mixes.check_store(store)
+        for report in reports:
+            report.obstacle = "" if store is not None and report.lacks_store else report.obstacle
+        return mix, reports
+
+    async def _ask_all(self, operation: Operation, id: str, kind: type[T], body: Params | None = None) -> list[T]:
+        """Execute an operation at this node and at all others. Return the results that are not None."""
+        results = [await operation.execute(OperationCall({"id": id}, None, body))]
+        if (ask_others := self._mixes.cluster.ask_others) is not None:
+            request = AdminRequest(operation.id, {"id": id}, {}, b"" if body is None else msgspec.json.encode(body))
+            results += [decode_response(response, kind) for response in await ask_others(request.encode())]
+        return [result for result in results if result is not None]
+
+    async def _inspect_here(self, call: OperationCall) -> PartReport | None:
+        return await self._mixes.inspect(call.path["id"])
+
+    async def _reopen_here(self, call: OperationCall) -> ChangeReport:
+        body = call.body
+        try:
+            return ChangeReport(await self._mixes.reopen(call.path["id"], body.retries, body.parts, body.at, body.s3))
+        except OSError as error:
+            return self._describe(error)
+
+    async def _erase_here(self, call: OperationCall) -> ChangeReport:
+        try:
+            return ChangeReport(await self._mixes.erase(call.path["id"]))
+        except OSError as error:
+            return self._describe(error)
+
+    def _describe(self, error: OSError) -> ChangeReport:
+        return ChangeReport(error=f"{error.strerror or error} at {self._mixes.cluster.name or 'the node'}")
