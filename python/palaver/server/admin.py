@@ -139,6 +139,15 @@ class Admin:
     def stop_recording(self, room: str | int | UUID) -> types.ChangedFlagResult:
         return cast("types.ChangedFlagResult", self.call("DELETE", f"{room_path(room)}/recording"))
 
+    def retry_recording(self, id: str, **options: Unpack[types.RetryRecordingOptions]) -> types.RetryRecordingResult:
+        """Repeat the failed mixes and uploads of a finished recording. `s3` replaces its store and the credentials."""
+        path = f"recordings/{to_segment(id)}/retry"
+        return cast("types.RetryRecordingResult", self.call("POST", path, to_fields(options)))
+
+    def delete_recording(self, id: str) -> types.DeleteRecordingResult:
+        """Delete the files and the status of a finished recording at all nodes. Uploaded objects stay."""
+        return cast("types.DeleteRecordingResult", self.call("DELETE", f"recordings/{to_segment(id)}"))
+
     def mixes(self, **filters: Unpack[types.MixFilters]) -> list[types.Mix]:
         """Return the status of the recordings' mixes at all nodes, oldest first. Filters: `room`, `id`, `unmixed`.
 

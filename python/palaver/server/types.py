@@ -294,6 +294,8 @@ class Mix(TypedDict):
     """Key of the mix of an egress in a store, without `recording.s3_prefix`."""
     hasStore: NotRequired[bool]
     """Whether the recording had a store for its upload when it began."""
+    retries: NotRequired[int]
+    """Number of admin requests that have repeated failed steps."""
 
 
 class WebhookJob(TypedDict):
@@ -628,6 +630,18 @@ class StartRecordingResult(TypedDict):
     """Status of the mix, if this request has started one."""
 
 
+class RetryRecordingResult(TypedDict):
+    mix: Mix
+    """Status in which the repeated parts are `pending`."""
+
+
+class DeleteRecordingResult(TypedDict):
+    deleted: str
+    """Id of the recording."""
+    unreached: list[str]
+    """Nodes whose parts no answering node has. Their files may remain."""
+
+
 class ChangedFlagResult(TypedDict):
     changed: bool
 
@@ -904,6 +918,11 @@ class RecordingOptions(TypedDict):
     """`agent`: agents left, all others right. `alternate`: participants left and right in turn."""
     labels: NotRequired[bool]
     """Whether the tiles show names."""
+
+
+class RetryRecordingOptions(TypedDict):
+    s3: NotRequired[S3Store | None]
+    """Store with new credentials. Default: the recording's store."""
 
 
 class UpdateOptions(TypedDict):
