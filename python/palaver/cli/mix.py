@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -54,8 +53,8 @@ def mix(
     """
     import msgspec
 
+    from palaver.observe.child_processes import lower_priority
     from palaver.protocol.mixes import DEFAULT_FILE, Mp4Options, encoding_problem, format_of
-    from palaver.recording.file_repair import NICENESS
     from palaver.recording.mixing.mixer import NothingRecorded, mix_recording
 
     try:
@@ -77,7 +76,7 @@ def mix(
         elif updates_in_place:
             print(f"mixing: {part:.0%}", end="\r", flush=True)
 
-    os.nice(NICENESS)
+    lower_priority()
     try:
         result = mix_recording(folder, target, layout, options, print_progress, channels=channels, labels=labels)
     except NothingRecorded:

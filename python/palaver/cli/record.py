@@ -79,6 +79,7 @@ def record(
             hidden=True,
         ),
     ] = False,
+    video: Annotated[bool, typer.Option(help="Record video as well as audio.", hidden=True)] = True,
     state_dir: StateDir = None,
     json: Json = False,
     verbose: Verbose = False,
@@ -112,6 +113,7 @@ def record(
     async def run_recorder() -> None:
         client = connect(url, secret, addresses=tuple(address or ()), tls=trust, decode=False)
         recorder = RoomRecorder(client, folder, waits=not for_node, report=RecordingProgressPrinter(json).report)
+        recorder.records_video = video
         if for_node:  # recording/recorders.py lists the signals
             node_pid, hand_over = os.getppid(), partial(recorder.stop, goes_on_elsewhere=True)
             # systemd restarts a crashed node only after its recorders have ended, so its recorders must exit at once.

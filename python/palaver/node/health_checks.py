@@ -272,6 +272,9 @@ def check_recording(node: NodeParts) -> Iterator[HealthIssue]:
             "outside the state directory needs ReadWritePaths="
         )
         yield HealthIssue("recording", f"calls cannot be recorded, because {problem}", advice, may_wait=True)
+    if reason := node.recorders.recent_refusal:
+        summary, advice = f"recordings are refused, because {reason}", "add nodes, cores or memory"
+        yield HealthIssue("recording", summary, advice, subject="capacity", may_wait=True)
     if cause := node.recorders.start_failure:
         summary = "calls cannot be recorded, because a recorder cannot be started"
         advice = f"check the installation, and the limits and system call filter of the service or container ({cause})"

@@ -1,4 +1,4 @@
-"""Periodic measurement of a node's resources for its `LoadMeter` and for admission.
+"""Periodic measurement of a node's resources for its `LoadMeter`, and for the admission of clients and recorders.
 
 Adds no work to the handling of a message or a packet.
 """
@@ -10,9 +10,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from palaver.node.overload import ReportedCause
+from palaver.observe.child_processes import CHILDREN, ChildUsage
 from palaver.observe.cpu_usage import CpuQuotas, QuotaUsage, thread_runnable_seconds, usable_cores
-from palaver.observe.load import Resource
-from palaver.observe.memory_usage import MemoryGauge
+from palaver.observe.load import Resource, update_average
+from palaver.observe.memory_usage import MemoryGauge, available_bytes
+from palaver.recording.capacity import NodeUsage
 from palaver.signaling.plane import NodePressure
 
 if TYPE_CHECKING:
@@ -31,6 +33,8 @@ RESUMING_SECONDS: Final = 30.0
 """Time after the loss or drain of a member in which waiting connections are taken for resumes, in seconds."""
 MIN_DROPS_PER_SECOND: Final = 10
 """Rate of datagrams that the kernel drops from which the operator is told. Codecs conceal a few."""
+MAX_BACKGROUND_LOAD: Final = 0.5
+"""CPU load up to which mixers and uploaders count. They yield to calls, so they must not make a node full."""
 
 
 class Totals(NamedTuple):
@@ -49,6 +53,7 @@ class Totals(NamedTuple):
     socket_drops: int = 0
     turn_busy: float = 0.0
     turn_bytes_sent: int = 0
+    children: ChildUsage = ChildUsage()
 
 
 def stalled_seconds(elapsed: float, interval: float) -> float:
@@ -60,18 +65,41 @@ def stalled_seconds(elapsed: float, interval: float) -> float:
     return late + min(late, interval)
 
 
+def cpu_share(before: Totals, after: Totals, cores: int, workers: int = 1) -> float:
+    """Return the fraction of the cores or of a quota that was used between two readings, without background processes.
+
+    Each of the machine's other `workers` is assumed to spend as much on recorders as this one.
+    """
+    seconds = after.wall - before.wall
+    recorders = after.children.live_seconds - before.children.live_seconds
+    background = after.children.background_seconds - before.children.background_seconds
+    quotas = [
+        usage._replace(cpu_seconds=usage.cpu_seconds - background).share_since(
+            before.quotas.get(cgroup, usage), seconds
+        )
+        for cgroup, usage in after.quotas.items()
+    ]
+    return max([(after.process_cpu - before.process_cpu + workers * recorders) / seconds / cores, *quotas])
+
+
+def _cores_within_quotas(totals: Totals, cores: int) -> float:
+    return min([cores, *(usage.cores for usage in totals.quotas.values())])
+
+
 def used_shares(before: Totals, after: Totals, cores: int, max_bits_per_second: int) -> dict[Resource, float]:
     """Return the fraction of each resource that was used between two readings."""
     seconds = after.wall - before.wall
     # The scheduler's times miss a process that is stopped, blocked or on a starved virtual machine. Timers miss short turns.
     loop_busy = max(after.loop_runnable - before.loop_runnable, after.loop_stalled - before.loop_stalled)
-    quotas = [usage.share_since(before.quotas.get(cgroup, usage), seconds) for cgroup, usage in after.quotas.items()]
+    cpu = cpu_share(before, after, cores)
+    background_seconds = after.children.background_seconds - before.children.background_seconds
+    background = background_seconds / seconds / _cores_within_quotas(after, cores)
     turn_bytes = max(0, after.turn_bytes_sent - before.turn_bytes_sent)  # a restarted thread counts from 0
     bits_per_second = 8 * (after.media_bytes_sent - before.media_bytes_sent + turn_bytes) / seconds
     return {
         "event_loop": loop_busy / seconds,
         "media_thread": max(after.media_busy - before.media_busy, after.turn_busy - before.turn_busy) / seconds,
-        "cpu": max([(after.process_cpu - before.process_cpu) / seconds / cores, *quotas]),
+        "cpu": max(cpu, min(cpu + background, MAX_BACKGROUND_LOAD)),
         "bandwidth": bits_per_second / max_bits_per_second if max_bits_per_second else 0.0,
     }
 
@@ -125,6 +153,11 @@ class LoadSampler:
         self._stalled_seconds = 0.0
         self._totals = self._read_totals()
         self._media_causes: list[ReportedCause] = []
+        self._workers = 1 if node.worker is None else max(1, len(node.worker.side_ports))
+        self._cpu = 0.0
+        """Moving average of `cpu_share`."""
+        self._memory.read(0)
+        self._update_recording_capacity()
 
     def record_tick(self, elapsed: float) -> None:
         """Update load and admission after a timer of `tick_seconds` has fired, `elapsed` seconds after the previous one."""
@@ -149,9 +182,24 @@ class LoadSampler:
             shares = used_shares(before, self._totals, usable_cores(), node.live.media.max_bits_per_second)
             node.load.record_rates(shares, self._totals.wall - before.wall)
             occupants = len(sessions.sessions) + (0 if node.media is None else node.media.transport_count)
-            node.load.record_counts({"memory": self._memory.read(occupants)})
+            node.load.record_counts({"memory": self._memory.read(occupants, self._totals.children.memory_bytes)})
+            cpu = cpu_share(before, self._totals, usable_cores(), self._workers)
+            self._cpu = update_average(self._cpu, cpu, self._totals.wall - before.wall)
+            self._update_recording_capacity()
             self._media_causes = media_causes(before, self._totals)
         self._report_overload(elapsed)
+
+    def _update_recording_capacity(self) -> None:
+        node = self._node
+        if node.live.recording.folder:
+            node.recorders.usage = NodeUsage(
+                cores=_cores_within_quotas(self._totals, usable_cores()) / self._workers,
+                cpu=self._cpu,
+                busiest_thread=max(node.load.shares["event_loop"], node.load.shares["media_thread"]),
+                is_overloaded=bool(node.plane.admission.overload),
+                memory=self._memory.usages,
+                available_bytes=available_bytes(),
+            )
 
     def _report_overload(self, elapsed: float) -> None:
         admission = self._node.plane.admission
@@ -195,4 +243,5 @@ class LoadSampler:
             socket_drops=media.get("socketDrops", 0),
             turn_busy=0.0 if turn is None else turn["busy_seconds"],
             turn_bytes_sent=0 if turn is None else turn["bytes"]["to_client"],
+            children=CHILDREN.read(),
         )

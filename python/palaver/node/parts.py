@@ -18,6 +18,7 @@ from palaver.node.turn import TurnDriver
 from palaver.observe import BackgroundSpanExporter, LoopLag
 from palaver.observe.load import LoadMeter
 from palaver.recording.recorders import RecorderManager
+from palaver.settings.workers import Worker
 from palaver.webhooks import WebhookService
 
 if TYPE_CHECKING:
@@ -32,6 +33,7 @@ class NodeParts(ReloadableParts, Protocol):
     """
 
     name: str
+    worker: Worker | None
     lag: LoopLag
     load: LoadMeter
     overload: OverloadMonitor

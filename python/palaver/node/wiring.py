@@ -323,6 +323,7 @@ class NodeComponents(NodeParts):
         self.recorders = RecorderManager(
             live, plane.sessions, gateway, self.drain, lambda request: self.admin.door_api.execute(request)
         )
+        plane.recordings.check_capacity = self.recorders.check_capacity
         plane.recordings.on_mix_requested = self.recorders.mixes.begin
         plane.recordings.why_no_upload = why_no_upload
         has_other_disks = settings.cluster.enabled and not (worker and worker.invitation)

@@ -34,6 +34,12 @@ class Load(NamedTuple):
     """Whether new rooms and calls should go to other nodes."""
 
 
+def update_average(average: float, share: float, seconds: float) -> float:
+    """Return the moving average of a used fraction after a further sample of `seconds`."""
+    weight = 1 - math.exp(-min(seconds, MAX_SAMPLE_SECONDS) / AVERAGED_SECONDS)
+    return average + weight * (min(max(share, 0.0), 1.0) - average)
+
+
 class LoadMeter:
     """Combination of the uses of all resources into one load. Rates are averaged, and counts take effect at once."""
 
@@ -52,9 +58,8 @@ class LoadMeter:
 
     def record_rates(self, shares: Mapping[Resource, float], seconds: float) -> None:
         """Add the fractions of resources that were used during the last `seconds` to their moving averages."""
-        weight = 1 - math.exp(-min(seconds, MAX_SAMPLE_SECONDS) / AVERAGED_SECONDS)
         for resource, share in shares.items():
-            self.shares[resource] += weight * (min(max(share, 0.0), 1.0) - self.shares[resource])
+            self.shares[resource] = update_average(self.shares[resource], share, seconds)
         self._update()
 
     def record_counts(self, shares: Mapping[Resource, float]) -> None:

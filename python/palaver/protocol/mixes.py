@@ -153,6 +153,11 @@ class Mix(Result):
         return self.key or self.file
 
     @property
+    def needs_video(self) -> bool:
+        """Whether video is recorded. The mix is the only result of an egress, whereas the admin API promises all files."""
+        return not (self.key and self.layout == "audio")
+
+    @property
     def is_final(self) -> bool:
         return self.state in ("complete", "failed", "aborted")
 

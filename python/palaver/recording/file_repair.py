@@ -10,35 +10,34 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
-import os
 import shutil
 import sys
 from asyncio.subprocess import DEVNULL
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import av
 from av.error import FFmpegError
 
+from palaver.observe.child_processes import CHILDREN, lower_priority
 from palaver.protocol.mixes import RESERVED_BYTES
 from palaver.recording.media_file import OPTIONS
 from palaver.recording.recording_folder import INDEX, read_index
 
-NICENESS: Final = 10
-"""Nice value of the repair process, so that the repair does not take CPU time from live calls."""
-
 
 async def start_repair(folders: Sequence[Path]) -> asyncio.subprocess.Process:
     """Run this module as a separate process, which Ctrl-C in a terminal does not interrupt."""
-    return await asyncio.create_subprocess_exec(
+    process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", __name__, *map(str, folders)),
         stdin=DEVNULL,
         stdout=DEVNULL,
         stderr=DEVNULL,
         start_new_session=True,
     )
+    CHILDREN.add(process, is_background=True)
+    return process
 
 
 def repair_folder(folder: Path) -> list[Path]:
@@ -108,7 +107,7 @@ def _readable_packets(source: Any) -> Iterator[Any]:
 
 
 def main(folders: Sequence[str]) -> None:
-    os.nice(NICENESS)
+    lower_priority()
     for folder in map(Path, folders):
         try:
             for path in repair_folder(folder):

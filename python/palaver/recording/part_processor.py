@@ -20,6 +20,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from palaver.observe.child_processes import CHILDREN
 from palaver.protocol.mixes import RESERVED_BYTES, Mix, Period, RecordingPart
 from palaver.protocol.object_store import S3Store, configured_store, store_problem
 from palaver.recording import part_folder
@@ -186,6 +187,7 @@ async def _process(
         start_new_session=True,
     )
     try:
+        CHILDREN.add(process, is_background=True)
         yield process
     finally:
         if process.returncode is None:

@@ -1,4 +1,4 @@
-"""Recorder processes for the rooms of this node, with restarts after failures and checks of the disk space.
+"""Recorder processes for the rooms of this node, with restarts after failures and checks of disk space and capacity.
 
 A recorder is a client that reaches its node at a private port on loopback, and the media nodes at their local addresses. If its
 node dies, the recorder tries the other nodes' public URLs. The next owner of the room replaces a recorder that does not arrive.
@@ -37,7 +37,9 @@ from typing import IO, Final, Protocol
 from palaver.admin import AdminResponse
 from palaver.admin.requests import AdminRequest
 from palaver.gateway import ClientGateway
+from palaver.observe.child_processes import CHILDREN
 from palaver.protocol.methods.recording import WANTS_REPLACEMENT
+from palaver.recording.capacity import STARTING_SECONDS, NodeUsage, why_no_capacity
 from palaver.recording.mixes import MixManager, is_requested_at_owner
 from palaver.recording.part_folder import read_index
 from palaver.recording.part_processor import why_no_upload
@@ -74,6 +76,8 @@ CLOSE_SECONDS: Final = 5.0
 """Time that recorders have to complete their files when the node stops, in seconds."""
 MIN_FREE_BYTES: Final = 200_000_000
 """Free disk space that a new recording needs, in bytes. Recorders stop when only 100 MB are free."""
+REFUSAL_REPORT_SECONDS: Final = 60.0
+"""Time for which a recording that was refused for lack of capacity stays in the node's health report, in seconds."""
 
 
 class DrainState(Protocol):
@@ -107,6 +111,14 @@ class RecorderManager:
         self._failures: dict[str, int] = {}
         self._disconnected_at: dict[str, float] = {}
         """Time at which the recorder was first seen without a connection, by recording id."""
+        self._started_at: dict[str, float] = {}
+        """Time at which each recorder that is starting or running was launched, by recording id."""
+        self._waiting: dict[str, str] = {}
+        """Reason why this node has no capacity for an accepted recording that has no recorder, by recording id."""
+        self._refusal = "", float("-inf")
+        """Reason and time of the latest refusal for lack of capacity."""
+        self.usage = NodeUsage()
+        """Latest measurements of the node, which its load sampler sets."""
         self.storage_problem = ""
         """Reason why this node cannot store recordings. Empty if it can, or if recordings are disabled."""
         self.start_failure = ""
@@ -119,6 +131,28 @@ class RecorderManager:
         if self.start_failure:
             return f"a recorder cannot be started ({self.start_failure})"
         return self.storage_problem
+
+    def check_capacity(self) -> str:
+        """Return why this node has no capacity for a new recording, or an empty string. Note a refusal for the health report."""
+        rooms, now = self._sessions.index.recorded.values(), time.time()
+        expected = sum(
+            room.recording.requested_id not in self._started_at and _needs_recorder_soon(room, now) for room in rooms
+        )
+        if reason := self._why_no_capacity(expected, is_new=True):
+            self._refusal = reason, self._sessions.now()
+        return reason
+
+    @property
+    def recent_refusal(self) -> str:
+        """Reason why a recording has recently been refused for lack of capacity. Empty if none was."""
+        reason, refused_at = self._refusal
+        return reason if self._sessions.now() - refused_at < REFUSAL_REPORT_SECONDS else ""
+
+    def _why_no_capacity(self, expected: int = 0, *, is_new: bool) -> str:
+        """Return why one more recorder does not fit beside the present ones and `expected` further ones, or an empty string."""
+        now = self._sessions.now()
+        starting = expected + sum(now - started < STARTING_SECONDS for started in self._started_at.values())
+        return why_no_capacity(self.usage, recorders=len(self._started_at) + expected, starting=starting, is_new=is_new)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -194,13 +228,16 @@ class RecorderManager:
     def _update_recorders(self) -> None:
         """Start missing recorders, and stop recorders whose room is closed or should no longer be recorded.
 
-        Leave the recorders of rooms that have moved to `_stop_after_moved_recording`. Start no recorder while this node drains.
+        Leave the recorders of rooms that have moved to `_stop_after_moved_recording`. Start no recorder while this node drains,
+        or beyond its capacity.
         Do nothing while it recovers from a stall: other nodes may own and record its rooms by then.
         """
         may_read = self._gateway.table.may_read
         if may_read is not None and not may_read():
             return
-        self._watch.check()
+        self._watch.check(self._waiting)
+        beginning = self._tasks.keys() - self._started_at.keys()
+        self._waiting = {id: reason for id, reason in self._waiting.items() if id in beginning}
         sessions = self._sessions
         wanted = {
             room.recording.requested_id: room
@@ -221,7 +258,7 @@ class RecorderManager:
             for id, room in wanted.items()
             if room.recorders and not _connected_recorders(room)
         }
-        for id in wanted.keys() - self._tasks.keys():
+        for id in sorted(wanted.keys() - self._tasks.keys()):  # an id begins with its time, so the oldest comes first
             room = wanted[id]
             recorders = _connected_recorders(room)
             may_reconnect = id in self._disconnected_at and now - self._disconnected_at[id] <= RECONNECT_SECONDS
@@ -229,14 +266,28 @@ class RecorderManager:
                 continue
             if room.recording.mix is not None and room.recording.mix.state == "starting" and not room.participants:
                 continue  # a recorder would give up on a room that waits for its first participant
-            if not (reason := self._refusal_reason(id)):
-                self._rooms[id] = room
+            if reason := self._refusal_reason(id):
+                if not recorders:  # the end must not be announced while a recorder still records
+                    log.warning("a room cannot be recorded", extra={"room": room.id, "recording": id, "why": reason})
+                    self._failures.pop(id, None)
+                    room.recording.fail(reason)
+                    sessions.deliver_all()
+            elif not (reason := self._why_no_capacity(is_new=False)):
+                self._rooms[id], self._started_at[id] = room, now
                 self._tasks[id] = asyncio.create_task(self._record(room.id, id), name=f"recording {id}")
-            elif not recorders:  # the end must not be announced while a recorder still records
-                log.warning("a room cannot be recorded", extra={"room": room.id, "recording": id, "why": reason})
-                self._failures.pop(id, None)
-                room.recording.fail(reason)
-                sessions.deliver_all()
+            elif not recorders:
+                self._waiting[id] = reason
+                if room.recording.status is not None and not room.recording.status.parts:
+                    self._tasks[id] = asyncio.create_task(self._begin_part(id), name=f"part of recording {id}")
+
+    async def _begin_part(self, id: str) -> None:
+        """Begin the first part of a recording that has to wait, because gaps are counted from the beginning of that part."""
+        try:
+            with contextlib.suppress(OSError):  # the recorder's start reports the error
+                await self.mixes.store(id)
+        finally:
+            del self._tasks[id]
+            self._rooms.pop(id, None)
 
     def _refusal_reason(self, id: str) -> str:
         """Return why this node cannot start a recorder for the recording `id`, or an empty string if it can."""
@@ -261,15 +312,18 @@ class RecorderManager:
             self._failures[id] = 1 if was_stable else self._failures.get(id, 0) + 1
             await asyncio.sleep(RESTART_DELAY_SECONDS)
         finally:
-            del self._tasks[id], self._rooms[id]
+            del self._tasks[id], self._rooms[id], self._started_at[id]
 
     async def _run_recorder(self, room: str, id: str) -> str:
         """Run a recorder process until it exits. Return the last line of its stderr, its exit code, or why it did not start."""
+        status = self._rooms[id].recording.status
+        needs_video = status is None or status.needs_video
         try:
             await self.mixes.store(id)
             # Not a pipe, because the recorder can outlive this process, and then nobody would read it.
             with await asyncio.to_thread(lambda: tempfile.TemporaryFile(dir=self._settings.recording.folder)) as stderr:
-                process = self._processes[id] = await self._start(room, id, stderr)
+                process = self._processes[id] = await self._start(room, id, stderr, needs_video=needs_video)
+                CHILDREN.add(process, is_background=False)
                 log.info("recording", extra={"room": room, "recording": id, "pid": process.pid})
                 watch = asyncio.create_task(self._stop_after_moved_recording(id), name=f"owner of recording {id}")
                 try:
@@ -296,7 +350,7 @@ class RecorderManager:
         found = self._sessions.rooms.get(room)
         return found is not None and found.recording.requested_id == id
 
-    async def _start(self, room: str, id: str, stderr: IO[bytes]) -> Process:
+    async def _start(self, room: str, id: str, stderr: IO[bytes], *, needs_video: bool) -> Process:
         settings = self._settings
         token = mint_for_room(settings.auth, id, room, time.time(), hidden=True, recorder=True)
         certificate = self._gateway.certificate_file
@@ -307,7 +361,7 @@ class RecorderManager:
         }
         host, port = self._gateway.local_listener().getsockname()
         return await self._start_python(
-            *("-m", "palaver", "record", "--for-node"),
+            *("-m", "palaver", "record", "--for-node", *(() if needs_video else ("--no-video",))),
             *("--room", room, "--to", str(Path(settings.recording.folder) / id)),
             *("--url", f"ws://{host}:{port}{settings.gateway.path}", *trust),
             variables=variables,
@@ -406,6 +460,13 @@ def _exit_reason(stderr: bytes, code: int) -> str:
 def _send_signal(process: Process, number: signal.Signals) -> None:
     if process.returncode is None:
         process.send_signal(number)
+
+
+def _needs_recorder_soon(room: Room, now: float) -> bool:
+    status = room.recording.status
+    # An empty room may stay empty for hours, but usually gets its first participant at once.
+    is_in_use = bool(room.participants) or (status is not None and now - status.started < STARTING_SECONDS)
+    return bool(room.recording.requested_id) and is_in_use and not _connected_recorders(room)
 
 
 def _connected_recorders(room: Room) -> list[Participant]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Mapping
 from copy import copy
 from typing import Final
 
@@ -27,13 +28,17 @@ class RecordingWatch:
         self._notified: dict[str, dict[str, object]] = {}
         """Socket over which each moderator has got the current problem, by room name and peer id."""
 
-    def check(self) -> None:
+    def check(self, waiting: Mapping[str, str]) -> None:
+        """Announce changed problems. `waiting` has the reason why a recorder cannot start yet, by recording id."""
         rooms, now = self._sessions.index.recorded, self._sessions.now()
         self._worked_at = {id: max(self._worked_at.get(id, now), _worked_at(room, now)) for id, room in rooms.items()}
         notified, self._notified = self._notified, {}
         for id, room in rooms.items():
             reported = next((problem for problem, _ in room.recording.reports.values() if problem), "")
             problem = "the recorder does not answer" if now - self._worked_at[id] >= SILENT_SECONDS else reported
+            if reason := waiting.get(room.recording.requested_id):
+                self._worked_at[id] = now  # the recorder gets the usual time for its start
+                problem = f"the recording waits, because {reason}"
             if problem != room.recording.problem:
                 self._announce(room, problem)
                 self._notify_moderators(room, {})

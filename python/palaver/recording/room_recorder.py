@@ -87,6 +87,8 @@ class RoomRecorder:
         """Timer that ends the recording unless a participant joins."""
         self.patience: Callable[[], float] = lambda: NO_NODE_SECONDS
         """Function that returns after how many seconds without a node the recording ends."""
+        self.records_video = True
+        """Whether the recorder subscribes to video. Set before `run`."""
         self._watch = MediaWatch()
         self._problem = ""
         self._unrecordable: dict[str, str] = {}
@@ -180,6 +182,8 @@ class RoomRecorder:
         producer = self.client.room.producers.get(id)
         # Peer-to-peer producers never reach the media node.
         if producer is None or producer.source not in SOURCES_IN_FILE or producer.label == TRANSPORT:
+            return
+        if producer.kind == "video" and not self.records_video:
             return
         peer = self.client.room.peers[producer.peer]
         if producer.encrypted:

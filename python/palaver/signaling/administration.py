@@ -617,6 +617,10 @@ def _excludes(record: BanRecord, session: SignalingSession) -> bool:
     return record.bans_from(room) or record.revokes(session.claims, room)
 
 
+RECORDING_RETRY_MS: Final = 5000
+"""Retry delay for a recording that a node has no capacity for, in milliseconds. The node's load changes no faster."""
+
+
 @dataclass(eq=False, repr=False)
 class RecordingController:
     """Start and stop of server-side recordings, for moderators and the admin API."""
@@ -627,6 +631,8 @@ class RecordingController:
     sessions: SessionManager
     unavailable_reason: Callable[[], str]
     """Function that returns why the node cannot record now, or an empty string."""
+    check_capacity: Callable[[], str] = lambda: ""
+    """Function that returns why the node has no capacity for another recording, or an empty string."""
     on_mix_requested: Callable[[Mix], None] = lambda mix: None
     why_no_upload: Callable[[], str] = lambda: ""
 
@@ -678,6 +684,8 @@ class RecordingController:
         status.key, status.has_store = key, has_store
         if has_store:
             _check_object_keys(status, store, self.settings.recording.s3_prefix)
+        if reason := self.check_capacity():
+            raise ProtocolError("unavailable", f"{reason}: try again later", after_ms=RECORDING_RETRY_MS)
         self.sessions.index.record(room, id, status, store)
         self.on_mix_requested(status)
         return True

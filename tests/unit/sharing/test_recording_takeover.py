@@ -11,9 +11,10 @@ import pytest
 
 from harness.nodes import Cluster, ClusterClient
 from harness.takeover import drain
+from palaver.recording.capacity import NodeUsage
 from palaver.recording.recorders import RecorderManager
 from palaver.rooms.room import Room
-from palaver.settings import LiveSettings
+from palaver.settings import LiveSettings, RecordingSettings
 from palaver.signaling.administration import OPERATOR
 
 RECORDING = "monday"
@@ -130,6 +131,24 @@ def test_room_owner_waking_from_a_stall_ends_no_recording_before_it_learns_the_c
     cluster.resume(call.first_owner)
     cluster.advance(3.0)
     assert call.alice.take("recordingEnded") == []
+
+
+def test_recording_that_moves_to_a_node_without_capacity_waits_and_reports_its_problem(
+    cluster: Cluster, call: RecordedCall
+) -> None:
+    call.recorder.call("leave")
+    hand_over(cluster)
+    cluster.advance(0.5)
+    assert cluster.owner() != call.first_owner
+    sessions = cluster.nodes[cluster.owner()].plane.sessions
+    settings = SimpleNamespace(recording=RecordingSettings(folder="recordings"))
+    gateway, no_drain = SimpleNamespace(table=SimpleNamespace(may_read=None)), SimpleNamespace(is_on=False)
+    manager = RecorderManager(cast(Any, settings), sessions, cast(Any, gateway), cast(Any, no_drain), AsyncMock())
+    manager.usage = NodeUsage(available_bytes=0)
+    for _ in range(3):
+        manager._update_recorders()
+    assert call.room.recording.requested_id == RECORDING
+    assert call.room.recording.problem == "the recording waits, because the node has no memory for another recorder"
 
 
 def test_recorder_of_an_earlier_recording_does_not_set_the_end_reason(cluster: Cluster, call: RecordedCall) -> None:

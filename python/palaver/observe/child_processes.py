@@ -1,0 +1,104 @@
+"""Priority and resource usage of the processes that nodes start beside themselves: recorders, mixers and uploaders.
+
+Without Linux's /proc, such processes only get their nice value, and their usage is 0.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, NamedTuple, Protocol
+
+from palaver.observe.cpu_usage import PROC
+from palaver.observe.memory_usage import private_bytes
+
+BACKGROUND_NICENESS: Final = 5
+"""Nice value with which a background process starts. A busy node then gets three times as much CPU time as the process."""
+BULK_NICENESS: Final = 10
+"""Nice value of a process that works through whole recordings."""
+OOM_STEP: Final = 500
+"""Distance from the node's `oom_score_adj` to a recorder's, and from there to that of a background process. 500 counts as
+half of the memory (proc_pid_oom_score_adj(5))."""
+MAX_OOM_SCORE: Final = 1000
+
+
+class Process(Protocol):
+    @property
+    def pid(self) -> int: ...
+    @property
+    def returncode(self) -> int | None: ...
+
+
+class ChildUsage(NamedTuple):
+    """Total CPU times of all child processes so far, in seconds, and the memory of the running ones."""
+
+    live_seconds: float = 0.0
+    background_seconds: float = 0.0
+    memory_bytes: int = 0
+
+
+@dataclass
+class _Child:
+    process: Process
+    is_background: bool
+    cpu_seconds: float = 0.0
+
+
+class ChildProcesses:
+    """Register of child processes. The register is explicit, because a node may share its process with an application."""
+
+    def __init__(self) -> None:
+        self._children: dict[int, _Child] = {}
+        self._seconds = {False: 0.0, True: 0.0}
+        """CPU time so far, by whether the processes work in the background."""
+
+    def add(self, process: Process, *, is_background: bool) -> None:
+        """Count a process that has just started in a session of its own, and let the kernel kill it before the node.
+
+        A background process does work that can wait and be repeated. It gets a low priority, and is killed first.
+        """
+        self.read()  # forgets the processes that have ended
+        self._children[process.pid] = _Child(process, is_background)
+        folder = PROC / str(process.pid)
+        with suppress(OSError):
+            score = int((PROC / "self/oom_score_adj").read_text()) + OOM_STEP * (2 if is_background else 1)
+            (folder / "oom_score_adj").write_text(str(min(score, MAX_OOM_SCORE)))
+        if is_background:
+            with suppress(OSError):
+                os.setpriority(os.PRIO_PROCESS, process.pid, max(BACKGROUND_NICENESS, os.nice(0)))
+            # With autogroups, a nice value only has an effect within the process's session (sched(7)).
+            with suppress(OSError):
+                if os.getsid(process.pid) == process.pid:
+                    (folder / "autogroup").write_text(str(BACKGROUND_NICENESS))
+
+    def read(self) -> ChildUsage:
+        """Return the usage. The CPU time between the last reading of a process and its end is not counted."""
+        memory = 0
+        for pid, child in [*self._children.items()]:
+            seconds = _cpu_seconds(pid) if child.process.returncode is None else None
+            if seconds is None:
+                self._children.pop(pid, None)
+                continue
+            self._seconds[child.is_background] += seconds - child.cpu_seconds
+            child.cpu_seconds = seconds
+            memory += private_bytes(Path(PROC, str(pid)))
+        return ChildUsage(self._seconds[False], self._seconds[True], memory)
+
+
+CHILDREN: Final = ChildProcesses()
+"""Children of this process. Like the process's own CPU time, they count for all nodes that run in the process."""
+
+
+def lower_priority() -> None:
+    """Give this process the nice value BULK_NICENESS, unless its priority is lower already."""
+    os.nice(max(0, BULK_NICENESS - os.nice(0)))
+
+
+def _cpu_seconds(pid: int) -> float | None:
+    try:
+        return time.clock_gettime(~pid << 3 | 2)  # Linux's result of clock_getcpuclockid(3), which Python lacks
+    except OSError:
+        return None
