@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-node bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -159,7 +159,7 @@ MEASURE = @$(BIN)/python benches/program.py $@
 bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minutes once built; writes a table and a chart to target/bench
 	$(MEASURE) $(BIN)/python benches/headline.py $(ARGS)
 
-PAGE_BENCHES := servers gateway people rooms overload claims media small-calls turn networks regions calls livekit agents broadcasts cluster core node start
+PAGE_BENCHES := servers gateway people rooms overload claims media small-calls recording turn networks regions calls livekit agents broadcasts cluster core node start
 
 bench-page: $(VENV)/.release ## measure all benchmarks of the manual and rewrite their tables, in about 110 minutes (needs root, ip, nft, go, node, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
@@ -178,6 +178,9 @@ bench-media: $(VENV)/.release ## compare the native media engine with pion and J
 
 bench-small-calls: $(VENV)/.release ## measure many audio calls of two on several threads, and video calls of four; ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/small_calls.py $(ARGS)
+
+bench-recording: $(VENV)/.release ## measure the CPU time and memory of a recorded call; ARGS=--write writes docs/load-testing.md
+	$(MEASURE) $(BIN)/python benches/recorded_calls.py $(ARGS)
 
 bench-turn: $(VENV)/.release ## compare the cost of a packet at the TURN server with coturn, and measure what the server adds to a direct call (needs turnserver, root, ip, nft, chromium); ARGS=--write writes docs/benchmarks/
 	$(MEASURE) sh -ec '$(BIN)/python benches/turn_relay.py "$$@"; $(BIN)/python benches/turn_setup.py "$$@"' - $(ARGS)

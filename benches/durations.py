@@ -39,6 +39,7 @@ DURATIONS: Final = {
     "bench-node": Duration(1, 10),
     "bench-overload": Duration(12, 35),
     "bench-people": Duration(3, 20),
+    "bench-recording": Duration(2, 10),
     "bench-regions": Duration(3, 15),
     "bench-rooms": Duration(6, 25),
     "bench-servers": Duration(5, 30),

@@ -48,6 +48,7 @@ BENCHMARKS: Final = {
     "bench-networks": ("benches/real_networks.py", "--quick"),
     "bench-overload": ("benches/overload.py", "--quick", *CALLERS),
     "bench-people": ("benches/people.py", "--quick"),
+    "bench-recording": ("benches/recorded_calls.py", "--quick"),
     "bench-regions": ("benches/regions.py", "--quick", *CALLERS),
     "bench-rooms": ("benches/compare_rooms.py", "--quick"),
     "bench-servers": ("benches/compare_servers.py", "--quick"),
