@@ -35,7 +35,7 @@ def test_burst_of_recordings_stays_within_the_memory_of_a_container():
 
 
 def test_burst_of_recordings_stays_within_the_cores():
-    assert burst_size(NodeUsage(cores=2)) == 9
+    assert burst_size(NodeUsage(cores=2)) == 5
     assert burst_size(NodeUsage(cores=2, cpu=0.65), running=10) == 0
     assert burst_size(NodeUsage(cores=2, cpu=0.65), running=10, is_new=False) > 0
 

@@ -13,10 +13,10 @@ from palaver.observe.memory_usage import MemoryUsage
 
 RECORDER_BYTES: Final = 50 << 20
 """Memory that is reserved for a recorder until the measurements include it, in bytes."""
-RECORDER_CORES: Final = 0.15
-"""CPU time that is reserved likewise, in cores. A start costs about a second, and a small call 5 to 15 % of a core."""
+RECORDER_CORES: Final = 0.25
+"""CPU time that is reserved for a recorder until the measurements include it, in cores. `make bench-recording` has the costs."""
 STARTING_SECONDS: Final = AVERAGED_SECONDS
-"""Time after its start for which a recorder needs that reservation, in seconds."""
+"""Time after its start for which resources are reserved for a recorder, in seconds."""
 FEW_RECORDERS: Final = 4
 """Number of recorders that a node runs however busy its processor is, so that a small or shared machine can record."""
 MAX_OCCUPIED: Final = 0.9
