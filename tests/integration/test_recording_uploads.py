@@ -181,10 +181,11 @@ async def test_livekit_egress_uploads_only_to_allowed_stores_and_reveals_no_cred
 def write_stopped_recording(root: Path, id: str, file: str = "") -> Path:
     """Write the folder of a recording with a second of audio, which waits for its mix."""
     folder = RecordingFolder(root / id, "r", 0)
-    media = folder.open_file("alice", "", ["microphone"], 0, "", (0, 0), "a")
+    media = folder.open_file("alice", "", ["camera", "microphone"], 0, "", (0, 0), "a")
     for packet in encoded_tone(400, 0, 1):
         media.write(packet, False)
     media.close()
+    folder.index.ended = "stopped"
     folder.save(1)
     folder.close()
     part = RecordingPart(part_folder.part_id(folder.path), 1, "", "pending", 1, 1)

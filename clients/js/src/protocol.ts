@@ -884,6 +884,8 @@ export interface Mix {
   key?: string | undefined;
   /** Whether the recording had a store for its upload when it began. */
   hasStore?: boolean | undefined;
+  /** Number of admin requests that have repeated failed steps. */
+  retries?: number | undefined;
 }
 
 /** Name and encoding of the mix of a recording. */

@@ -173,6 +173,17 @@ export declare class Admin {
     stopRecording(room: string): Promise<{
         changed: boolean;
     }>;
+    /** Repeat the failed mixes and uploads of a finished recording. `s3` replaces its store and the credentials. */
+    retryRecording(id: string, options?: {
+        s3?: S3Store;
+    }): Promise<{
+        mix: Mix;
+    }>;
+    /** Delete the files and the status of a finished recording. `unreached` names the nodes whose files may remain. */
+    deleteRecording(id: string): Promise<{
+        deleted: string;
+        unreached: string[];
+    }>;
     /** Return the status of the recordings' mixes at all nodes, oldest first. `unmixed` adds the recordings without a mix. */
     mixes({ unmixed, ...filters }?: {
         room?: string;

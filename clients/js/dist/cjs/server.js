@@ -150,6 +150,12 @@ class Admin {
     async stopRecording(room) {
         return this.call("DELETE", `${pathOf(room)}/recording`);
     }
+    async retryRecording(id, options = {}) {
+        return this.call("POST", `recordings/${encodeURIComponent(id)}/retry`, options);
+    }
+    async deleteRecording(id) {
+        return this.call("DELETE", `recordings/${encodeURIComponent(id)}`);
+    }
     async mixes({ unmixed, ...filters } = {}) {
         return this.#listAll("mixes", "mixes", { cluster: "true", ...filters, ...(unmixed && { unmixed: "true" }) });
     }
