@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -231,7 +231,7 @@ sim: $(VENV)/.release ## simulate clusters with many seeds and check their figur
 	cargo build -q --release -p palaver-sim
 	$(BIN)/python benches/simulate.py $(ARGS)
 
-soak: soak-cluster soak-rooms soak-sessions soak-media soak-agents soak-doors soak-mix ## run all seven soak tests
+soak: soak-cluster soak-rooms soak-sessions soak-media soak-agents soak-doors soak-mix soak-recordings ## run all eight soak tests
 
 soak-cluster: ## check the cluster's guarantees in random simulated histories (SEEDS=10000)
 	cargo run -q --release -p palaver-sim --bin palaver-soak -- $(or $(SEEDS),10000)
@@ -258,11 +258,14 @@ soak-doors: $(VENV)/.tools ## send expensive and random inputs to every entrance
 soak-mix: $(VENV)/.tools ## mix two hours of media whose clocks drift, and check lip sync and memory
 	$(BIN)/python tests/soak/mix.py $(ARGS)
 
+soak-recordings: $(VENV)/.tools ## record calls into SeaweedFS under systemd, through restarts, a full disk and outages (CALLS=200)
+	$(BIN)/python tests/soak/recordings.py --calls $(or $(CALLS),200) $(ARGS)
+
 test-pipecat: $(VENV)/.tools ## test the Pipecat agent of docs/agents.md with the real package (installs 750 MB)
 	$(BIN)/pytest tests/soak/pipecat_agent.py $(ARGS)
 
 upgrade-test: $(VENV)/.tools ## upgrade a cluster from an earlier release during calls (FROM=6966b8de)
-	FROM=$(FROM) $(BIN)/pytest tests/soak/upgrade.py tests/soak/upgrade_core.py tests/soak/upgrade_rooms.py $(ARGS)
+	FROM=$(FROM) $(BIN)/pytest tests/soak/upgrade.py tests/soak/upgrade_core.py tests/soak/upgrade_recordings.py tests/soak/upgrade_rooms.py $(ARGS)
 
 autobahn: $(VENV)/.tools ## run the Autobahn fuzzing client against the gateway (skips without Python 2.7)
 	@$(BIN)/python tests/autobahn/run.py $(CASES)

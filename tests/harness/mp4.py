@@ -96,3 +96,8 @@ class Mp4:
         samples = self._samples[channel, round(start * self._rate) : round(end * self._rate)]
         pieces = samples[: len(samples) // size * size].reshape(-1, size)
         return float(abs(pieces @ np.exp(-2j * np.pi * hertz * np.arange(size) / self._rate)).mean() * 2 / size)
+
+    def audible_seconds(self, hertz: int) -> float:
+        """Return for how long a tone is heard."""
+        tenths = 10 * self._samples.shape[1] // self._rate if self._rate else 0
+        return sum(self.volume(hertz, tenth / 10, (tenth + 1) / 10) > 0.02 for tenth in range(tenths)) / 10
