@@ -21,6 +21,7 @@ from palaver.errors import StartError
 from palaver.node import SignalingNode
 from palaver.node.report import node_report
 from palaver.recording import recording_watch
+from palaver.recording.recording_result import NEVER_BEGAN
 
 
 async def test_missing_track_and_frozen_recorder_are_reported_until_they_are_over(
@@ -76,3 +77,21 @@ async def test_node_that_lacks_a_package_for_its_recordings_does_not_start(
     monkeypatch.setitem(sys.modules, package, None)
     with pytest.raises(StartError, match=advice):
         SignalingNode(node_settings(recording={"folder": str(tmp_path), "s3_bucket": "calls"}))
+
+
+async def test_recording_that_a_node_accepts_just_before_it_stops_has_a_final_event_after_the_restart(
+    tmp_path: Path,
+) -> None:
+    groups = {"recording": {"folder": str(tmp_path)}, "http": {"admin_token": ADMIN_TOKEN}}
+    async with running_node(**groups) as node:
+        await node.ask("/v1/rooms/r/open", "POST", {})
+        # An empty room starts no recorder, and neither does a node that drains.
+        id = (await node.ask("/v1/rooms/r/recording", "POST", {"mix": "audio"})).json["mix"]["id"]
+    async with running_node(**groups) as node:
+
+        async def final_statuses() -> list[dict]:
+            events = (await node.ask("/v1/events")).json["events"]
+            return [event["mix"] for event in events if "ended" in event.get("mix", ())]
+
+        (status,) = await wait_until(final_statuses)
+    assert (status["id"], status["state"], status["error"]) == (id, "aborted", NEVER_BEGAN)

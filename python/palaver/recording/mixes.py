@@ -166,9 +166,19 @@ class MixManager:
         await cancel_and_wait(*self._tasks)
         self._update()
         for recording in [*self._recordings.values()]:
-            if recording.part and recording.mix.state == "mixing":  # other nodes may not know of the end yet
-                with contextlib.suppress(OSError):
+            mix = recording.mix
+            with contextlib.suppress(OSError):
+                if not (mix.parts or mix.is_final or recording.part) and (recording.room is not None or mix.stopped):
+                    await self._store_empty_part(recording)
+                elif recording.part and mix.state == "mixing":  # other nodes may not know of the end yet
                     await self._save(recording)
+
+    async def _store_empty_part(self, recording: _Recording) -> None:
+        """Store a recording for which no recorder has started, so that the next start sends its final event. Raise OSError."""
+        if self._settings.recording.folder:
+            recording.part, now = await asyncio.to_thread(part_folder.part_id, recording.folder), time.time()
+            recording.mix.merge_parts([RecordingPart(recording.part, 1, self.cluster.name, "pending", now, now)])
+            await self._save(recording)
 
     def current(self) -> list[Mix]:
         self._update()
