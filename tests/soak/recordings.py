@@ -117,7 +117,8 @@ class Call:
     number: int
     kind: Kind
     is_accepted: bool = False
-    talked_seconds: float = 0.0
+    talk_began: float = 0.0
+    """Time at which the recorder had joined, in seconds since the Unix epoch."""
     faults: set[str] = field(default_factory=set)
     """Faults that have hit the call while it lasted."""
 
@@ -201,8 +202,8 @@ class Soak:
                 self._report()
             try:
                 await wait_until(lambda: self._has_begun(call), f"{call.room} is recorded", pause=0.25)
+                call.talk_began = time.time()
                 await asyncio.sleep(TALK_SECONDS)
-                call.talked_seconds = TALK_SECONDS
             finally:
                 await wait_until(lambda: self._try_stop(call), f"the recording of {call.room} stops", pause=0.5)
 
@@ -390,26 +391,20 @@ def judge(call: Call, status: dict[str, Any], store: ObjectStore, scratch: Path)
             return False, f"{key} does not play: {error}"
         heard += media.audible_seconds(call.hertz)
         has_picture |= media.size is not None and media.picture(media.seconds).std(axis=(0, 1)).max() > 10
-    if (
-        call.talked_seconds
-        and heard >= call.talked_seconds - UNREPORTED_SECONDS
-        and has_picture == call.kind.has_picture
-    ):
+    if has_picture and not call.kind.has_picture:
+        return False, "the result has a picture"
+    has_all_tracks, required = has_picture == call.kind.has_picture, TALK_SECONDS - UNREPORTED_SECONDS
+    if heard >= required and has_all_tracks:
         return True, "plays"
     if status["state"] == "complete" and not keys:
         return False, "complete, but not in the store"
-    if named := status.get("error") or next(iter(status.get("missing", ())), ""):
-        return (
-            is_hit,
-            f"{'plays in part' if heard else 'has no sound'}, and the event says: {re.sub(r'[0-9]+', 'N', named)}",
-        )
-    gap_seconds = sum(gap["end"] - gap["start"] for gap in status.get("gaps", ()))
-    if gap_seconds and heard + gap_seconds >= call.talked_seconds - UNREPORTED_SECONDS:
-        return bool(heard) or is_hit, "plays in part, and the event has the gap"
-    return (
-        False,
-        f"{heard:.1f} s of {call.talked_seconds:g} s are heard, {'with' if has_picture else 'without'} a picture",
-    )
+    if named := re.sub(r"\d+", "N", status.get("error") or next(iter(status.get("missing", ())), "")):
+        return is_hit, f"{'plays in part' if heard else 'has no sound'}, and the event says: {named}"
+    start, end = call.talk_began, call.talk_began + TALK_SECONDS
+    in_gaps = sum(max(0, min(gap["end"], end) - max(gap["start"], start)) for gap in status.get("gaps", ()))
+    if in_gaps and heard + in_gaps >= required and (has_all_tracks or heard < required):
+        return True, "plays in part, and the event has the gap"
+    return False, f"{heard:.1f} s from {start:.1f} on are heard, {'with' if has_picture else 'without'} a picture"
 
 
 async def soak(network: HostNetwork, directory: Path, calls: int, parallel: int) -> list[str]:
