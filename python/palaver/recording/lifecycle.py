@@ -17,6 +17,7 @@ files of earlier releases.
 
 from __future__ import annotations
 
+import math
 from enum import Enum, auto
 from pathlib import PurePosixPath
 from typing import Final
@@ -108,7 +109,8 @@ class PartLife:
         self._sent_sources: list[RecordedObject] | None = None
         self._has_changed = True
         self._is_stored = False
-        self._reset_repeats()
+        self._crashes = self._pauses = 0
+        self._short_since = math.inf
 
     def next_step(self, now: float) -> Step:
         if self.mix.state in ("starting", "recording"):
@@ -190,11 +192,8 @@ class PartLife:
 
     def _advance(self, *, has_changed: bool) -> None:
         self._has_changed, self.problem, self.resume_at = has_changed, "", 0.0
-        self._reset_repeats()
-
-    def _reset_repeats(self) -> None:
         self._crashes = self._pauses = 0
-        self._short_since = float("inf")
+        self._short_since = math.inf
 
 
 def disposal_step(mix: Mix, part: RecordingPart, files: PartFiles, now: float, retention: float) -> Step:

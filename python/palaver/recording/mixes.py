@@ -417,7 +417,8 @@ class MixManager:
             await self._processor.prepare(mix, part, folder)
         elif step is Step.UPLOAD:
             part.objects = []
-            if part.path or await asyncio.to_thread(part_folder.media_files, folder):
+            sources = await asyncio.to_thread(part_folder.media_files, folder)
+            if part.path or sources:
                 await self._processor.upload(mix, part, folder, lambda problem: self._set_problem(mix, problem))
         elif mix.is_final:
             await self._write(recording)
