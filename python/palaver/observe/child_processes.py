@@ -16,7 +16,7 @@ from palaver.observe.cpu_usage import PROC
 from palaver.observe.memory_usage import private_bytes
 
 BACKGROUND_NICENESS: Final = 5
-"""Nice value with which a background process starts. A busy node then gets three times as much CPU time as the process."""
+"""Nice value with which a background process starts."""
 BULK_NICENESS: Final = 10
 """Nice value of a process that works through whole recordings."""
 OOM_STEP: Final = 500
@@ -56,23 +56,18 @@ class ChildProcesses:
         """CPU time so far, by whether the processes work in the background."""
 
     def add(self, process: Process, *, is_background: bool) -> None:
-        """Count a process that has just started in a session of its own, and let the kernel kill it before the node.
+        """Count a process that has just started, and let the kernel kill it before the node.
 
         A background process does work that can wait and be repeated. It gets a low priority, and is killed first.
         """
         self.read()  # forgets the processes that have ended
         self._children[process.pid] = _Child(process, is_background)
-        folder = PROC / str(process.pid)
         with suppress(OSError):
             score = int((PROC / "self/oom_score_adj").read_text()) + OOM_STEP * (2 if is_background else 1)
-            (folder / "oom_score_adj").write_text(str(min(score, MAX_OOM_SCORE)))
+            Path(PROC, str(process.pid), "oom_score_adj").write_text(str(min(score, MAX_OOM_SCORE)))
         if is_background:
             with suppress(OSError):
                 os.setpriority(os.PRIO_PROCESS, process.pid, max(BACKGROUND_NICENESS, os.nice(0)))
-            # With autogroups, a nice value only has an effect within the process's session (sched(7)).
-            with suppress(OSError):
-                if os.getsid(process.pid) == process.pid:
-                    (folder / "autogroup").write_text(str(BACKGROUND_NICENESS))
 
     def read(self) -> ChildUsage:
         """Return the usage. The CPU time between the last reading of a process and its end is not counted."""
