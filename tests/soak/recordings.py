@@ -32,6 +32,7 @@ from typing import Any, NamedTuple
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
+import aiohttp
 from av.error import FFmpegError
 from botocore.exceptions import ClientError
 from livekit import api
@@ -216,6 +217,10 @@ class Soak:
                 raise
             self._refusals[re.sub(r"\d+", "N", refusal.message)] += 1
             return False
+        except aiohttp.ClientConnectionError:
+            # The node closes a connection that a starved caller leaves idle. The list shows whether the request has arrived.
+            self._refusals["the connection was closed"] += 1
+            return bool(await self._admin.mixes(room=call.room))
         return True
 
     async def _start_recording(self, call: Call) -> None:
