@@ -601,15 +601,15 @@ class RecordingSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Time for which a running node repeats a failed upload, or lets a mix wait for disk space. Then the recording fails.",
     ] = 86_400.0
     delete_uploaded: Annotated[bool, "Delete the media files of a recording that the store has confirmed."] = False
+    part_wait_seconds: Annotated[
+        PositiveSeconds,
+        "Time for which the final event of a recording waits for an absent node with a part. Then the part counts as lost.",
+    ] = 300.0
     retention_seconds: Annotated[
         RetentionSeconds,
         "Time from the final event of a recording until its local files are removed, if a store has confirmed its result. "
         "Also applies to earlier recordings. -1: the files stay.",
     ] = -1
-    part_wait_seconds: Annotated[
-        PositiveSeconds,
-        "Time for which the final event of a recording waits for an absent node with a part. Then the part counts as lost.",
-    ] = 300.0
 
 
 class EventSettings(Struct, frozen=True, forbid_unknown_fields=True):
