@@ -147,7 +147,7 @@ export default {
   "recording.coming": "Die Aufnahme beginnt …",
   "recording.begun": "Dieses Gespräch wird aufgenommen.",
   "recording.ended": "Die Aufnahme ist beendet.",
-  "recording.problem": "Der Aufnahme fehlen Ton oder Bild.",
+  "recording.problem": "Bei der Aufnahme gibt es ein Problem.",
   "recording.cannot": "Der Server kann dieses Gespräch nicht aufnehmen.",
 
   "access.title": "Wer darf hereinkommen?",

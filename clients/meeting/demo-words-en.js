@@ -156,7 +156,7 @@ export default {
   "recording.coming": "The recording is starting…",
   "recording.begun": "This call is recorded.",
   "recording.ended": "The recording has ended.",
-  "recording.problem": "The recording is missing audio or video.",
+  "recording.problem": "The recording has a problem.",
   "recording.cannot": "The server cannot record this call.",
 
   // Lock and waiting guests

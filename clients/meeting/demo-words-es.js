@@ -147,7 +147,7 @@ export default {
   "recording.coming": "La grabación empieza…",
   "recording.begun": "Esta llamada se está grabando.",
   "recording.ended": "La grabación ha terminado.",
-  "recording.problem": "A la grabación le falta audio o vídeo.",
+  "recording.problem": "Hay un problema con la grabación.",
   "recording.cannot": "El servidor no puede grabar esta llamada.",
 
   "access.title": "¿Quién puede entrar?",

@@ -147,7 +147,7 @@ export default {
   "recording.coming": "L’enregistrement commence…",
   "recording.begun": "Cet appel est enregistré.",
   "recording.ended": "L’enregistrement est terminé.",
-  "recording.problem": "Il manque du son ou de l’image à l’enregistrement.",
+  "recording.problem": "L’enregistrement rencontre un problème.",
   "recording.cannot": "Le serveur ne peut pas enregistrer cet appel.",
 
   "access.title": "Qui peut entrer ?",

@@ -147,7 +147,7 @@ export default {
   "recording.coming": "A gravação está começando…",
   "recording.begun": "Esta chamada está sendo gravada.",
   "recording.ended": "A gravação terminou.",
-  "recording.problem": "Falta áudio ou vídeo na gravação.",
+  "recording.problem": "Há um problema com a gravação.",
   "recording.cannot": "O servidor não consegue gravar esta chamada.",
 
   "access.title": "Quem pode entrar?",

@@ -1,4 +1,4 @@
-"""SeaweedFS as a real server of the S3 API, with one bucket and one pair of credentials."""
+"""SeaweedFS as a real server of the S3 API, with one bucket and two access keys."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ from harness.coturn import free_port
 from harness.waiting import poll_until
 
 BUCKET, ACCESS_KEY, SECRET_KEY = "calls", "AKIATESTRECORDER", "a-secret-of-the-test-store"
+WRITER_KEY = "AKIATESTWRITER"
+"""Access key without permissions, except those of a bucket's policy. Its secret is SECRET_KEY."""
 PORT_OPTIONS = [f"-{server}.port{kind}" for server in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")]
 
 needs_store = pytest.mark.skipif(shutil.which("weed") is None, reason="needs SeaweedFS")
@@ -51,7 +53,12 @@ class ObjectStore:
             "credentials": [{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}],
             "actions": ["Admin"],
         }
-        (self._directory / "users.json").write_text(json.dumps({"identities": [user]}))
+        writer = {
+            "name": "writer",
+            "credentials": [{"accessKey": WRITER_KEY, "secretKey": SECRET_KEY}],
+            "actions": [],
+        }
+        (self._directory / "users.json").write_text(json.dumps({"identities": [user, writer]}))
         command = [
             *(*self._before, "weed", "-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1"),
             *("-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=64", "-volume.max=32"),

@@ -8,6 +8,7 @@ import io
 import json
 import logging
 import random
+import socket
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -17,11 +18,12 @@ import av
 import pytest
 from livekit import api
 
+from harness.doctor import VALID_SETTINGS, doctor
 from harness.livekit.server_sdks import http_url
 from harness.media import LOOPBACK
 from harness.mp4 import encoded_tone
 from harness.node import RunningNode, running_node
-from harness.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore, needs_store
+from harness.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, WRITER_KEY, ObjectStore, needs_store
 from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET, node_settings
 from harness.waiting import wait_until
@@ -140,6 +142,9 @@ async def test_livekit_egress_uploads_only_to_allowed_stores_and_reveals_no_cred
             request = api.RoomCompositeEgressRequest(room_name="../r", audio_only=True, file_outputs=[output])
             id = (await server.egress.start_room_composite_egress(request)).egress_id
             await wait_for_audio(tmp_path / id.removeprefix("EG_"))
+            if "secret" in fields:
+                mixes = node.node.recorders.mixes.current
+                await wait_until(lambda: "check s3.secret" in mixes()[-1].problem, "the refusal is reported early")
             assert (tmp_path / id.removeprefix("EG_") / ".store.json").stat().st_mode & 0o077 == 0
             await server.egress.stop_egress(api.StopEgressRequest(egress_id=id))
             await wait_until(lambda: all(mix.is_final for mix in node.node.recorders.mixes.current()), "it has ended")
@@ -303,3 +308,70 @@ async def test_egress_that_release_0_4_left_unfinished_is_uploaded_under_its_old
     async with running_node(recording=recording, media={"embedded": False}) as node:
         await wait_until(lambda: [mix.state for mix in node.node.recorders.mixes.current()] == ["complete"])
     assert store.read("a_b-part2-p.ogg") == b"mixed"
+
+
+def contents(store: ObjectStore) -> list[object]:
+    """Return the buckets, and the objects and unfinished uploads of BUCKET."""
+    client = store.client
+    objects = client.list_objects_v2(Bucket=BUCKET)["Contents"]
+    return [client.list_buckets()["Buckets"], objects, client.list_multipart_uploads(Bucket=BUCKET).get("Uploads")]
+
+
+def test_probe_needs_only_the_permission_for_its_key_and_changes_nothing(
+    store: ObjectStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def probe(access_key: str, key: str, url: str = store.url) -> str:
+        requested = S3Store(BUCKET, url, "", access_key, SECRET_KEY, force_path_style=url == store.url)
+        return run_job(UploadJob(requested, "", {}, probe_key=key)).error
+
+    store.client.put_object(Bucket=BUCKET, Key="talks/only.mp4", Body=b"an earlier recording")
+    allowed = [f"arn:aws:s3:::{BUCKET}/talks/{name}.mp4" for name in ("only", "new")]
+    statement = {"Effect": "Allow", "Principal": "*", "Action": ["s3:PutObject"], "Resource": allowed}
+    store.client.put_bucket_policy(
+        Bucket=BUCKET, Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+    )
+    before = contents(store)
+    assert [probe(ACCESS_KEY, "new/call.mp4"), probe(ACCESS_KEY, ""), probe(WRITER_KEY, "talks/only.mp4")] == [""] * 3
+    assert probe(WRITER_KEY, "talks/new.mp4") == ""
+    assert "allow s3:PutObject" in probe(WRITER_KEY, "talks/another.mp4")
+    assert "check s3.accessKey" in probe("unknown", "call.mp4")
+    resolve = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda host, *rest, **more: resolve("127.0.0.1", *rest, **more))
+    assert "set s3.forcePathStyle" in probe(ACCESS_KEY, "call.mp4", f"http://localhost:{store.port}")
+    assert contents(store) == before
+
+
+def test_doctor_tries_a_write_to_the_configured_store(store: ObjectStore, tmp_path: Path) -> None:
+    def errors(secret: str) -> list[str]:
+        recording = {"folder": tmp_path, "s3_bucket": BUCKET, "s3_endpoint": store.url, "s3_access_key": ACCESS_KEY}
+        settings = VALID_SETTINGS | {f"recording.{name}": value for name, value in recording.items()}
+        flags = [f"--set={name}={value}" for name, value in (settings | {"recording.s3_secret": secret}).items()]
+        return doctor("--state-dir", str(tmp_path / "state"), "--timeout=60", *flags).errors
+
+    assert errors(SECRET_KEY) == []
+    (error,) = errors("a typo")
+    assert error.endswith("SignatureDoesNotMatch (403); check recording.s3_secret")
+
+
+async def test_wrong_secret_is_reported_before_and_during_a_recording_until_a_reload_corrects_it(
+    store: ObjectStore, tmp_path: Path
+) -> None:
+    recording = {"folder": str(tmp_path), "s3_bucket": BUCKET, "s3_endpoint": store.url, "s3_access_key": ACCESS_KEY}
+    settings = node_settings(recording=recording | {"s3_secret": "a typo"}, **PARTS)
+    async with running_node(settings, lambda: settings) as node, speaker(node) as alice:
+
+        def issues() -> str:
+            return str([issue.message for issue, _ in node.node.health.current_issues()])
+
+        await wait_until(lambda: "check recording.s3_secret" in issues(), "the operator is notified")
+        problems: list[str] = []
+        alice.on("recordingProblem", lambda event: problems.append(event.get("problem", "")))
+        await alice.call("startRecording")
+        await wait_until(lambda: any("check recording.s3_secret" in each for each in problems), "alice is notified")
+        await wait_for_audio(tmp_path)
+        events = (await node.ask("/v1/events")).json["events"]
+        assert any(each["event"] == "recording_problem" and "s3_secret" in each.get("reason", "") for each in events)
+
+        settings = node_settings(recording=recording | {"s3_secret": SECRET_KEY}, **PARTS)
+        assert await node.node.reload()
+        await wait_until(lambda: problems[-1] == "" and "s3_secret" not in issues(), "the problem is over")

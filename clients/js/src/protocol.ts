@@ -1370,7 +1370,7 @@ export interface RecordingPart {
   objects?: RecordedObject[] | undefined;
 }
 
-/** Event for moderators when published media do not reach the recording. Has no `seq`, and is repeated after a resume. */
+/** Event for moderators when media do not reach the disk or the store. Has no `seq`, and is repeated after a resume. */
 export interface RecordingProblem {
   problem?: string | undefined;
 }
@@ -1593,7 +1593,7 @@ export interface RoomView {
   recorded?: boolean | undefined;
   /** Folder of the recording, below `recording.folder`. */
   recording?: string | undefined;
-  /** Reason why published media do not reach the disk now. */
+  /** Reason why media do not reach the disk or store now. */
   recordingProblem?: string | undefined;
   /** Requested agents. */
   agents?: JobView[] | undefined;

@@ -262,7 +262,7 @@ class RoomView(Result):
     ] = None
     recorded: Annotated[bool, Meta(description="Whether the call is being recorded.")] = False
     recording: Annotated[str, Meta(description="Folder of the recording, below `recording.folder`.")] = ""
-    recording_problem: Annotated[str, Meta(description="Reason why published media do not reach the disk now.")] = ""
+    recording_problem: Annotated[str, Meta(description="Reason why media do not reach the disk or store now.")] = ""
     agents: Annotated[list[JobView], Meta(description="Requested agents.")] = []
     listed_peers: Annotated[int | None, Meta(description="Size of the list. Omitted: the node's setting.")] = None
     chat: ChatSetting = None

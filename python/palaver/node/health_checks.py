@@ -286,6 +286,9 @@ def check_recording(node: NodeParts) -> Iterator[HealthIssue]:
             "recording.retention_seconds, or delete them with DELETE /v1/recordings/{id}"
         )
         yield HealthIssue("recording", "files of finished recordings pile up", advice, subject="files", may_wait=True)
+    if failure := node.recorders.mixes.uploads.configured_failure:
+        summary = "recordings cannot be uploaded to recording.s3_bucket"
+        yield HealthIssue("recording", summary, failure.error, subject="store", may_wait=not failure.is_refused)
     for id, problem in node.recorders.mixes.problems():
         # The summary is public, and so names no room and no participant.
         yield HealthIssue("recording", "a recording has a problem", f"see {id}, where {problem}", subject=id)

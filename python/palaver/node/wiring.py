@@ -51,8 +51,8 @@ from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
 from palaver.observe.load import LoadMeter
 from palaver.recording.mixes import RecordingCluster
-from palaver.recording.part_processor import why_no_upload
 from palaver.recording.recorders import RecorderManager, missing_packages
+from palaver.recording.upload_scheduler import why_no_upload
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file

@@ -354,7 +354,7 @@ class RecordingStarted(Event):
 
 
 class RecordingProblem(Event):
-    """Event for moderators when published media do not reach the recording. Has no `seq`, and is repeated after a resume."""
+    """Event for moderators when media do not reach the disk or the store. Has no `seq`, and is repeated after a resume."""
 
     problem: str = ""
     """Description of the problem; empty when the problem is over."""

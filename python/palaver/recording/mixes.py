@@ -37,8 +37,9 @@ from palaver.protocol.object_store import S3Store, store_problem
 from palaver.protocol.webhooks import EventName
 from palaver.recording import part_folder, retention
 from palaver.recording.lifecycle import PartLife, Step, StepFailed, why_no_retry
-from palaver.recording.part_processor import PartProcessor, cause_of, why_no_upload
+from palaver.recording.part_processor import PartProcessor, cause_of
 from palaver.recording.recording_result import final_status, reopened_status
+from palaver.recording.upload_scheduler import why_no_upload
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -124,6 +125,7 @@ class MixManager:
         self._administer = administer
         self._has_recorder = has_recorder
         self._processor = PartProcessor(settings)
+        self.uploads = self._processor.uploads
         self._recordings: dict[str, _Recording] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_closed = False

@@ -13,7 +13,7 @@ from asyncio.subprocess import DEVNULL, PIPE, STDOUT, Process
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from datetime import datetime
-from importlib.util import find_spec
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,19 +22,18 @@ from msgspec.structs import replace
 
 from palaver.observe.child_processes import CHILDREN
 from palaver.protocol.mixes import RESERVED_BYTES, Mix, Period, RecordingPart
-from palaver.protocol.object_store import S3Store, configured_store, store_problem
+from palaver.protocol.object_store import S3Store
 from palaver.recording import part_folder
 from palaver.recording.lifecycle import Cause, StepFailed
 from palaver.recording.recording_result import MAX_MISSING, MAX_SPANS, NEVER_BEGAN
+from palaver.recording.upload import UploadJob, UploadResult
+from palaver.recording.upload_scheduler import UploadScheduler
 from palaver.settings import LiveSettings
 
 MAX_MIXERS: Final = 2
 """Maximum number of mixer processes of a node. With two, a long recording does not hold up all short ones."""
-MAX_UPLOADERS: Final = 4
 MAX_LINE_BYTES: Final = 16 << 20
 """Maximum length of a line that a mixer prints. The last line includes all messages about missing media."""
-MAX_RETRY_SECONDS: Final = 60.0
-"""Upper limit of the pause between two attempts at an upload, in seconds. The pause doubles from one second on."""
 
 
 SHORTAGES: Final = (errno.ENOSPC, errno.EDQUOT, errno.ENOMEM, errno.EAGAIN, errno.EMFILE, errno.ENFILE)
@@ -45,9 +44,16 @@ def cause_of(error: Exception) -> Cause:
     return Cause.SHORTAGE if isinstance(error, OSError) and error.errno in SHORTAGES else Cause.ERROR
 
 
-def why_no_upload() -> str:
-    """Return why this installation cannot upload, or an empty string if it can."""
-    return "" if find_spec("botocore") else "uploads need the extra s3: pip install 'palaver-rtc[s3]'"
+async def run_uploader(job: UploadJob) -> UploadResult:
+    """Make one attempt at an upload or a probe, in a process."""
+    try:
+        async with _process("palaver.recording.upload", stdin=PIPE) as process:
+            output, _ = await process.communicate(msgspec.json.encode(job))
+    except OSError as error:
+        return UploadResult(error=f"the uploader cannot be started: {error.strerror}")
+    if process.returncode:
+        return UploadResult(error=f"the uploader exited with {process.returncode}")
+    return msgspec.json.decode(output, type=UploadResult)
 
 
 class PartProcessor:
@@ -56,7 +62,7 @@ class PartProcessor:
     def __init__(self, settings: LiveSettings) -> None:
         self._settings = settings
         self._mixers = asyncio.Semaphore(MAX_MIXERS)
-        self._uploaders = asyncio.Semaphore(MAX_UPLOADERS)
+        self.uploads = UploadScheduler(settings, run_uploader)
 
     async def repair(self, folder: Path) -> None:
         """Complete the files that a crashed recorder has left. Raise StepFailed or OSError."""
@@ -116,28 +122,17 @@ class PartProcessor:
 
     async def upload(self, mix: Mix, part: RecordingPart, folder: Path, report: Callable[[str], None]) -> None:
         """Upload a part if it has a store. `report` gets the cause of each failed attempt. Raise StepFailed or OSError."""
-        from palaver.recording.upload import UploadJob, UploadResult
-
         requested = await asyncio.to_thread(part_folder.read_store, folder)
-        began, pause = time.monotonic(), 1.0
-        # The settings are read for each attempt, so that the operator can correct them with a reload.
-        while (store := requested or configured_store(self._settings.recording)) is not None:
-            settings = self._settings.recording
-            result = UploadResult(error=why_no_upload() or (store_problem(store, settings) if requested else ""))
-            if not result.error:
-                files = await asyncio.to_thread(self._object_keys, mix, part, folder, requested)
-                async with self._uploaders, _process("palaver.recording.upload", stdin=PIPE) as process:
-                    output, _ = await process.communicate(msgspec.json.encode(UploadJob(store, str(folder), files)))
-                died = UploadResult(error=f"the uploader exited with {process.returncode}")
-                result = died if process.returncode else msgspec.json.decode(output, type=UploadResult)
-            part.objects = result.objects
-            if not result.error:
-                return
-            if (requested and result.is_refused) or time.monotonic() - began >= settings.upload_seconds:
-                raise StepFailed(f"the upload has failed, and the files stay at {part.path or folder}: {result.error}")
-            report(f"the upload has failed and will be repeated: {result.error}")
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, MAX_RETRY_SECONDS)
+
+        def note(failure: UploadResult) -> None:
+            part.objects = failure.objects
+            report(f"the upload has failed and will be repeated: {failure.error}")
+
+        list_files = partial(self._object_keys, mix, part, folder, requested)
+        result = await self.uploads.upload(requested, folder, list_files, note)
+        part.objects = result.objects
+        if result.error:
+            raise StepFailed(f"the upload has failed, and the files stay at {part.path or folder}: {result.error}")
 
     def _object_keys(self, mix: Mix, part: RecordingPart, folder: Path, requested: S3Store | None) -> dict[str, str]:
         """Return the key for each file to upload, the mix first. The store of a request gets only the mix, if there is one."""

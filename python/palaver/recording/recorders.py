@@ -42,8 +42,8 @@ from palaver.protocol.methods.recording import WANTS_REPLACEMENT
 from palaver.recording.capacity import STARTING_SECONDS, NodeUsage, why_no_capacity
 from palaver.recording.mixes import MixManager, is_requested_at_owner
 from palaver.recording.part_folder import read_index
-from palaver.recording.part_processor import why_no_upload
 from palaver.recording.recording_watch import RecordingWatch
+from palaver.recording.upload_scheduler import why_no_upload
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -123,8 +123,8 @@ class RecorderManager:
         """Reason why this node cannot store recordings. Empty if it can, or if recordings are disabled."""
         self.start_failure = ""
         """Error that keeps this node from starting recorders. Empty if there is none, or if recordings are disabled."""
-        self._watch = RecordingWatch(sessions)
         self.mixes = MixManager(settings, sessions, administer, self._tasks.__contains__)
+        self._watch = RecordingWatch(sessions, self.mixes.uploads)
 
     def why_no_recording(self) -> str:
         """Return why this node refuses new recordings, or an empty string."""
@@ -161,6 +161,7 @@ class RecorderManager:
             group.create_task(self._check_start(), name="start of recorders")
             group.create_task(self._finish_interrupted(), name="interrupted recordings")
             group.create_task(self.mixes.run(), name="mixes")
+            group.create_task(self.mixes.uploads.watch_configured_store(), name="store of recordings")
 
     async def _watch_folder(self) -> None:
         """Check the folder repeatedly, in a thread, because a network disk can block for a long time."""
@@ -404,6 +405,7 @@ class RecorderManager:
         The recordings stay active, so the next owner of each room starts a new recorder.
         """
         tasks, processes = [*self._tasks.values()], [*self._processes.values()]
+        await self._watch.close()
         await self.mixes.close()
         await cancel_and_wait(*tasks)
         for process in processes:

@@ -1,16 +1,23 @@
-"""Announcement of published media that do not reach a recording, to moderators, the admin API and webhooks."""
+"""Announcement of media that do not reach a recording, and of a failing store, to moderators, the admin API and webhooks."""
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Mapping
 from copy import copy
 from typing import Final
 
 from palaver.protocol.events import RecordingProblem
+from palaver.protocol.mixes import Mix
+from palaver.protocol.object_store import S3Store
+from palaver.recording.part_folder import INDEX_FILE
+from palaver.recording.upload import UploadResult
+from palaver.recording.upload_scheduler import UploadScheduler
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
+from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)
 
@@ -18,11 +25,29 @@ SILENT_SECONDS: Final = 8.0
 """Time without a working recorder after which a recording has a problem, in seconds. Replacing a recorder takes less."""
 
 
-class RecordingWatch:
-    """Watcher of the recorded rooms that this node owns. Call `check` at least once a second."""
+class _StoreProbe:
+    """Probe of the store of one running recording. The recording continues whatever the result, since its files are local."""
 
-    def __init__(self, sessions: SessionManager) -> None:
+    def __init__(self, uploads: UploadScheduler, mix: Mix, requested: S3Store | None) -> None:
+        self.problem = ""
+        self.task = asyncio.create_task(self._run(uploads, mix, requested), name=f"store of recording {mix.id}")
+
+    async def _run(self, uploads: UploadScheduler, mix: Mix, requested: S3Store | None) -> None:
+        key = f"{mix.id}/{INDEX_FILE}" if mix.layout == "none" else mix.object_key
+        self._note(await uploads.probe(requested, key, self._note))
+
+    def _note(self, result: UploadResult) -> None:
+        self.problem = result.error and f"the recording continues, but cannot be uploaded now: {result.error}"
+
+
+class RecordingWatch:
+    """Watcher of the recorded rooms that this node owns. Call `check` at least once a second, and `close` at the end."""
+
+    def __init__(self, sessions: SessionManager, uploads: UploadScheduler) -> None:
         self._sessions = sessions
+        self._uploads = uploads
+        self._probes: dict[str, _StoreProbe] = {}
+        """Probe of each recording, by recording id."""
         self._worked_at: dict[str, float] = {}
         """Time at which each room last had a working recorder or needed none, by room name."""
         self._notified: dict[str, dict[str, object]] = {}
@@ -33,18 +58,33 @@ class RecordingWatch:
         rooms, now = self._sessions.index.recorded, self._sessions.now()
         self._worked_at = {id: max(self._worked_at.get(id, now), _worked_at(room, now)) for id, room in rooms.items()}
         notified, self._notified = self._notified, {}
+        self._update_probes()
         for id, room in rooms.items():
             reported = next((problem for problem, _ in room.recording.reports.values() if problem), "")
             problem = "the recorder does not answer" if now - self._worked_at[id] >= SILENT_SECONDS else reported
             if reason := waiting.get(room.recording.requested_id):
                 self._worked_at[id] = now  # the recorder gets the usual time for its start
                 problem = f"the recording waits, because {reason}"
+            if probe := self._probes.get(room.recording.requested_id):
+                problem = "; ".join(filter(None, (problem, probe.problem)))
             if problem != room.recording.problem:
                 self._announce(room, problem)
                 self._notify_moderators(room, {})
             elif problem:
                 self._notify_moderators(room, notified.get(id, {}))
         self._sessions.deliver_all()
+
+    async def close(self) -> None:
+        await cancel_and_wait(*(probe.task for probe in self._probes.values()))
+
+    def _update_probes(self) -> None:
+        previous, self._probes = self._probes, {}
+        for room in self._sessions.index.recorded.values():
+            if (mix := room.recording.status) is not None and mix.has_store:
+                probe = previous.pop(mix.id, None)
+                self._probes[mix.id] = probe or _StoreProbe(self._uploads, mix, room.recording.store)
+        for probe in previous.values():
+            probe.task.cancel()
 
     def _announce(self, room: Room, problem: str) -> None:
         recording = room.recording

@@ -24,6 +24,7 @@ from msgspec import Struct
 
 from palaver.protocol.mixes import RecordedObject
 from palaver.protocol.object_store import S3Store
+from palaver.recording import store_errors
 from palaver.storage.files import write_atomically
 
 PROGRESS_FILE: Final = ".upload.json"
@@ -39,11 +40,12 @@ CONTENT_TYPES: Final = {
     ".mkv": "video/x-matroska",
     ".json": "application/json",
 }
-REFUSALS: Final = frozenset(
-    {"AccessDenied", "ExpiredToken", "InvalidAccessKeyId", "InvalidArgument", "InvalidBucketName", "InvalidTag"}
-    | {"InvalidToken", "KeyTooLongError", "MetadataTooLarge", "NoSuchBucket", "SignatureDoesNotMatch"}
-)
-"""Error codes of S3 that a repetition of the same request would get again."""
+RESPONSE_SECONDS: Final = 60.0
+"""Timeout for each response during an upload, in seconds."""
+PROBE_SECONDS: Final = 5.0
+"""Timeout for each response during a probe, in seconds."""
+PROBE_SUFFIX: Final = "_palaver-probe"
+"""End of a probe's key. The underscore keeps a store that expects the bucket in the path from creating a bucket."""
 
 
 class UploadJob(Struct):
@@ -52,6 +54,10 @@ class UploadJob(Struct):
     """Folder of the recording, which keeps the progress."""
     files: dict[str, str]
     """Key of each object, by the path of its file."""
+    is_configured: bool = False
+    """Whether the store is that of the settings, whose names the messages then use."""
+    probe_key: str | None = None
+    """Key for which the job only checks that the store would accept an object. None for an upload."""
 
 
 class UploadResult(Struct):
@@ -60,6 +66,10 @@ class UploadResult(Struct):
     error: str = ""
     is_refused: bool = False
     """Whether the store has refused the bucket, the credentials, a key or an option."""
+    concerns_file: bool = False
+    """Whether the error says nothing about other uploads to the store."""
+    code: str = ""
+    """Error code of the store, if any."""
 
 
 class _FileProgress(Struct):
@@ -72,8 +82,8 @@ class _FileProgress(Struct):
 class Uploader:
     """One attempt at a job. Only one may run for a folder at a time."""
 
-    def __init__(self, job: UploadJob) -> None:
-        self._store, self._client = job.store, _create_client(job.store)
+    def __init__(self, job: UploadJob, client: Any) -> None:
+        self._store, self._client = job.store, client
         self._path = Path(job.folder, PROGRESS_FILE)
         self._progress: dict[str, _FileProgress] = {}
         with suppress(FileNotFoundError, msgspec.DecodeError):
@@ -102,7 +112,7 @@ class Uploader:
         return RecordedObject(key, url, status.st_size)
 
     def _send(self, descriptor: int, size: int, target: dict[str, str], progress: _FileProgress) -> None:
-        client, headers = self._client, self._headers(target["Key"])
+        client, headers = self._client, _headers(self._store, target["Key"])
         chunk_bytes = max(CHUNK_BYTES, math.ceil(size / MAX_CHUNKS))
         if size <= chunk_bytes:
             client.put_object(**target, **headers, **_body(os.pread(descriptor, size, 0)))
@@ -117,15 +127,6 @@ class Uploader:
         parts = [{"PartNumber": number, "ETag": etag} for number, etag in enumerate(progress.etags, 1)]
         client.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
 
-    def _headers(self, key: str) -> dict[str, Any]:
-        headers = {
-            "ContentType": CONTENT_TYPES.get(Path(key).suffix),
-            "ContentDisposition": self._store.content_disposition,
-            "Metadata": self._store.metadata,
-            "Tagging": self._store.tagging,
-        }
-        return {name: value for name, value in headers.items() if value}
-
     def _save(self) -> None:
         with suppress(OSError):  # a full disk must not prevent the upload that would free it
             write_atomically(self._path, msgspec.json.encode(self._progress))
@@ -135,47 +136,87 @@ def _body(data: bytes) -> dict[str, Any]:
     return {"Body": data, "ContentMD5": base64.b64encode(hashlib.md5(data, usedforsecurity=False).digest()).decode()}
 
 
-def _create_client(store: S3Store) -> Any:
-    from botocore.config import Config
-    from botocore.session import Session
-
-    config = Config(
-        s3={"addressing_style": "path" if store.force_path_style else "virtual"},
-        signature_version="s3v4",
-        connect_timeout=5,
-        retries={"mode": "standard", "total_max_attempts": 2},  # the node repeats the job, and reports the failure
-        request_checksum_calculation="when_required",  # many compatible stores know only Content-MD5
-        ignore_configured_endpoint_urls=True,
-    )
-    return Session().create_client(
-        "s3",
-        region_name=store.region or "us-east-1",
-        endpoint_url=store.endpoint or None,
-        aws_access_key_id=store.access_key or None,
-        aws_secret_access_key=store.secret or None,
-        aws_session_token=store.session_token or None,
-        verify=os.environ.get("SSL_CERT_FILE"),
-        config=config,
-    )
+def _headers(store: S3Store, key: str) -> dict[str, Any]:
+    headers = {
+        "ContentType": CONTENT_TYPES.get(Path(key).suffix),
+        "ContentDisposition": store.content_disposition,
+        "Metadata": store.metadata,
+        "Tagging": store.tagging,
+    }
+    return {name: value for name, value in headers.items() if value}
 
 
-def run_job(job: UploadJob) -> UploadResult:
-    """Upload the files of a job until one fails."""
+def _status_of(error: Any) -> tuple[str, int]:
+    """Return the error code and the HTTP status of a ClientError. The store's message may quote the access key."""
+    code = error.response.get("Error", {}).get("Code") or ""
+    return str(code), error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
+
+
+def _probe(client: Any, store: S3Store, key: str) -> None:
+    """Raise an exception of botocore if a store would not accept an object under a key. Leave no object behind.
+
+    The recording's own key is the second choice, because a store that ignores checksums would show a wrong object there.
+    """
+    from botocore.exceptions import ClientError
+
+    try:
+        _write_nothing(client, store.bucket, key + PROBE_SUFFIX, _headers(store, key))
+    except ClientError as error:
+        code, _ = _status_of(error)
+        if code == "KeyTooLongError":  # the suffix may be the cause
+            return
+        if code != "AccessDenied" or not key or key.endswith("/"):
+            raise
+        try:  # the credentials may allow only this key
+            _write_nothing(client, store.bucket, key, _headers(store, key) | {"IfNoneMatch": "*"})
+        except ClientError as second:
+            if _status_of(second)[1] not in (412, 501):  # the object exists, or the store lacks the condition
+                raise
+
+
+def _write_nothing(client: Any, bucket: str, key: str, headers: dict[str, Any]) -> None:
+    """Write with a wrong checksum, so that the store checks the request and discards the body. Raise other errors."""
+    from botocore.exceptions import ClientError
+
+    try:
+        client.put_object(Bucket=bucket, Key=key, **headers, **_body(b"other") | {"Body": b"probe"})
+    except ClientError as error:
+        code, status = _status_of(error)
+        # Stores differ in their code for a wrong checksum.
+        if status != 400 or code.isdecimal() or store_errors.is_refusal(code, status):
+            raise
+    else:
+        with suppress(ClientError):
+            client.delete_object(Bucket=bucket, Key=key)
+
+
+def run_job(job: UploadJob, probe_seconds: float = PROBE_SECONDS) -> UploadResult:
+    """Upload the files of a job until one fails, or probe the job's store."""
     from botocore.exceptions import BotoCoreError, ClientError
 
-    result = UploadResult()
+    from palaver.recording.store_client import NoResponse, create_client
+
+    result, client = UploadResult(), None
     try:
+        if job.probe_key is not None:
+            _probe(create_client(job.store, probe_seconds, attempts=1), job.store, job.probe_key)
+            return result
+        client = create_client(job.store, RESPONSE_SECONDS, attempts=2)  # the node repeats the job, and reports
         with Path(job.folder, ".upload.lock").open("a+b") as lock:
             with suppress(OSError):  # some network file systems have no locks
                 fcntl.flock(lock, fcntl.LOCK_EX)  # the uploader of a crashed node may still run
-            uploader = Uploader(job)
+            uploader = Uploader(job, client)
             for path, key in job.files.items():
                 result.objects.append(uploader.upload(Path(path), key))
     except ClientError as error:
-        code = str(error.response["Error"].get("Code", "an error"))  # the store's message may quote the access key
-        result.error, result.is_refused = f"the store has answered {code[:60]}", code in REFUSALS
+        code, status = _status_of(error)
+        result.error = store_errors.explain_response(code, status, job.store, job.is_configured)
+        result.code, result.is_refused = code[:60], store_errors.is_refusal(code, status)
+        result.concerns_file = code in store_errors.FILE_ERRORS
+    except NoResponse as error:
+        result.error = store_errors.explain_no_response(str(error), job.store, job.is_configured)
     except (BotoCoreError, OSError, ValueError) as error:
-        result.error = str(error)
+        result.error, result.concerns_file = str(error), client is not None and isinstance(error, OSError)
     for secret in filter(None, (job.store.session_token, job.store.secret, job.store.access_key)):
         result.error = result.error.replace(secret, "…")
     return result

@@ -84,7 +84,7 @@ class RecordingState:
         self.store: S3Store | None = None
         """Store that the request has named, with its credentials."""
         self.problem = ""
-        """Reason why published media do not reach the disk at present, as last announced."""
+        """Reason why media do not reach the disk or the store at present, as last announced."""
         self.reports: dict[str, tuple[str, float]] = {}
         """Problem and time of each recorder's latest report, by peer id. Not replicated, because reports are repeated."""
         self._end_reason = ""

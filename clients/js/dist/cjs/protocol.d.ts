@@ -1224,7 +1224,7 @@ export interface RecordingPart {
     /** Uploaded files, beginning with the mixed one. */
     objects?: RecordedObject[] | undefined;
 }
-/** Event for moderators when published media do not reach the recording. Has no `seq`, and is repeated after a resume. */
+/** Event for moderators when media do not reach the disk or the store. Has no `seq`, and is repeated after a resume. */
 export interface RecordingProblem {
     problem?: string | undefined;
 }
@@ -1423,7 +1423,7 @@ export interface RoomView {
     recorded?: boolean | undefined;
     /** Folder of the recording, below `recording.folder`. */
     recording?: string | undefined;
-    /** Reason why published media do not reach the disk now. */
+    /** Reason why media do not reach the disk or store now. */
     recordingProblem?: string | undefined;
     /** Requested agents. */
     agents?: JobView[] | undefined;
