@@ -521,7 +521,7 @@ class RoomView(TypedDict):
     recording: NotRequired[str]
     """Folder of the recording, below `recording.folder`."""
     recordingProblem: NotRequired[str]
-    """Reason why published media do not reach the disk now."""
+    """Reason why media do not reach the disk or store now."""
     agents: NotRequired[list[JobView]]
     """Requested agents."""
     listedPeers: NotRequired[int]
