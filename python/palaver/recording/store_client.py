@@ -66,7 +66,7 @@ class _Transport:
     def _manager(self, proxy: Proxy | None) -> urllib3.PoolManager:
         if proxy not in self._managers:
             options: dict[str, Any] = {"ssl_context": self._trust, "timeout": self._timeout}
-            if not urllib3.__version__.startswith("1."):
+            if "key_blocksize" in urllib3.poolmanager.PoolKey._fields:
                 options["blocksize"] = BLOCK_BYTES
             manager = self._managers[proxy] = (
                 urllib3.PoolManager(**options)
