@@ -335,7 +335,7 @@ class Soak:
         """Return the status in each final event, by room. A webhook that is delivered twice counts once."""
         statuses = defaultdict(list)
         for event in {event["id"]: event for event in self._webhooks.taken}.values():
-            if event["event"] in ("mix_updated", "recording_finished") and "ended" in event["mix"]:
+            if event["event"] in ("mix_updated", "recording_finished") and event["mix"].get("ended"):
                 statuses[event["mix"]["room"]].append(event["mix"])
         return statuses
 

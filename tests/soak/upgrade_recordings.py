@@ -101,7 +101,7 @@ async def test_recordings_that_release_0_4_left_unfinished_or_failed_are_complet
 
         async def final_statuses() -> dict[str, Any]:
             found = await statuses(admin)
-            return found if found.keys() == HERTZ.keys() and all("ended" in mix for mix in found.values()) else {}
+            return found if found.keys() == HERTZ.keys() and all(mix.get("ended") for mix in found.values()) else {}
 
         # The earlier node has announced the failure, so only a request repeats that mix.
         failed = (await wait_until(final_statuses))["failed"]
