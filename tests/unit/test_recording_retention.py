@@ -63,11 +63,28 @@ def test_restarted_node_makes_up_for_the_deletion_of_uploaded_files(tmp_path: Pa
     assert remaining(tmp_path) == {"recording.json"}
 
 
+def test_uploaded_sources_of_a_failed_mix_stay_for_a_retry(tmp_path: Path) -> None:
+    folder = write_recording(tmp_path, uploaded=("alice.webm",), state="failed")
+    mix = part_folder.read_status(folder)
+    mix.parts[0].path = ""
+    part_folder.write_status(folder, mix)
+    sweep(RecordingSettings(folder=str(tmp_path), delete_uploaded=True), ENDED, 1000)
+    assert "alice.webm" in remaining(tmp_path)
+
+
+def test_recording_is_deleted_although_its_final_status_is_not_stored(tmp_path: Path) -> None:
+    folder = write_recording(tmp_path, state="mixing")
+    mix = part_folder.read_status(folder)
+    mix.state = "complete"
+    delete_recording(folder, mix)
+    assert not folder.exists()
+
+
 def test_later_mix_with_the_name_of_a_deleted_one_stays(tmp_path: Path) -> None:
     folder = write_recording(tmp_path)
     os.utime(folder / "mix.json", (ENDED, ENDED))
     sweep(RecordingSettings(folder=str(tmp_path), retention_seconds=0), ENDED, 1000)
-    delete_recording(folder)
+    delete_recording(folder, part_folder.read_status(folder))
     assert [file.name for file in tmp_path.iterdir()] == ["call.ogg"]
 
 

@@ -262,8 +262,10 @@ class MixManager:
             return ""
         if recording.part:
             if recording.task is not None:
+                # The final event precedes the stored status, and cancelling the task would not stop the thread that writes it.
+                await asyncio.wait([recording.task], timeout=MAX_POLL_SECONDS)
                 await cancel_and_wait(recording.task)
-            await asyncio.to_thread(retention.delete_recording, recording.folder)
+            await asyncio.to_thread(retention.delete_recording, recording.folder, recording.mix)
         self._forget(id)
         return recording.part
 

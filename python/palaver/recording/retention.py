@@ -72,11 +72,15 @@ def dispose(folder: Path, settings: RecordingSettings, now: float) -> tuple[Step
     return step, sum(files.sources.values()) + (part.bytes if files.has_mix else 0)
 
 
-def delete_recording(folder: Path) -> None:
-    """Delete the mix and the folder of a finished recording, confirmed or not. Raise OSError."""
-    if (found := _inspect(folder)) is not None:
-        _remove(folder, *found)
+def delete_recording(folder: Path, mix: Mix) -> None:
+    """Delete the mix and the folder of a finished recording, confirmed or not. Raise OSError.
+
+    `mix` is the status in the node's memory, because a full disk may have prevented storing the final one.
+    """
+    if mix.is_final and mix.id == folder.name:
         with suppress(FileNotFoundError):  # a node on the same disk does the same
+            part = part_folder.stored_part(folder, mix)
+            _remove(folder, mix, part, part_folder.list_files(folder, mix, part))
             shutil.rmtree(folder)
 
 
@@ -89,7 +93,7 @@ def _inspect(folder: Path) -> tuple[Mix, RecordingPart, PartFiles] | None:
 
 
 def _release(folder: Path, mix: Mix, part: RecordingPart, files: PartFiles, *, deletes_uploaded: bool) -> None:
-    if deletes_uploaded and is_confirmed(mix, part, files):
+    if deletes_uploaded and part.state != "failed" and is_confirmed(mix, part, files):
         if files.has_mix:
             Path(part.path).unlink(missing_ok=True)
         for name in confirmed_sources(part, files):
