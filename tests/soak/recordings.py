@@ -289,7 +289,9 @@ class Soak:
         return None
 
     async def _wait_for_mixer(self) -> int:
-        return await wait_until(self._find_mixer, "a mixer runs", PATIENCE_SECONDS, pause=0.2)
+        return await wait_until(
+            lambda: asyncio.to_thread(self._find_mixer), "a mixer runs", PATIENCE_SECONDS, pause=0.2
+        )
 
     async def _kill_mixer(self) -> None:
         while not self._fault:
@@ -313,7 +315,7 @@ class Soak:
         await self._wait_for_mixer()
         self._begin_fault("outage")
         earlier = len(self._webhooks.taken)
-        self._running_store.close()
+        await asyncio.to_thread(self._running_store.close)
         await wait_until(
             lambda: any("upload" in event.get("reason", "") for event in self._webhooks.taken[earlier:]),
             "an upload fails",
