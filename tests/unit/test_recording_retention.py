@@ -99,3 +99,13 @@ def test_status_of_a_removed_recording_goes_when_it_is_no_longer_listed(tmp_path
 def test_retention_time_without_a_store_is_refused(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="only removes uploaded recordings"):
         load(base=node_settings(recording={"folder": str(tmp_path), "retention_seconds": 0}))
+
+
+def test_draft_of_an_index_does_not_outlast_a_recording_without_media(tmp_path: Path) -> None:
+    folder = write_recording(tmp_path, uploaded=(), state="aborted")
+    for file in (tmp_path / "call.ogg", folder / "alice.webm"):
+        file.unlink()
+    (folder / "recording.json").rename(folder / ".recording.json")
+    part_folder.write_status(folder, part_folder.read_status(folder))
+    sweep(RecordingSettings(folder=str(tmp_path), retention_seconds=0), ENDED, 1000)
+    assert {file.name for file in folder.iterdir()} == {"mix.json", ".part", ".lock"}

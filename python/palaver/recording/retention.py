@@ -100,6 +100,8 @@ def _release(folder: Path, mix: Mix, part: RecordingPart, files: PartFiles, *, d
             (folder / name).unlink(missing_ok=True)
     if why_no_retry(mix, part, part_folder.list_files(folder, mix, part)):
         (folder / part_folder.STORE_FILE).unlink(missing_ok=True)
+    # A recorder that meets a full disk leaves the draft of its index, even in a folder that has nothing else to remove.
+    (folder / f".{part_folder.INDEX_FILE}").unlink(missing_ok=True)
     (folder / part_folder.UNRELEASED_FILE).unlink(missing_ok=True)
 
 
