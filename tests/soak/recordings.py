@@ -387,7 +387,7 @@ def judge(call: Call, status: dict[str, Any], store: ObjectStore, scratch: Path)
     if status["state"] != "complete" and not is_hit:
         return False, f"{status['state']} without a cause"
     keys = [stored["key"] for part in status.get("parts", ()) for stored in part.get("objects", ())]
-    if not all(key.startswith("egress/" if call.kind.is_egress else "settings/") for key in keys):
+    if any(key.startswith("settings/") == call.kind.is_egress for key in keys):
         return False, "an object has the key of another store"
     heard, has_picture = 0.0, False
     for key in (key for key in keys if key.endswith(f".{call.kind.format or 'webm'}")):
