@@ -22,8 +22,8 @@ def write_recording(root: Path, id: str = "monday", uploaded=("call.ogg",), stat
     for file in (root / "call.ogg", folder / "alice.webm", folder / "recording.json"):
         file.write_text("media")
     objects = [{"key": f"{id}/{name}", "url": "", "bytes": 5} for name in uploaded]
-    part = {"id": "p", "number": 1, "node": "", "state": state, "started": 1, "updated": 2, "objects": objects}
-    part |= {"path": str(root / "call.ogg"), "bytes": 5}
+    part = {"id": "p", "number": 1, "node": "", "started": 1, "updated": 2, "objects": objects}
+    part |= {"state": "pending" if state == "mixing" else state, "path": str(root / "call.ogg"), "bytes": 5}
     status = {"id": id, "room": "r", "epoch": 1, "layout": "audio", "mp4": {"file": "call.ogg"}, "parts": [part]}
     (folder / ".part").write_text("p")
     (folder / "mix.json").write_text(json.dumps(status | {"state": state, "started": 1, "updated": 2, "ended": ENDED}))

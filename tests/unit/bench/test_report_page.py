@@ -92,7 +92,8 @@ def test_manual_contains_no_benchmark_thresholds_or_verdicts(path: Path) -> None
 
 def test_every_section_that_a_benchmark_writes_is_on_a_page_of_the_manual() -> None:
     programs = "".join(path.read_text("utf-8") for path in (page.ROOT / "benches").glob("*.py"))
-    names = set(re.findall(r'Section\(\s*"([\w-]+)"', programs)) - {"serf", "simulated"}  # these two name their page
+    with_own_page = {"recording", "serf", "simulated"}
+    names = set(re.findall(r'Section\(\s*"([\w-]+)"', programs)) - with_own_page
     assert {page.find_page(name) for name in names} == set(page.BENCHMARK_PAGES)
 
 

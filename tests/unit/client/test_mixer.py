@@ -177,13 +177,13 @@ def test_recording_mix_command_reports_progress_and_overwrites_no_file(
     tmp_path: Path, call: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     niceness: list[int] = []
-    monkeypatch.setattr("os.nice", niceness.append)
+    monkeypatch.setattr("os.nice", lambda increment: niceness.append(increment) or sum(niceness))
     (target := tmp_path / "talk.mp4").write_bytes(b"earlier")
     result = CliRunner().invoke(build_app(), ["mix", str(call), "--layout", "audio", "--to", str(target), "--json"])
     *progress, last = map(json.loads, result.stdout.splitlines())
     assert [line["progress"] for line in progress] == pytest.approx([0, 0.83], abs=0.05)
     assert (last["path"], target.read_bytes()) == (str(tmp_path / "talk-2.mp4"), b"earlier")
-    assert niceness == [10]
+    assert sum(niceness) == 10
 
 
 @pytest.mark.parametrize("size", [(1280, 720), (720, 1280), (128, 128), (128, 3840)])
