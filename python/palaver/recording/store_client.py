@@ -17,7 +17,7 @@ from palaver.protocol.object_store import S3Store
 
 CONNECT_SECONDS: Final = 5.0
 BLOCK_BYTES: Final = 128 << 10
-"""Size of each write to a socket, in bytes, as in botocore. urllib3 has this option from release 2 on."""
+"""Size of each write to a socket, in bytes, as in botocore."""
 
 
 class NoResponse(HTTPClientError):  # type: ignore[misc]
@@ -65,9 +65,7 @@ class _Transport:
 
     def _manager(self, proxy: Proxy | None) -> urllib3.PoolManager:
         if proxy not in self._managers:
-            options: dict[str, Any] = {"ssl_context": self._trust, "timeout": self._timeout}
-            if "key_blocksize" in urllib3.poolmanager.PoolKey._fields:
-                options["blocksize"] = BLOCK_BYTES
+            options: dict[str, Any] = {"ssl_context": self._trust, "timeout": self._timeout, "blocksize": BLOCK_BYTES}
             manager = self._managers[proxy] = (
                 urllib3.PoolManager(**options)
                 if proxy is None
