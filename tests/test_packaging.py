@@ -152,6 +152,18 @@ def test_a_failed_install_step_shows_its_output_without_the_progress_bar(tmp_pat
     assert step.doing == "1 of 2 parts, ring"
 
 
+def test_versions_of_third_party_crates_stand_only_in_the_workspace() -> None:
+    workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]
+    used = set()
+    for member in workspace["members"]:
+        manifest = tomllib.loads((ROOT / member / "Cargo.toml").read_text())
+        for table in (manifest, *manifest.get("target", {}).values()):
+            for name, source in (table.get("dependencies", {}) | table.get("dev-dependencies", {})).items():
+                assert isinstance(source, dict) and "version" not in source, f"{member} has a version of {name}"
+                used |= {name} if source.get("workspace") else set()
+    assert used == set(workspace["dependencies"])
+
+
 def linked_crates(crate: Path) -> set[str]:
     """Return the folders in rust/ of a crate and of all its dependencies in this repository."""
     dependencies = tomllib.loads((crate / "Cargo.toml").read_text()).get("dependencies", {}).values()

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base64ct::{Base64, Base64UrlUnpadded, Encoding};
 use foldhash::HashMap;
-use hmac::{Hmac, Mac};
+use hmac_stun::{Hmac, Mac};
 use sha1::Sha1;
 use turn_types::stun::message::{IntegrityAlgorithm, IntegrityKey, LongTermKeyCredentials};
 
