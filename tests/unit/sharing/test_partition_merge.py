@@ -149,6 +149,18 @@ def test_minority_side_of_a_partition_grants_no_lease() -> None:
     assert back.call("claim", name="wheel")["number"] > held
 
 
+def test_majority_side_of_a_partition_grants_the_lease_of_a_cut_off_holder_with_a_higher_fencing_number() -> None:
+    cluster = Cluster("a", "b", "c")
+    cluster.enter_at("a", "first")
+    owner, successor = cluster.owner(), cluster.successor()
+    alice = cluster.enter_at(owner, "alice")
+    held = alice.call("claim", name="wheel")["number"]
+    cluster.partition([owner], cluster.others(owner))
+    cluster.advance(CUT_SECONDS)
+    assert cluster.enter_at(successor, "bob").call("claim", name="wheel")["number"] > held
+    assert alice.call("claim", name="wheel")["number"] == held
+
+
 @pytest.mark.parametrize("side", ["here", "there"])
 def test_partition_merge_keeps_room_locks_roles_and_mutes_of_either_side(side: str) -> None:
     parted = Parted("owner here", "owner there", "bob here", "bob there")

@@ -231,6 +231,20 @@ def test_room_that_exceeds_its_owner_nodes_session_limit_moves_to_a_node_with_ca
     assert [peer["identity"] for peer in alice.take("peerJoined")] == ["bob", "carol"]
 
 
+@pytest.mark.parametrize("places_before", range(1, 10))
+def test_room_moves_to_a_node_with_twice_its_places_whatever_that_node_has_announced_before(places_before: int) -> None:
+    cluster = Cluster("a", "b")
+    for identity in ("alice", "bob", "carol", "dave"):
+        cluster.enter_at("a", identity)
+    owner, other = cluster.owner(), cluster.successor()
+    cluster.set_limits(owner, sessions=4)
+    for places in (places_before, 10):
+        cluster.set_limits(other, sessions=places)
+        cluster.advance(0.1)
+    cluster.enter_at("a", "eve")
+    assert cluster.owner() == other
+
+
 def test_join_pending_at_the_media_node_succeeds_when_its_room_moves_off_a_full_owner_node() -> None:
     cluster = MediaCluster("a", "b")
     cluster.enter_at("a", "alice")

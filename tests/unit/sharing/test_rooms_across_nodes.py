@@ -159,7 +159,9 @@ def test_partition_policy_refuse_rejects_joins_in_the_minority_while_the_majorit
     cut_off = [owner, cluster.others(owner, cluster.successor())[0]]
     sides = [cut_off, cluster.others(*cut_off)]
     cluster.partition(*sides)
-    cluster.advance(2.5)
+    cluster.advance(2.0)
+    assert all(clients[name].closed for name in cut_off)
+    cluster.advance(0.5)
     assert cluster.owner() in sides[1]
     stranded = cluster.connect_at(owner, bearer=cluster.token("somebody"))
     with pytest.raises(Refusal, match="unavailable"):
