@@ -218,6 +218,13 @@ def test_livekit_negotiations_are_paced_at_the_documented_share_of_the_byte_rate
 
 
 @EVERY_PAGE
+def test_only_the_pages_about_upgrades_and_benchmarks_name_earlier_releases(page: Path) -> None:
+    if page.name != "upgrading.md" and page.parent.name != "benchmarks":
+        named = r"\b(?:[Rr]eleases?|Palaver|runs?|(?:[Nn]odes?|[Cc]lients?|[Mm]embers?) of)\s0\.[1-4]\b"
+        assert re.findall(named, page.read_text("utf-8")) == []
+
+
+@EVERY_PAGE
 def test_every_documented_make_target_exists(page: Path) -> None:
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
     told = {name for line in code(page) for name in re.findall(r"^\s*make ([a-z][a-z-]*)", line)}
