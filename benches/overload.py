@@ -15,8 +15,10 @@ A run is a case, optionally with a colon and variants that are separated by comm
 | stall | the event loop or the disk of one of two nodes stalls for 5 s | loop, fsync |
 
 A CPU quota makes the nodes small, which needs root, or a delegated cgroup of version 2. The people need Node.js. `--write`
-replaces only the rows that were measured, and leaves out a row if the generator or the machine was the limit. A table names
-the commit of its latest row, so measure all rows of a table at one commit.
+replaces only the rows that were measured, and leaves out rows with nodes or clients of an earlier release. A table names the
+commit of its latest row, so measure all rows of a table at one commit.
+
+If a run fails, or the generator or the machine was its limit, its row is not written, and the exit status is 1.
 """
 
 from __future__ import annotations
@@ -45,8 +47,6 @@ from palaver.bench.load_test import raise_file_limit
 from palaver.bench.plot import Axis, PlotSeries, line_plot, zero_axis
 
 CHART: Final = "overload.svg"
-EARLIER_LABEL: Final = "; release "
-"""Text between the label of a row and the version of an earlier release."""
 
 
 class Case(NamedTuple):
@@ -97,7 +97,7 @@ def parse_run(text: str) -> Run:
 
 
 def merged_rows(page: str, name: str, head: Sequence[str], measured: Result) -> list[Result]:
-    """Return the rows of a section of the page, with the measured row in place of its predecessor. Earlier releases come last."""
+    """Return the rows of a section of the page, with the measured row in place of its predecessor."""
     section = page.partition(f"<!-- {name} -->")[2].partition(f"<!-- /{name} -->")[0]
     lines = [[cell.strip() for cell in line.split("|")[1:-1]] for line in re.findall(r"^\| .*", section, re.MULTILINE)]
     rows = {}
@@ -105,25 +105,29 @@ def merged_rows(page: str, name: str, head: Sequence[str], measured: Result) -> 
         by_column = dict(zip(lines[0], cells, strict=True))  # the page omits empty columns
         rows[cells[0]] = Result([by_column.get(column, "") for column in head], Check())
     rows[measured.cells[0]] = measured
-    return sorted(rows.values(), key=lambda row: EARLIER_LABEL in row.cells[0])
+    return list(rows.values())
 
 
 def rush_chart(rows: Sequence[Result]) -> str:
-    """Return the chart of served against offered load, with a line for each release."""
-    lines: dict[str, list[tuple[float, float]]] = {"ideal": [(0, 0), (1, 1), (4, 1)]}
-    for row in rows:
-        factor, _, version = row.cells[0].partition(EARLIER_LABEL)
-        if factor in overload_rush.BARS:
-            points = lines.setdefault(f"release {version}" if version else "Palaver", [(0, 0)])
-            points.append((float(factor), float(row.cells[2])))
+    """Return the chart of served against offered load."""
+    measured = [(float(row.cells[0]), float(row.cells[2])) for row in rows if row.cells[0] in overload_rush.BARS]
+    lines = {"ideal": [(0, 0), (1, 1), (4, 1)], "Palaver": [(0, 0), *measured]}
     x = Axis(overload_rush.HEAD[0], range(5))
     y = zero_axis(overload_rush.HEAD[2], [served for points in lines.values() for _, served in points])
     series = [PlotSeries(name, sorted(points)) for name, points in lines.items()]
     return line_plot("Calls that a node sets up in a rush", x, y, series)
 
 
+def mark_release(result: Result, run: Run, earlier_version: str | None) -> Result:
+    """Return the row of a run, marked if its clients or its nodes (`earlier_version`) are of an earlier release."""
+    if earlier_version is None:
+        return result._replace(has_earlier_release="old-client" in run.variants)
+    label, *figures = result.cells
+    return result._replace(cells=(f"{label}; release {earlier_version}", *figures), has_earlier_release=True)
+
+
 def write(case: str, row: Result, page: Path | None = None) -> None:
-    """Put a row into the section of its case, unless the row is in doubt."""
+    """Put a row into the section of its case, unless the row is in doubt or of an earlier release."""
     if not row.is_published:
         return
     name, head = f"overload-{case}", CASES[case].head
@@ -159,7 +163,6 @@ def main() -> int:
     raise_file_limit(17_000)
     installation = Installation.of(chosen.earlier or sys.executable)
     setup = Setup(installation, chosen.callers.resolve(), chosen.quick, chosen.cores, chosen.people, chosen.set)
-    suffix = EARLIER_LABEL + installation.version if chosen.earlier else ""
     results: dict[str, list[Result]] = {}
     skipped = Skipped()
     default_runs = QUICK_RUNS if chosen.quick else EARLIER_RUNS if chosen.earlier else ALL_RUNS
@@ -167,7 +170,7 @@ def main() -> int:
         print_progress(str(run))
         with skipped.unless_possible(str(run)):
             for result in CASES[run.case].measure(setup, run.variants):
-                row = result._replace(cells=(result.cells[0] + suffix, *result.cells[1:]))
+                row = mark_release(result, run, installation.version if chosen.earlier else None)
                 results.setdefault(run.case, []).append(row)
                 print_progress("  " + " | ".join([*row.cells, *row.doubts]))
                 if chosen.write:
@@ -179,7 +182,8 @@ def main() -> int:
                 print(f"Not valid, and not for the manual: {row.cells[0]} ({'; '.join(row.doubts)}).\n")
     if skipped:
         print(skipped)
-    if not results:
+    has_doubts = not chosen.quick and any(row.doubts for rows in results.values() for row in rows)
+    if skipped or has_doubts:
         return 1
     return BAR_MISSED if chosen.check_bars and any(map(has_missed_bar, results.values())) else 0
 

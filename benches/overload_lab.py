@@ -91,10 +91,12 @@ class Result(NamedTuple):
     check: Check
     doubts: Sequence[str] = ()
     """Reasons why the figures show a limit of the generator or the machine, and not of the nodes."""
+    has_earlier_release: bool = False
+    """Whether the nodes or the clients are of an earlier release, whose figures only the terminal shows."""
 
     @property
     def is_published(self) -> bool:
-        return not self.doubts
+        return not (self.doubts or self.has_earlier_release)
 
 
 def temporary_folder(stack: ExitStack) -> Path:
@@ -231,6 +233,11 @@ class Presence(Struct, frozen=True, rename="camel"):
     longest_absence: float
     longest_chat_wait: float
     failed_chats: int
+
+    @property
+    def chat_wait(self) -> str:
+        """Longest wait for a chat message as a table shows it, with the number of messages that failed."""
+        return f"{self.longest_chat_wait:.1f} s" + (f", {self.failed_chats:,} failed" if self.failed_chats else "")
 
 
 class ShortCall(Struct, frozen=True, rename="camel"):

@@ -187,9 +187,7 @@ def measure(setup: Setup, variants: Sequence[str]) -> Iterator[Result]:
         doubts = monitor.doubts()
     if not people and abs(load - LOAD) > 2 * LOAD_TOLERANCE:
         doubts.append(f"the load was {load:.0%} instead of {LOAD:.0%}")
-    print_progress(
-        f"  longest wait for a chat message {presence.longest_chat_wait:.1f} s, {presence.failed_chats} failed"
-    )
+    print_progress(f"  longest wait for a chat message: {presence.chat_wait}")
     label = ", ".join([FAILURES[failure], *(text for name, text in CIRCUMSTANCES.items() if name in variants)])
     yield result_of(label, load, presence, None if failure == "restart" else monitor.began, doubts)
 

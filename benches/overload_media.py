@@ -211,7 +211,7 @@ def stall_one_of_two_nodes(stack: ExitStack, setup: Setup, variant: str) -> Resu
         f"{presence.connections_lost} of {presence.connections}",
         percent(reception.audio_share),
         f"{presence.seats_lost} of {presence.people}",
-        f"{presence.longest_chat_wait:.1f} s",
+        presence.chat_wait,
     )
     is_met = not (presence.connections_lost or presence.seats_lost or presence.away)
     return Result(cells, check_condition("none lost", is_met), [*control_doubts(control), *monitor.doubts()])

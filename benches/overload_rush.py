@@ -136,7 +136,7 @@ class RushedNode:
         share = len(served) / ((end - start) / 2) / capacity
         running = (
             f"{presence.disconnected} of {presence.people} disconnected, {presence.seats_lost} seats lost,"
-            f" chat within {presence.longest_chat_wait:.1f} s"
+            f" chat within {presence.chat_wait}"
         )
         cells = (
             factor + suffix,

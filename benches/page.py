@@ -12,12 +12,14 @@ import platform
 import subprocess
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import cache
+from importlib import import_module
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
-from palaver.version import VERSION
+from palaver import version
 
 ROOT = Path(__file__).parent.parent
 BENCHMARK_PAGES: Final = (ROOT / "docs" / "benchmarks.md", *sorted((ROOT / "docs" / "benchmarks").glob("*.md")))
@@ -35,7 +37,7 @@ def commit(name: str = "HEAD") -> str:
 
 def source() -> str:
     """Return the commit that is measured, or the release if this is an unpacked archive."""
-    return f"commit {commit()}" if (ROOT / ".git").exists() else f"release {VERSION}"
+    return f"commit {commit()}" if (ROOT / ".git").exists() else f"release {version.VERSION}"
 
 
 def machine() -> str:
@@ -51,6 +53,14 @@ def machine() -> str:
         f"{about.get('model name', platform.machine())}{kind}, {os.cpu_count()} cores,"
         f" {system.sysname} {system.release.partition('-')[0]}"
     )
+
+
+def has_debug_build() -> bool:
+    """Return whether an installed native library is a debug build."""
+    for library in ("palaver.core._native", "palaver.media._engine"):
+        with suppress(ImportError):  # an installation may lack the media engine
+            import_module(library)
+    return version.debug_build_warning() is not None
 
 
 def describe_origin(target: str) -> str:
@@ -178,7 +188,9 @@ class Section(NamedTuple):
     """Page with the marks, unless it is one of `BENCHMARK_PAGES`."""
 
     def write(self) -> None:
-        """Replace the text between the marks. Raise ValueError if the page lacks them."""
+        """Replace the text between the marks. Raise ValueError if the page lacks them, and exit for a debug build."""
+        if has_debug_build():
+            sys.exit("The manual is unchanged, because these figures are of a debug build. Use `make bench-…`.")
         begin, end = f"<!-- {self.name} -->\n", f"\n<!-- /{self.name} -->"
         page = self.page or find_page(self.name)
         before, rest = page.read_text().split(begin)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+from contextlib import nullcontext
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 
 from harness.program_import import import_program
+from palaver.core import _native
 
 page = import_program("page", "benches")
 headlines = import_program("headlines", "docs")
@@ -35,6 +37,7 @@ prose
 @pytest.fixture
 def manual(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(page, "update_derived_pages", lambda: None)
+    monkeypatch.setattr(page, "has_debug_build", lambda: False)
     (tmp_path / "page.md").write_text(EMPTY, "utf-8")
     return tmp_path / "page.md"
 
@@ -70,6 +73,25 @@ def test_only_a_complete_benchmark_run_with_the_write_flag_updates_the_manual(
     report(manual, "--write", is_complete=False)
     assert manual.read_text("utf-8") == EMPTY
     assert capsys.readouterr().err.count("needs a complete run") == 2
+
+
+@pytest.mark.parametrize("debug_library", ["palaver.core._native", "palaver.media._engine", None])
+def test_figures_of_a_debug_build_are_not_written_to_the_manual(
+    debug_library: str | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(page, "update_derived_pages", lambda: None)
+    for library in (_native, pytest.importorskip("palaver.media._engine")):
+        monkeypatch.setattr(library, "IS_DEBUG_BUILD", library.__name__ == debug_library)
+    manual = tmp_path / "page.md"
+    manual.write_text(EMPTY, "utf-8")
+    with pytest.raises(SystemExit, match="debug build") if debug_library else nullcontext():
+        report(manual, "--write")
+    assert manual.read_text("utf-8") == (EMPTY if debug_library else WRITTEN)
+
+
+@pytest.mark.parametrize("path", page.BENCHMARK_PAGES, ids=lambda path: path.stem)
+def test_benchmark_pages_show_no_figures_of_earlier_releases(path: Path) -> None:
+    assert re.findall(r"(?:release|clients of) \d+\.\d+", path.read_text("utf-8")) == []
 
 
 @pytest.mark.parametrize(
