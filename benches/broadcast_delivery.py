@@ -58,7 +58,7 @@ def delivery_section(origin: str, sides: dict[str, Delivery]) -> Section:
 
 def palaver_delivery(count: int) -> Delivery:
     with broadcast_cluster(MEMBERS) as cluster:
-        return Delivery(count, cluster.run(count, size=SIZE, rate=RATE, keeps_latencies=True).latencies)
+        return Delivery(count, cluster.run(count, size=SIZE, rate=RATE, keeps_latencies=True).verified().latencies)
 
 
 class SerfAgent:

@@ -61,10 +61,15 @@ async def read(count: int) -> None:
     """Print an empty line when joined, and the time when the last broadcast has arrived."""
     async with member(READER, [f"{ORIGIN}:{PORT}"]) as cluster:
         print(flush=True)
+        received = 0
         async for event in cluster:
             if isinstance(event, BroadcastsLost):
                 raise RuntimeError(f"the reader has lost broadcasts: {event}")
-            if isinstance(event, BroadcastReceived) and event.number == count - 1:
+            if isinstance(event, BroadcastReceived):
+                if event.number != received or len(event.payload) != MESSAGE_BYTES:
+                    raise RuntimeError(f"the reader has not received broadcast {received} complete and in order")
+                received += 1
+            if received == count:
                 print(time.monotonic(), flush=True)
                 return
 

@@ -29,7 +29,8 @@ sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
 from gateway_tls import issue_certificate
 from loaded_node import ADMIN_API, print_progress
-from page import Check, Section, check_bars, check_condition, describe_origin, format_ratio, options, report
+from page import Check, Section, check_bars, describe_origin, format_ratio, options, report
+from program import WorkMissing
 
 from harness.process import NodeProcess, serving_process
 from harness.raw_client import connected_client
@@ -183,16 +184,12 @@ def format_ms(seconds: float) -> str:
     return f"{seconds * 1000:,.0f} ms"
 
 
-def failed_row(what: str, reason: str) -> CallRow:
-    return CallRow((what, f"not measured, {reason}", *[""] * (len(HEAD) - 2)), check_condition("all tracks", False))
-
-
 def cost_row(nodes: Sequence[MeasuredNode], protocol: str, size: int, rounds: int) -> CallRow:
     what = f"CPU for a call of {size}: {PROTOCOLS[protocol]}"
     print_progress(what)
     costs, *others = in_turns(nodes, rounds, lambda node: fill(node, protocol, size))
     if isinstance(costs, str):
-        return failed_row(what, costs)
+        raise WorkMissing(f"{what}: {costs}")
 
     def middle(costs: list[Cost]) -> Cost:
         return sorted(costs, key=lambda cost: cost.total)[len(costs) // 2]
@@ -214,7 +211,7 @@ def wait_row(nodes: Sequence[MeasuredNode], protocol: str, size: int) -> CallRow
     print_progress(what)
     waits, *others = in_turns(nodes, 1, lambda node: longest_wait(node, protocol, size))
     if isinstance(waits, str):
-        return failed_row(what, waits)
+        raise WorkMissing(f"{what}: {waits}")
     cells = (what, format_ms(waits[0]), "", "", "", "")
     if not others or isinstance(others[0], str):
         return CallRow((*cells, "".join(map(str, others)), ""))
@@ -228,7 +225,7 @@ def main() -> int:
     parser.add_argument("--protocols", nargs="+", choices=PROTOCOLS, help="the first is used for the other room's wait")
     parser.add_argument("--wait-size", type=int, metavar="PEOPLE", help=f"default: {WAIT_SIZE}; 0 leaves the wait out")
     chosen = parser.parse_args()
-    is_complete = chosen.sizes is None and chosen.protocols is None and chosen.wait_size is None
+    is_complete = all(option is None for option in (chosen.sizes, chosen.protocols, chosen.wait_size, chosen.earlier))
     sizes, wait_size = (SIZES[:2], 4) if chosen.quick else (SIZES, WAIT_SIZE)
     protocols = chosen.protocols or [*PROTOCOLS]
     with ExitStack() as stack:

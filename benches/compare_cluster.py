@@ -153,10 +153,10 @@ def compare_crashes(arguments: argparse.Namespace, skipped: Skipped) -> None:
         f"The times are of {len(samples['palaver', 'dead'])} detections by Palaver and"
         f" {len(samples.get(('serf', 'failed'), []))} by Serf.\n\n![share of survivors that have detected a crash]({PLOT})"
     )
-    if arguments.write and not (skipped or arguments.quick):
-        (PAGE.parent / PLOT).write_text(detection_plot(samples))
     head = (f"{arguments.nodes} nodes", "Palaver", "Serf", "ratio")
     report(Section("serf", origin(skipped), rows, notes, head, PAGE), arguments, is_complete=not skipped)
+    if arguments.write and not (skipped or arguments.quick):
+        (PAGE.parent / PLOT).write_text(detection_plot(samples))
 
 
 PARTS = {"delivery": compare_delivery, "crashes": compare_crashes}

@@ -267,7 +267,9 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=3)
     chosen = parser.parse_args()
     figures, skipped = measure(1 if chosen.quick else chosen.rounds, chosen.quick)
-    return report(section(figures, describe_origin("bench-core"), skipped, chosen.quick), chosen)
+    has_own_figures = chosen.quick or all(line.ours in figures for line in LINES)
+    results = section(figures, describe_origin("bench-core"), skipped, chosen.quick)
+    return report(results, chosen, is_complete=has_own_figures) or int(not has_own_figures)
 
 
 if __name__ == "__main__":

@@ -38,11 +38,10 @@ from pairs import (
     NoMessages,
     Outcome,
     Pair,
-    ServerFailed,
     measure_rounds,
 )
 from pairs import QUICK as QUICK_EFFORT
-from program import Skipped, reason_of
+from program import Skipped, WorkMissing, reason_of
 
 from palaver.bench.load_test import LoadTestRun
 from palaver.bench.plan import PhaseDurations, Plan
@@ -130,20 +129,25 @@ Connector = Callable[[Workload], MeasuredServer]
 
 
 def measure_rows(rows: list[Comparison], skipped: Skipped, effort: Effort, earlier: Path | None = None) -> Outcomes:
-    """Measure all pairs of the rows over several starts of the servers. Servers that do not start or work are skipped."""
+    """Measure all pairs of the rows over several starts of the servers.
+
+    Rivals that do not start are skipped. Raise WorkMissing if work does not arrive at a running server.
+    """
     found: dict[Comparison, list[Pair]] = {}
     for life in range(effort.starts):
         print_progress(f"life {life + 1} of {effort.starts}")
         wanted = [row for row in rows if row.rival not in skipped]
         for row, pairs in measure_life(wanted, skipped, effort, earlier).items():
             found.setdefault(row, []).extend(pairs)
+    if missing := [row.name for row in rows if row not in found and row.rival not in skipped]:
+        raise WorkMissing(f"nothing arrived in any round of {', '.join(missing)}")
     return {row: Outcome(pairs) for row, pairs in found.items()}
 
 
 def measure_life(
     rows: list[Comparison], skipped: Skipped, effort: Effort, earlier: Path | None = None
 ) -> dict[Comparison, list[Pair]]:
-    """Start all servers, and measure the pairs of the rows. Servers that do not start or work are skipped.
+    """Start all servers, and measure the pairs of the rows. Rivals that do not start are skipped. Raise WorkMissing.
 
     `earlier` is the Python of the checkout for the baseline EARLIER.
     """
@@ -160,20 +164,14 @@ def measure_life(
                 servers[name] = start_rival(RIVALS[name], stack)
             except OSError as error:
                 skipped[name] = f"does not start: {reason_of(error)}"
-        for work in dict.fromkeys(row.work for row in rows):
-            while wanted := [
-                row for row in rows if row.work == work and skipped.keys().isdisjoint((row.node, row.rival))
-            ]:
-                try:
-                    for row, pair in measure_workload(work, wanted, servers, effort):
-                        print_pair(row, pair)
-                        found.setdefault(row, []).append(pair)
-                except NoMessages as error:  # may succeed after the next start
-                    print_progress(f"{work.preset}: {error}")
-                except ServerFailed as error:
-                    skipped[error.server] = f"does not work: {reason_of(error)}"
-                    continue
-                break
+        wanted = [row for row in rows if row.rival not in skipped]
+        for work in dict.fromkeys(row.work for row in wanted):
+            try:
+                for row, pair in measure_workload(work, [row for row in wanted if row.work == work], servers, effort):
+                    print_pair(row, pair)
+                    found.setdefault(row, []).append(pair)
+            except NoMessages as error:  # may succeed after the next start
+                print_progress(f"{work.preset}: {error}")
     return found
 
 
@@ -187,7 +185,7 @@ def measure_workload(
             try:
                 connected[name] = stack.enter_context(closing(servers[name](work)))
             except OSError as error:
-                raise ServerFailed(name, error) from error
+                raise WorkMissing(f"{name}: {error}") from error
         for bursts in measure_rounds(connected, effort):
             for row in rows:
                 yield row, Pair(bursts[row.node], bursts[row.rival])

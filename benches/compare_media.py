@@ -32,9 +32,10 @@ from media_floor import KernelFloor
 from media_pages import change_layers
 from page import ROOT, Row, Section, check_bars, describe_origin, format_ratio, options, report, row_with_verdict
 from pairs import LOAD_CORE
-from program import Skipped
+from program import MIN_ARRIVED, Skipped, WorkMissing
 from server import SERVER_CORE
 
+from harness.browser import chromium_path
 from palaver.bench.load_test import raise_file_limit
 from palaver.bench.server_process import ServerProcess
 
@@ -88,6 +89,8 @@ class BenchSize(NamedTuple):
     audiences: tuple[int, int] = (100, 1_500)
     """Smaller and larger number of viewers at which `joins` further viewers are measured. These viewers receive no media."""
     joins: int = 100
+    is_strict: bool = True
+    """Whether a measurement fails if Palaver or the floor loses packets. Otherwise any arrival suffices."""
 
 
 QUICK: Final = BenchSize(
@@ -105,6 +108,7 @@ QUICK: Final = BenchSize(
     watched=(2, 8),
     audiences=(5, 30),
     joins=10,
+    is_strict=False,
 )
 
 
@@ -217,7 +221,7 @@ class Bench:
         return MediaServer(callers, rival.door(stack, callers))
 
     def unless_rival_fails(self, name: str, what: str) -> AbstractContextManager[object]:
-        """Return a context in which a failure of a rival skips the measurement `what`. A failure of palaver is raised."""
+        """Return a context that skips the measurement `what` if a rival cannot be installed or started."""
         return nullcontext() if name == OURS else self.skipped.unless_possible(what)
 
 
@@ -232,11 +236,8 @@ async def receivers(bench: Bench) -> AsyncIterator[Row]:
             with bench.unless_rival_fails(name, name):
                 sides[name] = bench.start_server(stack, name)
         for size in bench.extent.receivers:
-            for name in list(sides):
-                side = sides.pop(name)
-                with bench.unless_rival_fails(name, f"{name} with {size} receivers"):
-                    await side.connect_receivers(size)
-                    sides[name] = side
+            for side in sides.values():
+                await side.connect_receivers(size)
             for row in cost_rows(size, *await take_turns(bench, sides, size)):
                 yield row
 
@@ -282,22 +283,43 @@ async def take_turns(
         for _ in range(bench.extent.rounds):
             for name, side in sides.items():
                 bursts[name].append(await side.burst(bench.extent.burst, bench.extent.warm_up, size, rate))
-            floors.append(await floor.burst(bench.extent.burst))
+            floors.append(await floor.burst(bench.extent.burst, is_strict=bench.extent.is_strict))
+    for name, own in bursts.items():
+        require_packets(f"{name} with {size} receivers", own, is_strict=name == OURS and bench.extent.is_strict)
     return bursts, floors
 
 
+def arrived_share(bursts: list[BurstResult]) -> float:
+    return median(burst.arrived for burst in bursts)
+
+
+def require_packets(what: str, bursts: list[BurstResult], *, is_strict: bool) -> None:
+    """Raise WorkMissing if no video has arrived, or if a strict check finds less than `MIN_ARRIVED` of it."""
+    if not (share := arrived_share(bursts)) or (is_strict and share < MIN_ARRIVED):
+        raise WorkMissing(f"{what}: only {share:.0%} of the packets arrived")
+
+
 def cost_rows(size: int, bursts: Mapping[str, list[BurstResult]], floors: list[float]) -> Iterator[Row]:
-    """Compare the cost of a packet with the floor and with each rival. The bars apply from 100 receivers on."""
+    """Compare the cost of a packet with the floor and with each rival. The bars apply from 100 receivers on.
+
+    The row of a rival that one core cannot serve has the share of the packets that arrived, and neither cost nor ratio.
+    """
     ours = [burst.cost for burst in bursts[OURS]]
-    figure = f"{median(ours):.1f} µs{describe_loss(bursts[OURS])}"
-    baselines = [("kernel floor", floors, "", (2.0, 1.5))]
-    for name, theirs in bursts.items():
-        if name != OURS:
-            baselines.append((name, [burst.cost for burst in theirs], describe_loss(theirs), RIVALS[name].bars))
-    for name, costs, loss, bars in baselines:
+    row = Row(f"CPU per packet, {size} receivers", f"{median(ours):.1f} µs{describe_loss(bursts[OURS])}")
+
+    def beside(name: str, costs: list[float], loss: str, bars: tuple[float, float]) -> Row:
         ratio = geometric_mean(own / other for own, other in zip(ours, costs, strict=True))
         baseline, check = f"{name}: {median(costs):.1f} µs{loss}", check_bars(ratio, bars if size >= 100 else None)
-        yield Row(f"CPU per packet, {size} receivers", figure, baseline, format_ratio(ratio), check)
+        return row._replace(baseline=baseline, ratio=format_ratio(ratio), check=check)
+
+    yield beside("kernel floor", floors, "", (2.0, 1.5))
+    for name, theirs in bursts.items():
+        if name == OURS:
+            continue
+        if (share := arrived_share(theirs)) < MIN_ARRIVED:
+            yield row._replace(baseline=f"{name}: only {share:.0%} arrived")
+        else:
+            yield beside(name, [burst.cost for burst in theirs], describe_loss(theirs), RIVALS[name].bars)
 
 
 def rival_rows(what: str, figures: Mapping[str, float], form: str, bars: tuple[float, float]) -> list[Row]:
@@ -312,7 +334,7 @@ def rival_rows(what: str, figures: Mapping[str, float], form: str, bars: tuple[f
 
 
 def describe_loss(bursts: list[BurstResult]) -> str:
-    arrived = median(burst.arrived for burst in bursts)
+    arrived = arrived_share(bursts)
     return f", {arrived:.0%} arrived" if arrived < 0.99 else ""
 
 
@@ -339,6 +361,8 @@ async def cores(bench: Bench) -> AsyncIterator[Row]:
                 for side in sides:
                     passed[side, rate].append(await side.flood(rate, bench.extent.burst))
     one, two = (max(median(passed[side, rate]) for rate in OVERLOAD_BITRATES) for side in sides)
+    if not (one and two):
+        raise WorkMissing("no packet reached the sockets of the receivers")
     what, check = f"packets a second to {size} receivers, two cores", check_bars(two / one, (1.6, 1.8))
     yield Row(what, f"{round(two, -3):,.0f}", f"one core: {round(one, -3):,.0f}", format_ratio(two / one), check)
 
@@ -354,6 +378,7 @@ async def meeting(bench: Bench) -> AsyncIterator[Row]:
             side = bench.start_palaver(stack)
             await side.start_meeting(people)
             found = await side.burst(bench.extent.meeting, 1.0, people - 1, TILE_BITRATE)
+        require_packets(f"meeting of {people}", [found], is_strict=bench.extent.is_strict)
         load = f"{found.cores:.0%} of a core, {found.arrived:.1%} arrived, p99 {found.p99 * 1e3:.0f} ms"
         yield Row(f"meeting of {people}", load)
         if found.arrived < 0.99 or found.cores > 0.95:
@@ -365,7 +390,10 @@ async def meeting(bench: Bench) -> AsyncIterator[Row]:
 async def growth(bench: Bench) -> AsyncIterator[Row]:
     """Measure how the engine's cost of a packet grows with a meeting, and its cost of a join with the audience."""
     size = bench.extent
-    few, many = [await packet_cost(bench.program, size.cameras, count, size.meeting) for count in size.watched]
+    few, many = [
+        await packet_cost(bench.program, size.cameras, count, size.meeting, is_strict=size.is_strict)
+        for count in size.watched
+    ]
     what = f"CPU per packet if everybody watches {size.watched[1]} of {size.cameras} cameras"
     baseline, check = f"{size.watched[0]} cameras: {few:.1f} µs", check_bars(many / few, (1.5, 1.2))
     yield Row(what, f"{many:.1f} µs", baseline, format_ratio(many / few), check)
@@ -409,6 +437,9 @@ async def narrow(bench: Bench) -> AsyncIterator[Row]:
 
 async def switches(bench: Bench) -> AsyncIterator[Row]:
     """Count the freezes that Chromium reports while its receivers change between two layers."""
+    if chromium_path() is None:
+        bench.skipped["switches"] = "there is no Chromium"
+        return
     receivers, times = SCREENS, bench.extent.switches // SCREENS
     async with AsyncExitStack() as stack:
         node = LoadedNode(stack.enter_context(ExitStack()), *NATIVE, "--set", "http.demo=true")
@@ -452,12 +483,9 @@ PARTS: Final[dict[str, Callable[[Bench], AsyncIterator[Row]]]] = {
 async def measure(bench: Bench, parts: list[str]) -> list[Row]:
     rows = []
     for part in parts:
-        try:
-            async for row in PARTS[part](bench):
-                print_progress(" | ".join(row.cells))
-                rows.append(row)
-        except Refused as error:
-            bench.skipped[part] = str(error)
+        async for row in PARTS[part](bench):
+            print_progress(" | ".join(row.cells))
+            rows.append(row)
     return rows
 
 

@@ -27,11 +27,11 @@ import uvloop
 from loaded_node import LoadedNode, print_progress
 from msgspec.structs import replace
 from page import ROOT, Row, Section, check_bars, describe_origin, format_ratio, options, report, row_with_verdict
-from pairs import LOAD_CORE, MIN_QUIET_PAIRS, Effort, MeasuredServer, Outcome, measure
+from pairs import LOAD_CORE, MIN_QUIET_PAIRS, TIMING, Effort, MeasuredServer, Outcome, measure
 from pairs import QUICK as QUICK_EFFORT
 from room_nodes import LoadedCluster, RedirectServer
 from room_seats import RoomClient, connect_all
-from scaling import AUDIENCE_SIZE_SECONDS, ROUNDS, compare_room_sizes, compare_workers
+from scaling import AUDIENCE_SIZE_SECONDS, compare_room_sizes, compare_workers
 
 from harness.operator import metrics
 from palaver.bench.load_test import LoadTestRun, raise_file_limit
@@ -53,7 +53,7 @@ class WorkAmount(NamedTuple):
     seats: int = 1_000
     """Number of clients while a node is killed."""
     workers: tuple[int, ...] = (2, 4)
-    burst_seconds: float = ROUNDS.measure
+    burst_seconds: float = TIMING.measure
     audiences: tuple[int, int] = (1_500, 100)
     """Numbers of people in the large and in the small room."""
     audience_seconds: float = AUDIENCE_SIZE_SECONDS
@@ -174,7 +174,7 @@ WORKS = {
 
 
 def compare_costs(works: Iterable[Workload], amount: WorkAmount) -> Iterator[Row]:
-    timing = replace(ROUNDS, measure=amount.burst_seconds)
+    timing = replace(TIMING, measure=amount.burst_seconds)
     with ExitStack() as stack:
         alone, nodes = LoadedNode(stack), LoadedCluster(stack, 2)
         door = RedirectServer(stack, nodes)

@@ -16,6 +16,8 @@ import subprocess
 import sys
 import time
 
+from program import require_arrival
+
 from palaver.core import ClusterDriver, KeyManager, ProductionNode
 
 CLUSTER = "flood"
@@ -108,6 +110,7 @@ def main() -> int:
     print(f"sent {sent}; checked {passed['bad_signatures']:.0f}, unread {passed['throttled']:.0f}; ", end="")
     print(f"{passed['cpu_seconds'] / (arguments.seconds + 1) * 100:.1f} % of a core; p99 × {flooded / quiet:.2f}")
     driver.close()
+    require_arrival("greetings", passed["bad_signatures"] + passed["throttled"], sent)
     return 0
 
 

@@ -7,7 +7,6 @@ import os
 from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, contextmanager
-from math import inf
 from statistics import median
 from typing import Any, NamedTuple
 
@@ -16,11 +15,12 @@ from gateway_wires import rival_plan
 from loaded_node import LoadedNode, print_progress
 from page import Row, check_bars, format_ratio
 from pairs import LOAD_CORE, Burst, MeasuredServer, Pair
+from program import WorkMissing
 
 from palaver.bench.load_test import LoadTestRun
 from palaver.bench.plan import PhaseDurations, Plan
 from palaver.bench.results import LatencyDistribution, LoadTestResults, latency_of
-from palaver.bench.scenario import load_preset, parse_scenario, with_options
+from palaver.bench.scenario import Scenario, load_preset, parse_scenario, with_options
 from palaver.bench.server_process import ServerProcess
 
 IDLE_RATE = 8000.0
@@ -29,7 +29,7 @@ SHARE_OF_OURS, SHARE_OF_RELAY = 0.6, 0.25
 """Shares of the maximum rates of palaver and of the C relay. The smaller product is a rate that both servers can handle."""
 EXTRA_IDLE_ROUNDS = 15
 """Number of additional rounds among idle sessions, to replace those that do not count."""
-IDLE_TIMING = PhaseDurations(connect=240, settle=0.3, warm_up=0.3, measure=1.0, drain=3.0, rounds=True)
+IDLE_TIMING = PhaseDurations(connect=240, settle=0.3, warm_up=0.3, measure=1.0, drain=10.0, rounds=True)
 
 
 class WorkAmount(NamedTuple):
@@ -59,18 +59,24 @@ class PalaverFigure(NamedTuple):
     at_most: tuple[float, float] | None
     """Bar and goal of the figure."""
     unit: str
-    figure: Callable[[LoadTestResults], float | None]
+    figure: Callable[[LoadTestResults], float]
     preset: str
     changes: dict[str, float]
 
 
-def _per_session(figures: LoadTestResults) -> float | None:
-    grown = None if figures.server is None else figures.server.memory_per_session
-    return None if grown is None else grown / 1024
+def _per_session(figures: LoadTestResults) -> float:
+    assert figures.server is not None and figures.server.memory_per_session is not None, "the node has sessions"
+    return figures.server.memory_per_session / 1024
 
 
-def _storm_p99(figures: LoadTestResults) -> float | None:
-    return figures.entering_since_start and figures.entering_since_start.p99
+def _storm_p99(figures: LoadTestResults) -> float:
+    assert figures.entering_since_start is not None, "all clients have joined"
+    return figures.entering_since_start.p99
+
+
+def _run_on_new_node(name: str, scenario: Scenario, amount: WorkAmount, *, tls: bool = False) -> LoadTestResults:
+    with ExitStack() as stack:
+        return LoadedNode(stack, tls=tls).measure(name, scenario, is_strict=not amount.is_quick)[0]
 
 
 ALONE = (
@@ -88,15 +94,11 @@ def measure_alone(amount: WorkAmount) -> Iterator[Row]:
     for alone in ALONE:
         changes = alone.changes | (QUICK_CHANGES[alone.preset] if amount.is_quick else {})
         scenario = with_options(load_preset(alone.preset), alone.preset, **changes)
-        figures = []
-        for _ in range(amount.storms if alone.preset == "storm" else 1):
-            with ExitStack() as stack:
-                figure = alone.figure(LoadedNode(stack).measure(alone.preset, scenario)[0])
-            if figure is not None:
-                figures.append(figure)
+        runs = amount.storms if alone.preset == "storm" else 1
+        figures = [alone.figure(_run_on_new_node(alone.preset, scenario, amount)) for _ in range(runs)]
         spread = f" ({min(figures):.0f} to {max(figures):.0f})" if len(figures) > 1 else ""
-        found = median(figures) if figures else inf
-        text = f"{found:.1f} {alone.unit}{spread}" if figures else "not measured"
+        found = median(figures)
+        text = f"{found:.1f} {alone.unit}{spread}"
         print_progress(f"{alone.what}: {text}")
         yield Row(alone.what, text, check=check_bars(found, alone.at_most))
 
@@ -113,16 +115,10 @@ def measure_tls_memory(amount: WorkAmount) -> Iterator[Row]:
     size = QUICK_CHANGES["idle"] if amount.is_quick else {"sessions": 1000, "seconds": 1}
     for what, (changes, bars) in TLS_MEMORY.items():
         scenario = with_options(load_preset("idle"), "idle", **size, **changes)
-        figures = []
-        for tls in (True, False):
-            with ExitStack() as stack:
-                figures.append(_per_session(LoadedNode(stack, tls=tls).measure("idle", scenario)[0]))
-        secure, plain = figures
-        if secure and plain:
-            baseline = f"Palaver without TLS: {plain:.1f} KiB"
-            yield Row(what, f"{secure:.1f} KiB", baseline, format_ratio(secure / plain), check_bars(secure, bars))
-        else:
-            yield Row(what, "not measured", check=check_bars(inf, bars))
+        secure, plain = (_per_session(_run_on_new_node("idle", scenario, amount, tls=tls)) for tls in (True, False))
+        baseline = f"Palaver without TLS: {plain:.1f} KiB"
+        ratio = format_ratio(secure / plain) if plain else ""
+        yield Row(what, f"{secure:.1f} KiB", baseline, ratio, check_bars(secure, bars))
 
 
 _side: MeasuredServer | None = None
@@ -140,12 +136,12 @@ def _connect(plan: Plan, pid: int) -> float | None:
     return None if before is None or after is None else (after - before) / len(plan.clients) / 1024
 
 
-def _round() -> tuple[Burst, LatencyDistribution | None, bool]:
+def _round(is_strict: bool) -> tuple[Burst, LatencyDistribution | None, bool]:
     """Measure one round, and return its cost, its latency, and whether the server was overloaded."""
     assert _side is not None, "_connect came first"
-    burst, measured = _side.burst()
+    burst, measured = _side.burst(is_strict=is_strict)
     stage = measured.report.stages[-1]
-    return burst, latency_of(stage.latency), bool(stage.lost or stage.undrained or stage.left_out)
+    return burst, latency_of(stage.latency), bool(stage.left_out)
 
 
 @contextmanager
@@ -161,15 +157,6 @@ def idle_rate(ours: float, relay: float) -> float:
 
 
 def measure_among_idle(rate: float, amount: WorkAmount) -> list[Row]:
-    """Run `_among_idle`, and return a row with the reason if the measurement is impossible."""
-    try:
-        return _among_idle(rate, amount)
-    except OSError as error:  # such as refused clients, if the machine is too slow for 30,000
-        what = f"latency among {amount.idle_sessions:,} idle sessions, p99"
-        return [Row(what, f"not measured: {error}", check=check_bars(inf, IDLE_LATENCY_BARS))]
-
-
-def _among_idle(rate: float, amount: WorkAmount) -> list[Row]:
     """Compare the p99 latency at a given message rate among many idle sessions with that of the C relay.
 
     Both servers keep all their sessions, and the rounds alternate. A round is ignored if a server was overloaded, since its queue
@@ -190,10 +177,10 @@ def _among_idle(rate: float, amount: WorkAmount) -> list[Row]:
             tried += 1
             done: dict[Any, tuple[Burst, LatencyDistribution | None, bool]] = {}
             for who in (ours, theirs) if tried % 2 else (theirs, ours):
-                done[who] = who.submit(_round).result()
+                done[who] = who.submit(_round, not amount.is_quick).result()
             (burst, our_latency, our_load), (other, their_latency, their_load) = done[ours], done[theirs]
             if our_latency is None or their_latency is None:
-                raise OSError("nothing arrived among idle sessions")
+                raise WorkMissing("nothing arrived among idle sessions")
             quiet = Pair(burst, other).quiet
             print_progress(
                 f"round {tried} at {rate:,.0f}/s among {idle:,} idle: p99 {our_latency.p99:.2f} ms, C relay "
@@ -203,7 +190,7 @@ def _among_idle(rate: float, amount: WorkAmount) -> list[Row]:
                 continue
             pairs.append((our_latency.p99, their_latency.p99))
     if not pairs:
-        raise OSError("in every round, a server was overloaded or the machine was busy")
+        raise WorkMissing("in every round, a server was overloaded or the machine was busy")
     # The ratio of the medians, not the median of the ratios: one stall of the machine makes a single ratio ten times too large.
     own, other = map(median, zip(*pairs, strict=True))
     what = f"latency of {rate:,.0f} relays a second among {idle:,} idle sessions, p99"

@@ -32,7 +32,8 @@ import jwt
 import msgspec
 from page import ROOT
 from playwright.async_api import JSHandle, Page, Route
-from rival_servers import WorkMissing, build_clients
+from program import WorkMissing
+from rival_servers import build_clients
 
 from harness.browser import KEPT
 from harness.host_network import HostNetwork

@@ -14,6 +14,7 @@ from tempfile import TemporaryDirectory
 from gateway_tls import issue_certificate
 from msgspec.structs import replace
 from page import ROOT
+from program import WorkMissing
 from server import PEERS, SERVER_CORE, STOP_SECONDS
 
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
@@ -22,6 +23,7 @@ from harness.process import NodeProcess
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
 from palaver.bench.plan import PhaseDurations, Plan
 from palaver.bench.plan_builder import JOIN_TOKENS, build_plan
+from palaver.bench.result_warnings import UNSENT_SHARE
 from palaver.bench.results import LoadTestResults, results_of
 from palaver.bench.scenario import Scenario
 from palaver.bench.server_process import ServerProcess
@@ -75,12 +77,31 @@ class LoadedNode:
         plan = build_plan(scenario, target, self.token, f"b{self._runs}", join_tokens)
         return plan if timing is None else replace(plan, timing=timing)
 
-    def measure(self, name: str, scenario: Scenario) -> tuple[LoadTestResults, RunMeasurement]:
+    def measure(
+        self, name: str, scenario: Scenario, *, is_strict: bool = True
+    ) -> tuple[LoadTestResults, RunMeasurement]:
+        """Run a scenario to its end. Raise WorkMissing as `require_delivery` does."""
         measured = run_to_end(LoadTestRun(self.plan(scenario), ServerProcess(self.pid)))
         figures = results_of(name, self.url, scenario, measured, [self.pid])
-        for note in figures.notes:
-            print_progress(f"  note of {name}: {note}")
-        return figures, measured
+        return require_delivery(figures, is_strict=is_strict), measured
+
+
+def require_delivery(results: LoadTestResults, *, is_strict: bool = True) -> LoadTestResults:
+    """Print the warnings of a load test, and return its results. Raise WorkMissing if work was refused or lost.
+
+    A strict check also fails if the node or the load generator did not keep up with the scenario's rates.
+    """
+    for note in results.notes:
+        print_progress(f"  note of {results.scenario}: {note}")
+    losses = [*results.errors, *(f"{refusal.count:,} × {refusal.reason}" for refusal in results.refusals)]
+    for stage in results.stages if is_strict else ():
+        if missing := stage.cut + stage.undrained:
+            losses.append(f"{missing:,} messages of {stage.name} missing")
+        if (unsent := stage.left_out + stage.overdue) > UNSENT_SHARE * max(stage.sent, stage.arrived):
+            losses.append(f"{unsent:,} messages of {stage.name} not sent")
+    if losses:
+        raise WorkMissing(f"{results.scenario}: {'; '.join(losses)}")
+    return results
 
 
 def print_progress(text: str) -> None:

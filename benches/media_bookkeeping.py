@@ -16,6 +16,7 @@ from typing import Final, cast
 from unittest.mock import Mock
 
 from media_callers import Callers
+from program import require_arrival
 
 from palaver.media.native import NativeMediaNode
 from palaver.signaling.ports import Direction, MediaEventListener, SfuTransportId
@@ -84,7 +85,7 @@ def media_thread_seconds(pid: int) -> list[float]:
     return seconds
 
 
-async def packet_cost(program: Path, people: int, watched: int, seconds: float) -> float:
+async def packet_cost(program: Path, people: int, watched: int, seconds: float, *, is_strict: bool = True) -> float:
     """Return the microseconds for a forwarded packet in a meeting in which everybody watches `watched` other cameras."""
     async with media_room(program) as room:
         await room.add_cameras(people)
@@ -92,12 +93,12 @@ async def packet_cost(program: Path, people: int, watched: int, seconds: float) 
         room.callers.ask("send", THUMBNAIL_BITRATE, THUMBNAIL_FRAMES)
         await room.callers.wait_until(lambda: room.node.stats()["framesForwarded"] > 0, "the first frame")
         await asyncio.sleep(seconds / 2)
-        used, frames = engine_seconds(), room.node.stats()["framesForwarded"]
+        room.callers.report()
+        before = engine_seconds()
         await asyncio.sleep(seconds)
-        await room.callers.wait_until(lambda: room.node.stats()["framesForwarded"] > frames, "a further frame")
-        return (
-            (engine_seconds() - used) / (room.node.stats()["framesForwarded"] - frames) * 1e6
-        )  # a frame is one packet
+        used, packets = engine_seconds() - before, room.callers.report()
+        require_arrival("packets of the cameras", packets.got, packets.sent * watched, is_strict=is_strict)
+        return used / packets.got * 1e6
 
 
 async def join_costs(program: Path, audiences: Sequence[int], joins: int, idle_seconds: float) -> list[float]:

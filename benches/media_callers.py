@@ -9,6 +9,7 @@ from subprocess import PIPE, Popen
 from types import TracebackType
 
 from msgspec import Struct, convert
+from program import WorkMissing
 
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
@@ -48,8 +49,8 @@ class ReceivedVideo(Struct, frozen=True):
     best_after: float
 
 
-class Refused(OSError):
-    """Command that the callers could not execute."""
+class Refused(WorkMissing):
+    """Command that the callers or a server could not execute."""
 
 
 class Callers:
@@ -82,12 +83,18 @@ class Callers:
     def watch(self, caller: int) -> ReceivedVideo:
         return convert(_fields(self.ask("watch", caller)), ReceivedVideo, strict=False)
 
+    async def watch_resumed(self, caller: int) -> ReceivedVideo:
+        """Return a caller's video after its next frame, which reveals the missed ones. Raise Refused if no frame comes."""
+        frames = self.watch(caller).frames
+        await self.wait_until(lambda: self.watch(caller).frames > frames, f"a further frame at caller {caller}")
+        return self.watch(caller)
+
     async def wait_for_connections(self, count: int) -> None:
         """Wait until `count` connections exist. Raise Refused after a timeout."""
         await self.wait_until(lambda: self.report().connected >= count, f"{count} connections")
 
     async def wait_until(self, condition: Callable[[], bool], what: str, seconds: float = TIMEOUT_SECONDS) -> None:
-        """Poll the callers until a condition holds. Raise Refused after `seconds`, so that the benchmark skips the part."""
+        """Poll the callers until a condition holds. Raise Refused after `seconds`."""
         try:
             await wait_until(condition, what, seconds, pause=POLL_SECONDS)
         except AssertionError as error:

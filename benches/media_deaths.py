@@ -55,7 +55,7 @@ async def kill_owner(program: Path) -> ReceivedVideo:
         callers.ask("narrow", 3, 0)
         owner.process.kill()
         await asyncio.sleep(WATCH_SECONDS)
-        return callers.watch(3)
+        return await callers.watch_resumed(3)
 
 
 async def kill_media_node() -> float:

@@ -11,6 +11,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Final
 
+from program import MIN_ARRIVED, require_arrival
 from server import Server
 
 from palaver.bench.server_process import ServerProcess
@@ -23,6 +24,13 @@ HEADER_BYTES: Final = 20
 """Size of an RTP header with a transport-wide sequence number, in bytes."""
 AUDIO_BYTES: Final = 80
 AUDIO_PACKETS_PER_SECOND: Final = 50
+DRAIN_SECONDS: Final = 5.0
+"""Longest wait for the packets that are in flight at the end of a burst."""
+
+
+def packets_per_frame(bitrate: int) -> int:
+    """Return the number of packets into which the callers split a frame of a video with this bitrate."""
+    return math.ceil(bitrate // 8 // FRAMES / MAX_PAYLOAD_BYTES)
 
 
 class FloorProcess(ABC):
@@ -42,17 +50,22 @@ class FloorProcess(ABC):
         self._sender = stack.enter_context(_open_socket())
         self._sender.connect(("127.0.0.1", int(server.first_line())))
 
-    async def burst(self, seconds: float) -> float:
-        """Send for some seconds, and return the microseconds of processor time for each packet that arrived."""
-        arrived, used = self._arrived, self._process.cpu_seconds()
-        await self._send(seconds)
+    async def burst(self, seconds: float, *, is_strict: bool = True) -> float:
+        """Send for some seconds, and return the microseconds of processor time for each packet. Raise WorkMissing."""
+        self._arrived, used = 0, self._process.cpu_seconds()
+        expected = await self._send(seconds)
+        deadline = time.monotonic() + DRAIN_SECONDS
+        while self._arrived < MIN_ARRIVED * expected and time.monotonic() < deadline:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        require_arrival("packets of palaver-floor", self._arrived, expected, is_strict=is_strict)
         used_later = self._process.cpu_seconds()
-        if used is None or used_later is None or self._arrived == arrived:
-            raise OSError("no packet of palaver-floor arrived")
-        return (used_later - used) / (self._arrived - arrived) * 1e6
+        if used is None or used_later is None:
+            raise OSError("palaver-floor has ended")
+        return (used_later - used) / self._arrived * 1e6
 
     @abstractmethod
-    async def _send(self, seconds: float) -> None: ...
+    async def _send(self, seconds: float) -> int:
+        """Send for some seconds, and return the number of packets that the receivers should get."""
 
     def _read(self, receiver: socket.socket) -> None:
         try:
@@ -66,16 +79,18 @@ class KernelFloor(FloorProcess):
     """Floor for one video of `bitrate` bits per second with many receivers."""
 
     def __init__(self, stack: AsyncExitStack, callers: Path, receivers: int, bitrate: int) -> None:
-        frame_bytes = bitrate // 8 // FRAMES
-        packets = math.ceil(frame_bytes / MAX_PAYLOAD_BYTES)
-        packet_bytes = HEADER_BYTES + frame_bytes // packets
+        packets = packets_per_frame(bitrate)
+        packet_bytes = HEADER_BYTES + bitrate // 8 // FRAMES // packets
         self._frame = bytes(packets * packet_bytes)
+        self._deliveries_per_frame = packets * receivers
         super().__init__(stack, callers, receivers, str(packet_bytes))
 
-    async def _send(self, seconds: float) -> None:
-        for _ in range(max(1, round(seconds * FRAMES))):
+    async def _send(self, seconds: float) -> int:
+        frames = max(1, round(seconds * FRAMES))
+        for _ in range(frames):
             self._sender.send(self._frame)
             await asyncio.sleep(1 / FRAMES)
+        return frames * self._deliveries_per_frame
 
 
 class AudioCallsFloor(FloorProcess):
@@ -85,13 +100,14 @@ class AudioCallsFloor(FloorProcess):
         self._packets = [person.to_bytes(2).ljust(HEADER_BYTES + AUDIO_BYTES) for person in range(people)]
         super().__init__(stack, callers, people, "calls", str(interval_micros))
 
-    async def _send(self, seconds: float) -> None:
+    async def _send(self, seconds: float) -> int:
         began, sent = time.monotonic(), 0
         while (elapsed := time.monotonic() - began) < seconds:
             while sent < elapsed * AUDIO_PACKETS_PER_SECOND * len(self._packets):
                 self._sender.send(self._packets[sent % len(self._packets)])
                 sent += 1
             await asyncio.sleep(0.001)  # the resolution of the callers' timers
+        return sent
 
 
 def _open_socket() -> socket.socket:

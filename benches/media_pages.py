@@ -8,11 +8,10 @@ from pathlib import Path
 from typing import Final
 
 from loaded_node import LoadedNode
-from media_callers import Refused
 
 sys.path.append(str(Path(__file__).parent.parent / "tests"))
 
-from harness.browser import BrowserClient, chromium, chromium_path
+from harness.browser import BrowserClient, chromium
 
 ROOM: Final = "meeting"
 
@@ -75,12 +74,7 @@ _CHANGE: Final = f"""(async () => {{
 
 
 async def change_layers(node: LoadedNode, stack: AsyncExitStack, receivers: int, times: int) -> int:
-    """Let each receiver of a video change `times` times between two layers, and return the number of freezes.
-
-    Raise Refused if there is no Chromium.
-    """
-    if chromium_path() is None:
-        raise Refused("there is no Chromium")
+    """Let each receiver of a video change `times` times between two layers, and return the number of freezes."""
     browser = await stack.enter_async_context(chromium())
     clients = []
     for name in ("sender", "receiver"):

@@ -27,7 +27,7 @@ class NewRoomJoins:
         self._processes, _ = select_node([node.pid])
         self._names = (f"call-{number}" for number in count())
 
-    def burst(self) -> tuple[Burst, None]:
+    def burst(self, *, is_strict: bool = True) -> tuple[Burst, None]:
         node, known = self._node, {*self._processes.pids, os.getpid()}
         clients = [
             RoomClient([f"{node.url}?room={room}"], room, node.token(room, room, "moderator"))

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from page import Row, Section, check_bars, describe_origin, format_ratio, options, report
+from program import WorkMissing
 
 from palaver.core import KeyManager, NodeRecord, ProductionNode, Status
 
@@ -49,6 +50,7 @@ class NodePair:
         self._node, self._peer = (ProductionNode(name, now=0.0, unix_time=WALL) for name in ("ada", "ben"))
         self._node.membership.merge_bytes(b"".join(self._sign_records(size)), now=0.0)
         self._node.gossip_to(self._peer, now=0.0)
+        self._require_rows(self._peer, "alive", size)
 
     def measure_read(self) -> float:
         return measure_calls(partial(self._read, node_id) for node_id in self._ids)
@@ -58,14 +60,18 @@ class NodePair:
 
     def measure_suspicion(self) -> float:
         self._node.membership.merge_bytes(b"".join(self._sign_records(CALLS)), now=0.0)  # ends the earlier suspicions
-        return measure_calls(partial(self._update, node_id, "suspect") for node_id in self._ids)
+        cost = measure_calls(partial(self._update, node_id, "suspect") for node_id in self._ids)
+        self._require_rows(self._node, "suspect")
+        return cost
 
     def measure_known_row(self) -> float:
         rows = [{node_id: self._read(node_id)} for node_id in self._ids]
         return measure_calls(partial(self._merge, row) for row in rows)
 
     def measure_new_record(self) -> float:
-        return measure_calls(partial(self._merge_bytes, record) for record in self._sign_records(CALLS))
+        cost = measure_calls(partial(self._merge_bytes, record) for record in self._sign_records(CALLS))
+        self._require_rows(self._node, "alive")
+        return cost
 
     def measure_equal_views(self, calls: int = CALLS) -> float:
         self._gossip()
@@ -77,7 +83,14 @@ class NodePair:
         for record in self._sign_records(CALLS):
             self._merge_bytes(record)
             costs.append(measure_calls([self._gossip]))
+        self._require_rows(self._peer, "alive")
         return statistics.mean(costs)
+
+    def _require_rows(self, node: ProductionNode, status: Status, count: int = CALLS) -> None:
+        """Raise WorkMissing unless a node has the latest incarnation of the first `count` members, with this status."""
+        for keys in self._keys[:count]:
+            if (row := node.membership[keys.node_id])[:2] != (self._incarnation, status):
+                raise WorkMissing(f"a member has the row {row}, and is not {status} in incarnation {self._incarnation}")
 
     def _sign_records(self, count: int) -> list[bytes]:
         """Return records of the first `count` members with a new incarnation."""

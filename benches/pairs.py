@@ -22,7 +22,9 @@ from pathlib import Path
 from statistics import geometric_mean, median, quantiles
 from typing import Final, NamedTuple, Protocol
 
-from palaver.bench.load_test import LoadTestRun, RunMeasurement
+from program import WorkMissing
+
+from palaver.bench.load_test import LoadGeneratorReport, LoadTestRun, RunMeasurement
 from palaver.bench.plan import PhaseDurations
 from palaver.bench.plan_builder import JOIN_TOKENS
 
@@ -37,7 +39,8 @@ MAX_FOREIGN_SHARE = 0.10
 
 The kernel counts in ticks of 10 ms, so a quiet machine already shows some hundredths.
 """
-TIMING = PhaseDurations(connect=60, settle=0.1, warm_up=0.08, measure=0.2, drain=1.0, rounds=True)
+TIMING = PhaseDurations(connect=60, settle=0.1, warm_up=0.08, measure=0.2, drain=10.0, rounds=True)
+"""Phases of a burst. The drain ends with the last message in flight, and only takes long on a busy machine."""
 
 
 class Effort(NamedTuple):
@@ -53,10 +56,12 @@ class Effort(NamedTuple):
     """Whether a pair is measured again if other processes were busy."""
     join_tokens: int = JOIN_TOKENS
     """Number of tokens for repeated joins. Signing them takes seconds, but with fewer the node finds them in its cache."""
+    is_strict: bool = True
+    """Whether a burst fails if a part of its work was refused or lost. An overloaded debug build may refuse joins."""
 
 
 FULL: Final = Effort()
-QUICK: Final = Effort(starts=1, pairs=1, warm_up=0, needs_quiet=False, join_tokens=1)
+QUICK: Final = Effort(starts=1, pairs=1, warm_up=0, needs_quiet=False, join_tokens=1, is_strict=False)
 """Effort of `--quick`."""
 
 
@@ -162,8 +167,21 @@ def foreign_share(known: Collection[int], before: dict[int, int], began: float) 
 
 
 class BurstSource(Protocol):
-    def burst(self) -> tuple[Burst, RunMeasurement | None]:
-        """Load the server briefly. Return the cost, and the report of the native load generator if that made the load."""
+    def burst(self, *, is_strict: bool = True) -> tuple[Burst, RunMeasurement | None]:
+        """Load the server briefly. Return the cost, and the report of the native load generator if that made the load.
+
+        Raise WorkMissing if work was refused or lost. Without `is_strict`, a part of the work suffices.
+        """
+
+
+def describe_losses(report: LoadGeneratorReport) -> str:
+    """Return what was refused, closed or not delivered, or an empty string if all work has arrived."""
+    losses = [f"{count:,} × {reason}" for reason, count, *_ in report.errors]
+    losses += [f"{count:,} connections closed with {code}" for code, count in report.closes]
+    for stage in report.stages:
+        if missing := stage.refused + stage.lost + stage.cut + stage.undrained:
+            losses.append(f"{missing:,} messages of {stage.name} missing")
+    return ", ".join(losses)
 
 
 class NoMessages(OSError):
@@ -178,14 +196,16 @@ class MeasuredServer:
         self._known = {*pids, os.getpid()}
         runner.wait_until_ready()
 
-    def burst(self) -> tuple[Burst, RunMeasurement]:
+    def burst(self, *, is_strict: bool = True) -> tuple[Burst, RunMeasurement]:
         began, before = time.monotonic(), other_processes_ticks(self._known)
         measured = self._runner.run_round()
         foreign = foreign_share(self._known, before, began)
         report, first, last = measured.report, measured.first, measured.last
+        if is_strict and (losses := describe_losses(report)):
+            raise WorkMissing(losses)
         if first is None or last is None or last.messages == first.messages:
             if report.errors or report.closes:
-                raise OSError(f"nothing arrived in a round: {report.errors} {report.closes}")
+                raise WorkMissing(f"nothing arrived in a round: {describe_losses(report)}")
             raise NoMessages("nothing arrived in a round")
         messages = last.messages - first.messages
         cost = (last.cpu - first.cpu) / messages * 1e6
@@ -198,29 +218,21 @@ class MeasuredServer:
         self._runner.finish()
 
 
-class ServerFailed(OSError):
-    """Error during a burst, with the name of the server."""
-
-    def __init__(self, server: str, error: OSError) -> None:
-        super().__init__(str(error))
-        self.server = server
-
-
 def measure_rounds(servers: Mapping[str, BurstSource], effort: Effort) -> Iterator[dict[str, Burst]]:
     """Yield rounds with one burst of each server, by name, until enough of them were quiet.
 
-    Raise NoMessages if no round was complete, or ServerFailed.
+    Raise NoMessages if no round was complete, and WorkMissing with the name of a server that has failed.
     """
     complete = quiet = 0
     for turn in range(-effort.warm_up, effort.pairs + EXTRA_PAIRS):
         bursts = {}
         try:
             for name in list(servers)[:: -1 if turn % 2 else 1]:
-                bursts[name] = servers[name].burst()[0]
+                bursts[name] = servers[name].burst(is_strict=effort.is_strict)[0]
         except NoMessages:
             continue
         except OSError as error:
-            raise ServerFailed(name, error) from error
+            raise WorkMissing(f"{name}: {error}") from error
         if turn >= 0:
             yield bursts
             complete += 1

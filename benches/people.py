@@ -13,7 +13,7 @@ import os
 import sys
 from contextlib import ExitStack
 
-from loaded_node import LoadedNode, print_progress, run_to_end
+from loaded_node import LoadedNode, print_progress, require_delivery, run_to_end
 from page import Row, Section, describe_origin, options, report
 from pairs import LOAD_CORE
 from room_nodes import LoadedCluster, RedirectServer
@@ -31,16 +31,17 @@ Clients connect to all nodes equally, so three in four are not connected to thei
 """
 
 
-def measure_one_node(stack: ExitStack, name: str, scenario: Scenario) -> LoadTestResults:
-    return LoadedNode(stack, tls=True).measure(name, scenario)[0]
+def measure_one_node(stack: ExitStack, name: str, scenario: Scenario, is_strict: bool) -> LoadTestResults:
+    return LoadedNode(stack, tls=True).measure(name, scenario, is_strict=is_strict)[0]
 
 
-def measure_cluster(stack: ExitStack, name: str, scenario: Scenario) -> LoadTestResults:
+def measure_cluster(stack: ExitStack, name: str, scenario: Scenario, is_strict: bool) -> LoadTestResults:
     nodes = LoadedCluster(stack, CLUSTER_SIZE, tls=True)
     door, pids = RedirectServer(stack, nodes), [node.pid for node in nodes.all]
     timing = PhaseDurations(scenario.connect_seconds, warm_up=scenario.warm_up, measure=scenario.seconds)
     plan = door.plan(scenario, timing, lambda client, owner: client % CLUSTER_SIZE)
-    return results_of(name, door.url, scenario, run_to_end(LoadTestRun(plan, ServerProcess(*pids))), pids)
+    measured = run_to_end(LoadTestRun(plan, ServerProcess(*pids)))
+    return require_delivery(results_of(name, door.url, scenario, measured, pids), is_strict=is_strict)
 
 
 WORKLOADS = (
@@ -57,8 +58,6 @@ QUICK_WORKLOADS = (
 def row(what: str, people: int, figures: LoadTestResults) -> Row:
     server = figures.server
     assert server is not None and server.cpu_share is not None, "the nodes are on this machine"
-    if figures.sessions < 0.99 * people:
-        sys.exit(f"only {figures.sessions} of {people} people joined: {figures.refusals}")
     memory = (server.memory_after - server.memory_before) / people / 1024
     return Row(what, f"{server.cpu_share:.3f} cores, {memory:.1f} KiB per person")
 
@@ -73,7 +72,7 @@ def main() -> int:
         if chosen.quick:
             scenario = with_options(scenario, name, warm_up=0.5, seconds=2)
         with ExitStack() as stack:
-            rows.append(row(what, people, measured(stack, name, scenario)))
+            rows.append(row(what, people, measured(stack, name, scenario, is_strict=not chosen.quick)))
         print_progress(" | ".join(rows[-1].cells))
     return report(Section("people", describe_origin("bench-people"), rows), chosen)
 

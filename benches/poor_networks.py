@@ -27,7 +27,8 @@ from impaired_calls import PICTURE_SCALE, ClientName, Download, Layer, Sample, S
 from loaded_node import print_progress
 from page import Check, Section, check_condition, describe_origin, report
 from playwright.async_api import Error as BrowserError
-from rival_servers import WorkMissing, module_version
+from program import WorkMissing
+from rival_servers import module_version
 
 START_SECONDS: Final = 30.0
 """Time within which all media of a call must arrive on the good link."""

@@ -1,4 +1,4 @@
-"""The time limit of every `make bench` target, and the rivals that a benchmark leaves out.
+"""The time limit of every `make bench` target, the rivals that a benchmark leaves out, and the failure for missing work.
 
 python benches/program.py bench-core COMMAND…   # announces how long the target takes, and ends it if it takes too long
 """
@@ -25,6 +25,21 @@ STOP_SECONDS: Final = 30.0
 """Time that a program has to stop its servers and to write what it has measured."""
 INSTALL_SECONDS: Final = 600.0
 """Time that building or fetching one rival may take: a registry that does not answer must not hold up the others."""
+MIN_ARRIVED: Final = 0.95
+"""Lowest share of a stream's packets that must arrive. A frame in flight at the end of a one-second burst is already 3 %."""
+
+
+class WorkMissing(OSError):
+    """Failure of a benchmark: a server refused a request, or something did not reach the clients."""
+
+
+def require_arrival(what: str, arrived: float, expected: float, *, is_strict: bool = True) -> None:
+    """Raise WorkMissing if nothing has arrived, or less than `MIN_ARRIVED` of the expected packets.
+
+    Runs with `--quick` are not strict: they accept any share, because a debug build on a busy machine drops packets.
+    """
+    if not arrived or (is_strict and arrived < MIN_ARRIVED * expected):
+        raise WorkMissing(f"only {arrived:,.0f} of {expected:,.0f} {what} arrived")
 
 
 def run_target(target: str, command: Sequence[str], duration: Duration) -> int:
@@ -69,9 +84,11 @@ class Skipped(dict[str, str]):
 
     @contextmanager
     def unless_possible(self, name: str) -> Iterator[None]:
-        """Leave out `name` if the block fails for a reason that lies in this machine."""
+        """Leave out `name` if the block fails for a reason that lies in this machine. WorkMissing is no such reason."""
         try:
             yield
+        except WorkMissing:
+            raise
         except (OSError, PalaverError, subprocess.SubprocessError) as error:
             self[name] = reason_of(error)
 

@@ -29,16 +29,19 @@ from typing import Final
 import poor_networks
 from loaded_node import print_progress
 from page import Row, Section, describe_origin, options, report, row_with_verdict
+from program import WorkMissing
 
 sys.path.append(str(Path(__file__).parent.parent / "tests"))
 
 from harness import moving_client
+from harness.browser import Participant
 from harness.distant_browser import distant_browser
 from harness.failover_calls import calls_on_both_sides, room_on_hosts
 from harness.shaped_call import (
     SENDER,
     TEXT_SCREEN,
     VIEWER,
+    Frames,
     ShapedCall,
     missing_requirement,
     record_frames,
@@ -68,6 +71,17 @@ _JOIN: Final = """async (selector) => {
 }"""
 
 
+async def watch_video(viewer: Participant, selector: str, seconds: float, scale: float) -> Frames:
+    """Record a video for `scale * seconds`. Raise WorkMissing if the last quarter of a full measurement has no frame.
+
+    A freeze that outlasts the measurement would be reported as too short.
+    """
+    seen = await record_frames(viewer, selector, scale * seconds)
+    if scale == 1 and not any(at > seen.end - seconds / 4 for at, _ in seen.shown):
+        raise WorkMissing(f"{selector} showed no frame in the last {seconds / 4:g} s")
+    return seen
+
+
 async def distant_join(call: ShapedCall, scale: float) -> list[Row]:
     await (await call.join(SENDER, "ada")).wait_until_connected(1)
     call.link.shape(round_trip_ms=150)
@@ -82,7 +96,7 @@ async def distant_join(call: ShapedCall, scale: float) -> list[Row]:
 async def longer_route(call: ShapedCall, scale: float) -> list[Row]:
     _, viewer = await call.begin()
     await asyncio.sleep(scale * SETTLE_SECONDS)
-    watched = asyncio.create_task(record_frames(viewer, video("ada"), scale * 20))
+    watched = asyncio.create_task(watch_video(viewer, video("ada"), 20, scale))
     await asyncio.sleep(scale * 2)
     call.link.shape(round_trip_ms=300)
     seen = await watched
@@ -94,7 +108,7 @@ async def longer_route(call: ShapedCall, scale: float) -> list[Row]:
 
 async def new_network(call: ShapedCall, scale: float) -> list[Row]:
     _, viewer = await call.begin()
-    watched = asyncio.create_task(record_frames(viewer, video("ada"), scale * 30))
+    watched = asyncio.create_task(watch_video(viewer, video("ada"), 30, scale))
     await asyncio.sleep(scale * 2)
     call.network.change_address(VIEWER)
     seen = await watched
@@ -106,7 +120,7 @@ async def shared_screen(call: ShapedCall, scale: float) -> list[Row]:
     await sender.click("screen")
     await viewer.page.wait_for_selector(video("ada", "screen"))
     await asyncio.sleep(scale * SETTLE_SECONDS)
-    seen = await record_frames(viewer, video("ada", "screen"), scale * 10)
+    seen = await watch_video(viewer, video("ada", "screen"), 10, scale)
     lines = seen.shown[-1][1] if seen.shown else 0
     return [row_with_verdict(f"Shared screen of text, {lines} lines: frames per second", seen.rate, ".1f", 10, 12)]
 
@@ -117,7 +131,7 @@ async def narrow_line(call: ShapedCall, scale: float) -> list[Row]:
     await viewer.page.wait_for_selector(video("ada", "screen"))
     call.link.shape(kbit=500, round_trip_ms=40)
     await asyncio.sleep(scale * SETTLE_SECONDS)
-    both = await asyncio.gather(*(record_frames(viewer, video("ada", kind), scale * 40) for kind in ("screen", "tile")))
+    both = await asyncio.gather(*(watch_video(viewer, video("ada", kind), 40, scale) for kind in ("screen", "tile")))
     names = (
         "Screen and camera on 500 kbit/s: longest freeze of the screen, seconds",
         "… longest freeze of the camera, seconds",

@@ -25,8 +25,10 @@ from typing import Final, NamedTuple
 from loaded_node import print_progress
 from media_callers import Callers
 from media_doors import PalaverSignaling
+from media_floor import AUDIO_PACKETS_PER_SECOND, FRAMES, packets_per_frame
 from page import ROOT, Row, Section, describe_origin, format_ratio, options, report
 from playwright.async_api import Browser
+from program import require_arrival
 
 sys.path.append(str(Path(__file__).parent.parent / "tests"))
 
@@ -115,8 +117,12 @@ class Setup(NamedTuple):
     """Program of the native media clients."""
     earlier: Path | None
     """Interpreter of the last release, if a node of that release joins the cluster."""
-    seconds: float
-    """Duration of one measurement."""
+    is_quick: bool
+
+    @property
+    def seconds(self) -> float:
+        """Duration of one measurement."""
+        return QUICK_MEASURE_SECONDS if self.is_quick else MEASURE_SECONDS
 
 
 @asynccontextmanager
@@ -229,6 +235,13 @@ class Broadcast:
         camera.ask("send", VIDEO_BITRATE)
         await asyncio.sleep(SETTLE_SECONDS)
 
+    def require_track(self, kind: str, setup: Setup) -> None:
+        """Raise WorkMissing unless all viewers have received the track for one measurement since the callers' last report."""
+        packets = self.callers.report()
+        rate = FRAMES * packets_per_frame(VIDEO_BITRATE) if kind == "video" else AUDIO_PACKETS_PER_SECOND
+        expected = rate * setup.seconds * len(self.viewers)
+        require_arrival(f"{kind} packets", packets.got + packets.voices, expected, is_strict=not setup.is_quick)
+
     def viewers_at_own_node(self) -> int:
         """Return the number of viewers whose media node is the node of their WebSocket."""
         nodes = self._cluster.nodes
@@ -266,9 +279,11 @@ async def measure_traffic(setup: Setup) -> Rows:
                 broadcast(setup, cluster, kind, PUBLISHER_HOME) as running,
                 chat_with_earlier_node(cluster, running.room, rows),
             ):
+                running.callers.report()
                 before = network.udp_bytes()
                 await asyncio.sleep(setup.seconds)
                 counted = network.udp_bytes() - before
+                running.require_track(kind, setup)
                 between = max(
                     counted[one, other] + counted[other, one] for one, other in combinations(THREE_REGIONS, 2)
                 )
@@ -303,7 +318,7 @@ async def measure_killed_node(setup: Setup, *, kills_owner: bool) -> Rows:
             running.callers.ask("narrow", caller, 0)  # resets the statistics
         cluster.nodes[victim].process.kill()
         await asyncio.sleep(setup.seconds)
-        videos = [running.callers.watch(caller) for caller in survivors]
+        videos = await asyncio.gather(*map(running.callers.watch_resumed, survivors))
         missed, shown = sum(video.missed for video in videos), sum(video.frames for video in videos)
         failed = sum(host != victim for host in running.failed_at)
         what = "The media node that owns the room" if kills_owner else "One of three media nodes"
@@ -402,12 +417,12 @@ PARTS: Final[dict[str, Callable[[Setup], Awaitable[Rows]]]] = {
 }
 
 
-def measure(part: str, callers: Path, earlier: Path | None, seconds: float) -> Rows:
+def measure(part: str, callers: Path, earlier: Path | None, is_quick: bool) -> Rows:
     """Run one part on new hosts. The logs of the nodes are only shown if the part fails."""
     logs = StringIO()
     try:
         with redirect_stdout(logs), TemporaryDirectory() as folder, closing(HostNetwork()) as network:
-            return asyncio.run(PARTS[part](Setup(Path(folder), network, callers, earlier, seconds)))
+            return asyncio.run(PARTS[part](Setup(Path(folder), network, callers, earlier, is_quick)))
     except Exception:
         print(logs.getvalue(), file=sys.stderr)
         raise
@@ -430,7 +445,7 @@ def main() -> int:
     earlier = earlier_python(chosen_release()) if chosen.earlier else None
     rows = []
     for part in [chosen.only] if chosen.only else PARTS:
-        for row in measure(part, chosen.callers, earlier, QUICK_MEASURE_SECONDS if chosen.quick else MEASURE_SECONDS):
+        for row in measure(part, chosen.callers, earlier, chosen.quick):
             print_progress(" | ".join(row.cells))
             rows.append(row)
     return report(Section("regions", describe_origin("bench-regions"), rows), chosen)

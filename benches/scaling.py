@@ -26,8 +26,6 @@ VISITORS = 16
 """Number of clients that repeatedly join and leave a large room."""
 AUDIENCE_SIZE_SECONDS = 2.0
 """Interval of the event `audienceSize`, in seconds. A shorter burst would leave out the only cost that grows with a room."""
-ROUNDS = replace(TIMING, drain=10.0)
-"""Phases of a round. The drain ends with the last join in flight, and only takes long on a busy machine."""
 
 
 def workloads(processes: int) -> Mapping[str, Scenario]:
@@ -43,7 +41,7 @@ def compare_workers(
 
     `new_rooms` adds the workload NEW_ROOM.
     """
-    timing = replace(ROUNDS, measure=seconds)
+    timing = replace(TIMING, measure=seconds)
     with ExitStack() as stack:
         node = LoadedNode(stack, "--workers", str(workers), *flags, log=PEERS / "palaver-workers.log")
         single = LoadedNode(stack)
@@ -80,7 +78,7 @@ def _fill_logs(server: MeasuredServer, rooms: int, timing: PhaseDurations) -> No
 
 def compare_room_sizes(large: int, small: int, effort: Effort, seconds: float = AUDIENCE_SIZE_SECONDS) -> list[Pair]:
     """Return the cost of joining and leaving a room of `large` people (`ours`), and one of `small` people at another node."""
-    timing = replace(ROUNDS, settle=0.5, measure=seconds)
+    timing = replace(TIMING, settle=0.5, measure=seconds)
     with ExitStack() as stack:
         servers = []
         for size in (large, small):

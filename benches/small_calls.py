@@ -26,9 +26,10 @@ from loaded_node import PROGRAM, LoadedNode, print_progress
 from media_bookkeeping import media_thread_seconds
 from media_callers import Callers, PacketCounts
 from media_doors import LOOPBACK, NATIVE, PalaverSignaling
-from media_floor import AudioCallsFloor
+from media_floor import AUDIO_PACKETS_PER_SECOND, FRAMES, AudioCallsFloor, packets_per_frame
 from page import Row, Section, check_bars, describe_origin, format_ratio, options, report
 from pairs import LOAD_CORE
+from program import require_arrival
 
 from palaver.bench.load_test import raise_file_limit
 from palaver.bench.server_process import ServerProcess
@@ -37,8 +38,8 @@ BUSIEST_THREAD_BARS: Final = {2: (60, 55), 4: (35, 30)}
 """Bar and goal for the busiest thread's share of the work in percent, by the number of threads."""
 BATCH_MICROS: Final = 2_000
 """Interval at which a media thread with many connections starts its turns, in microseconds."""
-LAYERS: Final = {"360p": 1, "720p": 2}
-"""Simulcast layers that the participants of video calls receive."""
+LAYERS: Final = {"360p": (1, 500_000), "720p": (2, 1_700_000)}
+"""Simulcast layers that the participants of video calls receive, each with its index and its bitrate at the callers."""
 WARM_UP_SECONDS: Final = 0.5
 
 
@@ -47,9 +48,11 @@ class BenchSize(NamedTuple):
     video_calls: int = 12
     rounds: int = 5
     seconds: float = 2.0
+    is_strict: bool = True
+    """Whether a measurement fails if packets are lost. Otherwise any arrival suffices."""
 
 
-QUICK: Final = BenchSize(4, 2, 1, 0.5)
+QUICK: Final = BenchSize(4, 2, 1, 0.5, is_strict=False)
 
 
 class Sample(NamedTuple):
@@ -64,6 +67,16 @@ class Sample(NamedTuple):
     @property
     def packet_micros(self) -> float:
         return sum(self.thread_seconds) / (self.packets.got + self.packets.voices) * 1e6
+
+    def require_audio(self, tracks: int, *, is_strict: bool) -> None:
+        """Raise WorkMissing unless the packets of this many received audio tracks have arrived."""
+        expected = tracks * AUDIO_PACKETS_PER_SECOND * self.seconds
+        require_arrival("audio packets", self.packets.voices, expected, is_strict=is_strict)
+
+    def require_video(self, tracks: int, bitrate: int, *, is_strict: bool) -> None:
+        """Raise WorkMissing unless the packets of this many received videos with this bitrate have arrived."""
+        expected = tracks * FRAMES * packets_per_frame(bitrate) * self.seconds
+        require_arrival("video packets", self.packets.got, expected, is_strict=is_strict)
 
 
 class CallingNode:
@@ -133,10 +146,12 @@ async def audio_calls(stack: AsyncExitStack, program: Path, size: BenchSize) -> 
     for _ in range(size.rounds):
         for threads, node in nodes.items():
             node.callers.ask("send", VIDEO_BITRATE)
-            samples[threads].append(await node.sample(size.seconds))
+            sample = await node.sample(size.seconds)
+            sample.require_audio(2 * size.audio_calls, is_strict=size.is_strict)
+            samples[threads].append(sample)
             node.callers.ask("send", 0)
         for micros, floor in floors.items():
-            floor_costs[micros].append(await floor.burst(size.seconds))
+            floor_costs[micros].append(await floor.burst(size.seconds, is_strict=size.is_strict))
     costs = {threads: [sample.packet_micros for sample in samples[threads]] for threads in nodes}
     what = f"CPU per packet, {size.audio_calls} audio calls of two"
     yield cost_row(what, costs[1], "kernel floor", floor_costs[0], (1.8, 1.4))
@@ -154,9 +169,11 @@ async def video_calls(stack: AsyncExitStack, program: Path, size: BenchSize) -> 
     empty = node.process.memory() or 0
     await node.add_calls(size.video_calls, 4, "layers", "audio")
     yield Row("memory of a node without calls", f"{empty / KIB**2:.0f} MiB")
-    for name, layer in LAYERS.items():
+    for name, (layer, bitrate) in LAYERS.items():
         await node.show_layer(layer)
         sample = await node.sample(size.rounds * size.seconds)
+        sample.require_audio(3 * people, is_strict=size.is_strict)
+        sample.require_video(3 * people, bitrate, is_strict=size.is_strict)
         person_seconds = people * sample.seconds
         up, down = (8 * count / person_seconds / 1e6 for count in (sample.packets.bytes_up, sample.packets.bytes_down))
         memory = ((node.process.memory() or 0) - empty) / people / KIB**2
