@@ -47,7 +47,7 @@ def table() -> str:
     lines = [HEAD, ["---"] * len(HEAD)]
     for people in PEOPLE:
         processes, joins, most, cores, memory = row(people)
-        source = "measured with `people-1k`" if people == PEOPLE[0] else "extrapolated from `people-15k`"
+        source = "calculated from `people-1k`" if people == PEOPLE[0] else "extrapolated from `people-15k`"
         sizes = [rounded(joins), rounded(most), rounded(cores), f"{rounded(memory)} GiB"]
         lines.append([f"{people:,}", f"{processes:,.0f}", *sizes, source])
     return markdown(lines)

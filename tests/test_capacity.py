@@ -35,6 +35,16 @@ def test_the_capacity_table_matches_the_current_benchmark_figures() -> None:
     assert shown == pytest.approx(numbers(capacity.table()), rel=0.25)
 
 
+def test_documented_costs_beside_the_capacity_table_follow_from_the_benchmarks() -> None:
+    text = sentences("load-testing.md")
+    (quiet,) = re.findall(r"1,000 such browser clients .*? need about ([\d.]+) cores", text)
+    three_quotas = 3 * 0.1
+    cores = three_quotas * measured("failures", "killed |", 2) / 100
+    assert float(quiet) == pytest.approx(1000 * cores / measured("failures", "killed |"), rel=0.3)
+    (millis,) = re.findall(r"event loop about (\d+) ms per person", text)
+    assert float(millis) == pytest.approx(measured("signaling", "CPU for a call of 4: Palaver", 2) / 4, rel=0.3)
+
+
 def test_documented_audience_with_media_is_the_largest_that_received_packets() -> None:
     audiences = re.findall(r"\| CPU per packet, ([\d,]+) receivers", sentences("benchmarks/media.md"))
     largest = max(int(audience.replace(",", "")) for audience in audiences)
