@@ -94,11 +94,13 @@ async def packet_cost(program: Path, people: int, watched: int, seconds: float, 
         await room.callers.wait_until(lambda: room.node.stats()["framesForwarded"] > 0, "the first frame")
         await asyncio.sleep(seconds / 2)
         room.callers.report()
-        before = engine_seconds()
+        used, frames = engine_seconds(), room.node.stats()["framesForwarded"]
         await asyncio.sleep(seconds)
-        used, packets = engine_seconds() - before, room.callers.report()
+        await room.callers.wait_until(lambda: room.node.stats()["framesForwarded"] > frames, "a further frame")
+        cost = (engine_seconds() - used) / (room.node.stats()["framesForwarded"] - frames)  # a frame is one packet
+        packets = room.callers.report()
         require_arrival("packets of the cameras", packets.got, packets.sent * watched, is_strict=is_strict)
-        return used / packets.got * 1e6
+        return cost * 1e6
 
 
 async def join_costs(program: Path, audiences: Sequence[int], joins: int, idle_seconds: float) -> list[float]:

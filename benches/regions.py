@@ -28,7 +28,7 @@ from media_doors import PalaverSignaling
 from media_floor import AUDIO_PACKETS_PER_SECOND, FRAMES, packets_per_frame
 from page import ROOT, Row, Section, describe_origin, format_ratio, options, report
 from playwright.async_api import Browser
-from program import require_arrival
+from program import WorkMissing, require_arrival
 
 sys.path.append(str(Path(__file__).parent.parent / "tests"))
 
@@ -287,7 +287,9 @@ async def measure_traffic(setup: Setup) -> Rows:
                 between = max(
                     counted[one, other] + counted[other, one] for one, other in combinations(THREE_REGIONS, 2)
                 )
-                ratio = between / counted[CAMERA_HOST, PUBLISHER_HOME]
+                if not (published := counted[CAMERA_HOST, PUBLISHER_HOME]):
+                    raise WorkMissing("the publisher's media did not reach its own node, which may have been full")
+                ratio = between / published
                 rows += [
                     Row(
                         f"30 viewers at three nodes, {description}: bytes between two nodes ÷ the track", f"{ratio:.2f}"
