@@ -17,6 +17,7 @@ from harness.scripted_connection import ScriptedConnection
 from harness.silent_publishers import silent_publishers
 from harness.suites import seeds
 from palaver.protocol.close_codes import CloseCode
+from palaver.protocol.errors import ExceededLimit
 from palaver.signaling.ports import BadSdp, SfuTransportId
 
 RANDOM_LINES = re.compile(
@@ -70,8 +71,9 @@ async def test_native_engine_answers_as_many_sections_as_it_announces_and_no_mor
         limit = (await node.accept_offer(handle("first"), "recv", receiving_offer(1))).max_sections
         answer = await node.accept_offer(handle("full"), "recv", receiving_offer(limit))
         assert [is_accepted for _, is_accepted, _, _ in section_summaries(answer.sdp)] == [True] * limit
-        with pytest.raises(BadSdp, match=f"more than {limit} media sections"):
+        with pytest.raises(BadSdp, match=f"more than {limit} media sections") as refused:
             await node.accept_offer(handle("over"), "recv", receiving_offer(limit + 1))
+        assert refused.value.limit == ExceededLimit("sdpSections", limit)
         different = offer(*(media("opus", f"a=fmtp:111 maxplaybackrate={8000 + number}") for number in range(65)))
         with pytest.raises(BadSdp, match="different or very long lists of codecs"):
             await node.accept_offer(handle("varied"), "recv", different)

@@ -1,5 +1,7 @@
 /** Errors of the client, and the WebSocket close codes after which it does not reconnect. */
 
+import type { ExceededLimit } from "./protocol.js";
+
 /** Timeout of the HTTP request that diagnoses a failed WebSocket handshake, in ms. */
 const PROBE_MS = 3000;
 
@@ -26,6 +28,8 @@ export interface ErrorData {
   retry?: Retry;
   /** Delay after which the same request may succeed, in ms; null if the node does not know. */
   afterMs?: number | null;
+  /** Limit that the request exceeds. Nodes before release 0.5 send none. */
+  limit?: ExceededLimit;
   [more: string]: unknown;
 }
 

@@ -7,7 +7,9 @@ import {
 import { PalaverError, RequestRefused, type WireError } from "./palaver-errors.js";
 import type { Producer } from "./palaver-room.js";
 import { setEncodings, encodingsOf, sendUpTo, SimulcastState, canReuse } from "./palaver-simulcast.js";
-import { DEFAULT_LIMITS, fitsInOffer, MAX_PER_KIND, nextStep, spareSections, SubscriptionSelector } from "./palaver-subscriptions.js";
+import {
+  DEFAULT_LIMITS, fitsInOffer, limitInRefusal, MAX_PER_KIND, nextStep, spareSections, SubscriptionSelector,
+} from "./palaver-subscriptions.js";
 import type { Capacity, ConnectionLoad, Limits, MissingReason, Step, VideoDemand } from "./palaver-subscriptions.js";
 import { unwatchSize, watchSize, type DisplaySize } from "./palaver-viewer.js";
 import type { Palaver } from "./palaver.js";
@@ -22,8 +24,6 @@ const DIRECT_MS = 1500;
 const BUILT_IN_TURN_USER = /^\d+:[0-9a-f]{8}:[0-9a-f]{24}:[0-9a-f]{24}$/;
 /** Time for which new producers are gathered, so that they share one offer, in ms. */
 const GATHER_MS = 50;
-/** Name of each limit by the word with which a refusal of the node counts. */
-const LIMITS_BY_UNIT: Record<string, keyof Limits> = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
 /** Video pixels to request per displayed pixel, by source; the default is 1. Text on a shared screen has to be readable. */
 const SHARPNESS: Record<string, number> = { screen: 1.5 };
 /** Debounce time for a changed display size, in ms. Resizing a window causes many changes. */
@@ -366,15 +366,10 @@ export class MediaNodeCall extends Call {
   }
 
   /** Adopt the limit that a refusal names. Return whether that limit is lower than the call has assumed. */
-  #learnLimit({ message = "" }: { message?: string }): boolean {
-    const [, value, unit = ""] = /at most (\d+) (\w+)/.exec(message) ?? [];
-    const name = LIMITS_BY_UNIT[unit];
-    if (!name) return false;
-    const assumed = this.#limits[name];
-    // An offer above a known limit means that this browser writes larger sections than planned.
-    const limit = Number(value) >= assumed && name === "sdpBytes" ? Math.floor(assumed * 0.75) : Number(value);
-    if (limit < assumed) this.#refusedAt[name] = limit;
-    return limit < assumed;
+  #learnLimit(error: Partial<WireError>): boolean {
+    const lower = limitInRefusal(error, this.#limits);
+    Object.assign(this.#refusedAt, lower);
+    return !!lower;
   }
 
   #onError(error: any, epoch: number): void {

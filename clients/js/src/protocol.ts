@@ -441,6 +441,12 @@ export interface Encoding {
   scaleResolutionDownTo?: Resolution | undefined;
 }
 
+/** Limit because of which a request was refused: the `limit` in the `data` of an error. */
+export interface ExceededLimit {
+  name: string;
+  max: number;
+}
+
 export interface Heartbeat {
   t: number;
   rttMs?: number | null | undefined;
@@ -2279,3 +2285,40 @@ export type ErrorReason =
   | "node_draining"
   | "unavailable"
   | "timeout";
+
+/** Values of `ExceededLimit.name`. Later releases may add names. */
+export type LimitName =
+  | "agents"
+  | "allowedIdentities"
+  | "attributeBytes"
+  | "bans"
+  | "batch"
+  | "bodyBytes"
+  | "consumers"
+  | "dataBytes"
+  | "earlyCandidates"
+  | "eventStreams"
+  | "faults"
+  | "invitations"
+  | "leases"
+  | "listedParticipants"
+  | "lockExceptions"
+  | "maxPeers"
+  | "mediaTransports"
+  | "messagesPerSecond"
+  | "nesting"
+  | "paramsBytes"
+  | "pendingRequests"
+  | "prepared"
+  | "producers"
+  | "roomBans"
+  | "roomParticipants"
+  | "rooms"
+  | "sdpBytes"
+  | "sdpLines"
+  | "sdpSections"
+  | "sessions"
+  | "timeoutMs"
+  | "tokenBytes"
+  | "tokenSeconds"
+  | "transports";

@@ -13,7 +13,7 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, AdminResponse
 from palaver.admin.schemas import ErrorReply
 from palaver.protocol import events
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ProtocolError, optional_data
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.protocol.types import CallKind, Name, Params, Result, Token
 from palaver.rooms.participant import Participant
@@ -75,7 +75,8 @@ class ParticipantsApi:
         response = await self._administer(AdminRequest("expectParticipant", {"room": body.room}, {}, arrival))
         if response.status >= 400:
             error = msgspec.json.decode(response.body, type=ErrorReply).error
-            raise ProtocolError(error.data.reason, f"the participant cannot join {body.room!r}: {error.message}")
+            message = f"the participant cannot join {body.room!r}: {error.message}"
+            raise ProtocolError(error.data.reason, message, **optional_data(limit=error.data.limit))
         result = msgspec.json.decode(response.body, type=MoveResult)
         room, target = self._find(call)  # the participant may have left in the meantime
         by = room.dispatcher.visible_actor(moderator_of(call.caller, room).peer)

@@ -17,7 +17,7 @@ from palaver.admin.audit_log import log_operation
 from palaver.admin.openapi import STATUS
 from palaver.admin.operation import Operation, OperationCall
 from palaver.protocol.codec import JSON, MAX_NESTING, json_nests_deeper, normalize_text, split_path
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.rooms.rights import Claims
 
 log = logging.getLogger(__name__)
@@ -89,7 +89,12 @@ def _decode_body(operation: Operation, data: bytes) -> Any:
         raise ProtocolError("invalid_params", "Expected `object`, got `null`", path="$")
     body = JSON.decode_object(data, operation.body)
     if json_nests_deeper(data, MAX_NESTING - 1):  # the limit for the params of a client's request
-        raise ProtocolError("invalid_params", f"a body nests at most {MAX_NESTING - 1} levels deep", path="$")
+        raise ProtocolError(
+            "invalid_params",
+            f"a body nests at most {MAX_NESTING - 1} levels deep",
+            path="$",
+            limit=ExceededLimit("nesting", MAX_NESTING - 1),
+        )
     return body
 
 

@@ -6,6 +6,7 @@ from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
+from palaver.protocol.errors import ExceededLimit
 from palaver.protocol.methods.conversation import SendMessage, SendMessageResult, UpdatePeer
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.media_control import MuteTarget
@@ -384,6 +385,7 @@ class ErrorData(Struct, rename="camel"):
     retry: Literal["never", "same", "reconnect", "elsewhere"]
     after_ms: int | None
     path: str | None = None
+    limit: ExceededLimit | None = None
 
 
 class ErrorBody(Struct):

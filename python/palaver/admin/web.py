@@ -16,7 +16,7 @@ from palaver.admin.api import AdminApi
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_request, error_response, failure_response
 from palaver.protocol.compression import ENCODING_RULE, ENCODINGS, decompress
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 
 log = logging.getLogger(__name__)
 
@@ -40,7 +40,10 @@ class EventStreams:
         """Send chunks until the reader disconnects. Empty chunks only check the connection. Raises ProtocolError rate_limited."""
         if len(self._timeouts) >= MAX_READERS:
             raise ProtocolError(
-                "rate_limited", f"at most {MAX_READERS} streams can be open at the same time", after_ms=10_000
+                "rate_limited",
+                f"at most {MAX_READERS} streams can be open at the same time",
+                after_ms=10_000,
+                limit=ExceededLimit("eventStreams", MAX_READERS),
             )
         headers = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}  # prevents buffering in nginx
         response = web.StreamResponse(headers=headers)
@@ -181,7 +184,11 @@ async def _read_body(request: web.Request) -> bytes:
             async for chunk in request.content.iter_chunked(16 * 1024):
                 data += chunk
                 if len(data) > MAX_BODY_BYTES:
-                    raise ProtocolError("too_large", f"a body can have at most {MAX_BODY_BYTES} bytes")
+                    raise ProtocolError(
+                        "too_large",
+                        f"a body can have at most {MAX_BODY_BYTES} bytes",
+                        limit=ExceededLimit("bodyBytes", MAX_BODY_BYTES),
+                    )
     except TimeoutError:
         raise ProtocolError("timeout", "the body was not received in time") from None
     except (web.RequestPayloadError, ConnectionError):

@@ -11,7 +11,7 @@ from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, AdminResponse, error_response
 from palaver.admin.web import MAX_BODY_BYTES
 from palaver.node import SignalingNode
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.server import AsyncAdmin
 from palaver.tasks import cancel_and_wait
 
@@ -48,7 +48,11 @@ class LocalAdmin(AsyncAdmin):
             if len(query := dict(pairs)) != len(pairs):
                 raise ProtocolError("invalid_params", "a query parameter appears twice")
             if len(body or b"") > MAX_BODY_BYTES:
-                raise ProtocolError("too_large", f"a body can have at most {MAX_BODY_BYTES} bytes")
+                raise ProtocolError(
+                    "too_large",
+                    f"a body can have at most {MAX_BODY_BYTES} bytes",
+                    limit=ExceededLimit("bodyBytes", MAX_BODY_BYTES),
+                )
             if operation.streams:
                 raise ProtocolError("method_not_found", "a stream needs HTTP: use on_event, or GET /v1/events")
             if node.has_left_others:  # a change would reach no other node
@@ -74,7 +78,9 @@ class LocalAdmin(AsyncAdmin):
         await asyncio.wait({task}, timeout=TIMEOUT_SECONDS)
         if not task.done():
             raise ProtocolError(
-                "timeout", f"no answer within {TIMEOUT_SECONDS:g} s; the request may still be carried out"
+                "timeout",
+                f"no answer within {TIMEOUT_SECONDS:g} s; the request may still be carried out",
+                limit=ExceededLimit("timeoutMs", round(TIMEOUT_SECONDS * 1000)),
             )
         if task.cancelled():
             raise ProtocolError("unavailable", "the node has stopped; the request may have been carried out")

@@ -21,7 +21,6 @@ from palaver.bench.scenario import (
     StageOptions,
     TrickleStage,
 )
-from palaver.protocol.errors import NodeBusyError
 
 if TYPE_CHECKING:
     from palaver.bench.results import LoadTestResults, RejectionSummary, StageResults
@@ -52,14 +51,14 @@ OUTGOING_LIMITS: Final = ("limits.told_bytes_per_second", "limits.told_burst_byt
 INCOMING_LIMITS: Final = ("limits.received_bytes_per_second", "limits.received_burst_bytes")
 HALF_OPEN_LIMITS: Final = ("gateway.max_half_open", "gateway.max_half_open_per_address")
 
-_LIMITS_BY_ERROR: Final = {
-    "this node is full": ("gateway.max_connections",),
-    "too many connections from this address": ("gateway.max_connections_per_address",),
-    r"this node holds at most \d+ sessions": ("limits.sessions",),
-    r"this node holds at most \d+ rooms": ("limits.rooms",),
-    r"the room holds at most \d+ participants": ("limits.room_participants",),
+_SETTINGS_BY_MARK: Final = {
+    "this node is full": "gateway.max_connections",
+    "too many connections from this address": "gateway.max_connections_per_address",
+    '"limit":{"name":"sessions"': "limits.sessions",
+    '"limit":{"name":"rooms"': "limits.rooms",
+    '"limit":{"name":"roomParticipants"': "limits.room_participants",
 }
-"""Settings that limit the number of clients, by the pattern of the error message with which a node refuses a client."""
+"""Settings that limit the number of clients, by a part of the refusal: the body of an HTTP response, or an error's `data`."""
 
 
 def rate_limits_of(load: StageOptions) -> tuple[str, ...]:
@@ -81,9 +80,9 @@ def error_message(refusal: str) -> str:
     return found[1] if found else ""
 
 
-def limits_behind(message: str) -> tuple[str, ...]:
-    """Return the names of the limit settings that make a node refuse clients with this error message."""
-    return next((settings for pattern, settings in _LIMITS_BY_ERROR.items() if re.fullmatch(pattern, message)), ())
+def limits_behind(refusal: RejectionSummary) -> list[str]:
+    """Return the names of the limit settings because of which a node has refused clients."""
+    return [setting for mark, setting in _SETTINGS_BY_MARK.items() if mark in refusal.sample]
 
 
 def options_to_raise(settings: Iterable[str]) -> str:
@@ -92,8 +91,8 @@ def options_to_raise(settings: Iterable[str]) -> str:
 
 
 RATE_LIMITED: Final = "rate_limited"
-BUSY_MARK: Final = str(NodeBusyError(0))
-"""Text in the error reply of an overloaded node."""
+BUSY_MARK: Final = '"busy":true'
+"""Field in the error reply of an overloaded node."""
 BUSY_SHARE: Final = 0.9
 """CPU usage at which the load generator counts as the bottleneck, as a fraction of a core."""
 WAITING_SHARE: Final = 0.1
@@ -160,7 +159,7 @@ def is_rate_limited(stage: StageResults, results: LoadTestResults) -> bool:
 def has_hit_limits(results: LoadTestResults) -> bool:
     """Return whether the node has refused or closed anything because of one of its settings."""
     return "4013" in results.closes or any(
-        refusal.reason == RATE_LIMITED or limits_behind(error_message(refusal.sample)) for refusal in results.refusals
+        refusal.reason == RATE_LIMITED or limits_behind(refusal) for refusal in results.refusals
     )
 
 
@@ -252,7 +251,7 @@ def _join_warnings(results: LoadTestResults) -> Iterator[str]:
         yield "the node does not know the key of the tokens: select its settings with --config, or its --state-dir"
     if any(BUSY_MARK in refusal.sample for refusal in reasons.values()):
         yield "the node was overloaded, and refused joins after they had waited: use fewer clients or a lower --rate"
-    limits = [name for refusal in reasons.values() for name in limits_behind(error_message(refusal.sample))]
+    limits = [name for refusal in reasons.values() for name in limits_behind(refusal)]
     if any(reason.endswith(NO_LOCAL_PORT) for reason in reasons):
         yield (
             "the load generator has run out of local ports: widen net.ipv4.ip_local_port_range (sysctl), or run a part of "

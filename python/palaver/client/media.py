@@ -381,7 +381,7 @@ class MediaController:
 
     def _adopt_limit(self, error: RequestRefused, assumed: Limits) -> bool:
         """Return whether a refusal names a limit that is lower than `assumed`. If so, replace the receiving connections."""
-        if not (lower := limit_in_refusal(str(error), assumed)):
+        if not (lower := limit_in_refusal(error, assumed)):
             return False
         self._refused_at |= lower
         for subscription in self.subscriptions.values():

@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 from msgspec import Struct
+
+from palaver.client.errors import RequestRefused
 
 MAX_TRACKS_PER_CONNECTION: Final = 32
 """Maximum number of tracks received over one peer connection. Each change repeats the whole offer, so small ones are cheaper."""
@@ -32,20 +34,26 @@ class Limits(Struct, frozen=True, rename="camel"):
     sdp_bytes: int = 200 * 1024
 
 
-def limit_in_refusal(message: str, assumed: Limits) -> dict[str, int]:
+def limit_in_refusal(error: RequestRefused, assumed: Limits) -> dict[str, int]:
     """Return the limit that a refusal names, by its name in the protocol, if that limit is lower than assumed.
 
     A node of release 0.3.0 names its limits only in refusals, and so does any node whose settings have changed since the join.
     """
-    match = re.search(r"at most (\d+) (consumers|transports|bytes)", message)
-    if match is None:
-        return {}
-    value = int(match[1])
-    if match[2] == "bytes":  # an offer above a known limit has larger sections than planned
-        return {"sdpBytes": value if value < assumed.sdp_bytes else assumed.sdp_bytes * 3 // 4}
-    if match[2] == "consumers":
-        return {"consumers": value} if value < assumed.consumers else {}
-    return {"mediaTransports": value} if value < assumed.media_transports else {}
+    match error.data.get("limit") or _limit_in_text(str(error)):
+        case {"name": "sdpBytes", "max": value}:  # an offer above a known limit has larger sections than planned
+            return {"sdpBytes": value if value < assumed.sdp_bytes else assumed.sdp_bytes * 3 // 4}
+        case {"name": "consumers", "max": value} if value < assumed.consumers:
+            return {"consumers": value}
+        case {"name": "mediaTransports", "max": value} if value < assumed.media_transports:
+            return {"mediaTransports": value}
+    return {}
+
+
+def _limit_in_text(message: str) -> dict[str, Any]:
+    """Return the `limit` for a refusal by a node of release 0.3 or 0.4, where only the text tells the limits apart."""
+    names = {"consumers": "consumers", "transports": "mediaTransports", "bytes": "sdpBytes"}
+    found = re.search(r"at most (\d+) (consumers|transports|bytes)", message)
+    return {"name": names[found[2]], "max": int(found[1])} if found else {}
 
 
 def spare_sections(peers: int, sections: int, added: Collection[str], limits: Limits) -> list[str]:

@@ -112,7 +112,7 @@ class MediaConnection(ABC):
         try:
             return self._negotiated.extend(offer) is not None
         except SdpError as error:
-            raise BadSdp(str(error), error.line) from error
+            raise BadSdp(str(error), error.line, error.limit) from error
 
     @abstractmethod
     async def answer(self, offer: Offer, direction: Direction) -> str:

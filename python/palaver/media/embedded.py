@@ -612,4 +612,8 @@ class EmbeddedMediaNode(ABC):
 
 
 def _to_bad_sdp(error: SdpError) -> BadSdp:
-    return CodecUnsupported(str(error)) if isinstance(error, NoUsableMedia) else BadSdp(str(error), error.line)
+    return (
+        CodecUnsupported(str(error))
+        if isinstance(error, NoUsableMedia)
+        else BadSdp(str(error), error.line, error.limit)
+    )

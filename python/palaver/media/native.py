@@ -538,7 +538,7 @@ class NativeConnection(MediaConnection):
         try:
             return self._later_offers.can_apply(offer, self._negotiated, is_extensible=is_extensible)
         except SdpError as error:
-            raise BadSdp(str(error), error.line) from error
+            raise BadSdp(str(error), error.line, error.limit) from error
 
     async def answer(self, offer: Offer, direction: Direction, old_state: str | None = None) -> str:
         negotiated = self._negotiated.extend(offer)

@@ -21,7 +21,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from palaver.native import json_shape, replace_lone_surrogates
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.events import Event
 from palaver.protocol.request import (
     AnyRequest,
@@ -219,7 +219,8 @@ class Codec(ABC):
             return [UndecodableRequest(None, _decode_error(error))], False
         if not 1 <= len(parts) <= MAX_BATCH:
             rule = f"a batch holds 1 to {MAX_BATCH} requests, this one {len(parts)}"
-            return [UndecodableRequest(None, ProtocolError("invalid_request", rule))], False
+            limit = ExceededLimit("batch", MAX_BATCH)
+            return [UndecodableRequest(None, ProtocolError("invalid_request", rule, limit=limit))], False
         if may_be_deep:
             return [self._envelope_within_depth(bytes(part), MAX_NESTING - 1) for part in parts], True
         return [self._envelope(bytes(part)) for part in parts], True
@@ -311,9 +312,10 @@ class Codec(ABC):
         if isinstance(envelope, UndecodableRequest) or not self._nests_deeper(message, levels):
             return envelope
         rule = f"a message nests at most {MAX_NESTING} levels deep"
+        limit = ExceededLimit("nesting", MAX_NESTING)
         if self._nests_deeper(bytes(envelope.params) or self._null, levels - 1):
-            return UndecodableRequest(envelope.id, ProtocolError("invalid_params", rule, path="$"))
-        return UndecodableRequest(envelope.id, ProtocolError("invalid_request", rule))
+            return UndecodableRequest(envelope.id, ProtocolError("invalid_params", rule, path="$", limit=limit))
+        return UndecodableRequest(envelope.id, ProtocolError("invalid_request", rule, limit=limit))
 
     def _envelope(self, message: bytes) -> Envelope | UndecodableRequest:
         try:
@@ -489,7 +491,9 @@ def split_path(message: str) -> tuple[str, str]:
 
 def _decode_error(error: Exception) -> ProtocolError:
     if isinstance(error, RecursionError):
-        return ProtocolError("parse_error", f"nested deeper than {MAX_NESTING} levels")
+        return ProtocolError(
+            "parse_error", f"nested deeper than {MAX_NESTING} levels", limit=ExceededLimit("nesting", MAX_NESTING)
+        )
     if isinstance(error, msgspec.ValidationError):
         return ProtocolError("invalid_request", str(error))
     return ProtocolError("parse_error", str(error) or None)

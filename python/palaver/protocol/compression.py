@@ -5,7 +5,7 @@ from __future__ import annotations
 import zlib
 from typing import Final
 
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 
 _WINDOW_BITS: Final = {"gzip": 16 + zlib.MAX_WBITS, "deflate": zlib.MAX_WBITS}
 ENCODINGS: Final = ("identity", *_WINDOW_BITS)
@@ -23,7 +23,11 @@ def decompress(data: bytes, encoding: str, max_bytes: int) -> bytes:
     except zlib.error:
         result = b""
     if len(result) > max_bytes:
-        raise ProtocolError("too_large", f"the decompressed data can have at most {max_bytes} bytes")
+        raise ProtocolError(
+            "too_large",
+            f"the decompressed data can have at most {max_bytes} bytes",
+            limit=ExceededLimit("bodyBytes", max_bytes),
+        )
     if not decompressor.eof or decompressor.unused_data:
         raise ProtocolError("parse_error", f"the data is not valid {encoding}")
     return result

@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final, Literal
 
+from msgspec import Struct
+
 from palaver.errors import PalaverError
 
 Retry = Literal["never", "same", "reconnect", "elsewhere"]
@@ -44,12 +46,64 @@ REASONS: Final[dict[str, tuple[int, Retry, str]]] = {
     "timeout": (-32033, "same", "the request timed out"),
 }
 
+LIMITS: Final = {
+    "agents": "agents of a room",
+    "allowedIdentities": "identities in the allow-lists of a participant",
+    "attributeBytes": "size of attributes as JSON",
+    "bans": "bans and revocations of a node (`limits.rulings`)",
+    "batch": "requests in a batch",
+    "bodyBytes": "size of a body in the admin API",
+    "consumers": "consumers of a participant (`limits.consumers_per_peer`)",
+    "dataBytes": "size of a message's `data` as JSON",
+    "earlyCandidates": "candidates that precede their offer",
+    "eventStreams": "open event streams of the admin API",
+    "faults": "active injected faults",
+    "invitations": "invitations of a room",
+    "leases": "leases of a room",
+    "listedParticipants": "participants of a room outside its audience",
+    "lockExceptions": "identities that may join a locked room",
+    "maxPeers": "participants of a room that has `maxPeers`",
+    "mediaTransports": "transports of a participant to the media node (`limits.media_transports_per_peer`)",
+    "messagesPerSecond": "messages to everybody in a room with an audience",
+    "nesting": "nesting depth of a message or body",
+    "paramsBytes": "size of the params of an application's method",
+    "pendingRequests": "unanswered requests of a client that calls an application's method",
+    "prepared": "prepared rooms and invitations of a node (`limits.prepared`)",
+    "producers": "producers of a participant (`limits.producers_per_peer`)",
+    "roomBans": "bans and revocations of a room (`limits.rulings_per_room`)",
+    "roomParticipants": "participants of a room (`limits.room_participants`)",
+    "rooms": "rooms of a node (`limits.rooms`)",
+    "sdpBytes": "size of an SDP (`limits.sdp_bytes`)",
+    "sdpLines": "lines of an SDP",
+    "sdpSections": "media sections of an SDP, or of a connection during its lifetime",
+    "sessions": "sessions of a node (`limits.sessions`)",
+    "timeoutMs": "time for an application's method, or for an admin operation of an embedded node",
+    "tokenBytes": "size of a token",
+    "tokenSeconds": "lifetime of a token (`auth.max_ttl_seconds`)",
+    "transports": "peer-to-peer connections of a participant (`limits.transports_per_peer`)",
+}
+"""Quantity that each limit bounds, by `ExceededLimit.name`. The results of `auth` and `join` use the same names."""
+
+
+class ExceededLimit(Struct, frozen=True):
+    """Limit because of which a request was refused: the `limit` in the `data` of an error."""
+
+    name: str
+    """Key of LIMITS, or a name that a later release has added."""
+    max: int
+
 
 class ProtocolError(PalaverError):
     """Error with which the node rejects a client request. A rejected request has changed no state.
 
     `reason` is a key of REASONS. `extra` is added to the `data` of the error (`need`, `path`, `line`, `winner`, `ref`, …).
+    If the message states a limit, pass an ExceededLimit as `limit`, so that clients need not parse the message.
     """
+
+    code: int
+    """JSON-RPC error code of the reason."""
+    retry: Retry
+    """Default advice on retrying for the reason. A `retry` in `extra` takes its place in the reply."""
 
     def __init__(self, reason: str, message: str | None = None, *, after_ms: int | None = None, **extra: Any) -> None:
         if reason not in REASONS:
@@ -87,6 +141,11 @@ class NodeBusyError(ProtocolError):
 
 class AppMethodError(ProtocolError):
     """Refusal by a method of an application. It never closes the connection, because a user's typing can cause any number."""
+
+
+def optional_data(**fields: object) -> dict[str, Any]:
+    """Return the fields that are not None, as `extra` for a ProtocolError."""
+    return {name: value for name, value in fields.items() if value is not None}
 
 
 def stale_generation(current: int | None) -> ProtocolError:

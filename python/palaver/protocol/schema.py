@@ -8,7 +8,7 @@ import msgspec
 from msgspec import inspect
 
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.errors import REASONS
+from palaver.protocol.errors import LIMITS, REASONS, ExceededLimit
 from palaver.protocol.events import Event
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.schema_names import REFERENCE, with_published_names
@@ -21,7 +21,7 @@ def events() -> dict[str, type[Event]]:
 
 
 def openrpc(version: str) -> dict[str, Any]:
-    """Return the OpenRPC document. It lists events as `x-events`, errors as `x-errors` and close codes as `x-closeCodes`."""
+    """Return the OpenRPC document, with the extensions `x-events`, `x-errors`, `x-limits` and `x-closeCodes`."""
     return dict(with_published_names(openrpc_with_class_names(version)))
 
 
@@ -29,7 +29,9 @@ def openrpc_with_class_names(version: str) -> dict[str, Any]:
     event_types = events()
     structs = {struct for method in METHODS.values() for struct in (method.params, *_alternatives(method.result))}
     ordered = sorted(structs, key=lambda struct: struct.__name__)
-    _, components = msgspec.json.schema_components([*ordered, *event_types.values()], ref_template=REFERENCE)
+    _, components = msgspec.json.schema_components(
+        [*ordered, *event_types.values(), ExceededLimit], ref_template=REFERENCE
+    )
     components = to_ecma_pattern(components)
     return {
         "openrpc": OPENRPC,
@@ -53,6 +55,7 @@ def openrpc_with_class_names(version: str) -> dict[str, Any]:
             reason: {"code": code, "retry": retry, "message": message}
             for reason, (code, retry, message) in REASONS.items()
         },
+        "x-limits": {name: {"description": text} for name, text in LIMITS.items()},
         "x-closeCodes": {code.name.lower(): code.value for code in CloseCode},
     }
 
@@ -89,7 +92,7 @@ def to_ecma_pattern(value: Any) -> Any:
 
 
 def tables() -> str:
-    """Return the Markdown reference of methods by handler, events and errors."""
+    """Return the Markdown reference of methods by handler, events, errors and limits."""
     methods_by_handler: dict[str, list[str]] = {}
     for name, method in METHODS.items():
         row = f"- **{name}** {_field_list(method.params)} → {_result_fields(method.result)}: {method.summary}"
@@ -108,6 +111,8 @@ def tables() -> str:
     lines += ["", "### Events", "", *event_rows, "", "### Errors"]
     for advice, errors in errors_by_retry.items():
         lines += ["", f'These errors have `retry: "{advice}"` by default:', "", *errors]
+    lines += ["", "### Limits in errors", "", "| `limit.name` | `limit.max` bounds the |", "|---|---|"]
+    lines += [f"| `{name}` | {text} |" for name, text in LIMITS.items()]
     return "\n".join(lines)
 
 

@@ -32,7 +32,7 @@ export interface EventHead {
 
 
 def declarations(*others: type[msgspec.Struct]) -> str:
-    """Return TypeScript source that declares the protocol: its Structs, methods (`Verbs`), events and error reasons.
+    """Return TypeScript source that declares the protocol: its Structs, methods (`Verbs`), events, error reasons and limits.
 
     `others` are further Structs to declare, such as the bodies of webhooks.
     """
@@ -49,6 +49,7 @@ def declarations(*others: type[msgspec.Struct]) -> str:
             _table("Verbs", "Params and result of each method.", _verbs(document["methods"])),
             _table("Events", "Fields of each event.", _events(document["x-events"])),
             _union("ErrorReason", "Reasons for which a node refuses a request.", document["x-errors"]),
+            _union("LimitName", "Values of `ExceededLimit.name`. Later releases may add names.", document["x-limits"]),
         ]
     )
 

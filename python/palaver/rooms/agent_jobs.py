@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.rooms.jobs import MAX_JOBS, ROOM_AGENT, Job, check_not_reserved, has_callers, is_agent, is_caller
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import AgentDispatchClaim
@@ -34,7 +34,9 @@ class AgentJobs:
         """Create a job for an agent in a room, which the node then offers to a worker. Raise ProtocolError forbidden or limit."""
         check_not_reserved(room.id)
         if len(room.jobs) >= MAX_JOBS:
-            raise ProtocolError("limit", f"a room can have at most {MAX_JOBS} agents")
+            raise ProtocolError(
+                "limit", f"a room can have at most {MAX_JOBS} agents", limit=ExceededLimit("agents", MAX_JOBS)
+            )
         job = Job(f"{agent[:100]}-{self.entropy(6).hex()}", agent, metadata, restart)
         room.jobs[job.id] = job
         self.staffed[room.id] = room

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import REGISTRY
 from palaver.rooms.participant import Participant
@@ -52,17 +52,26 @@ class Capacity:
             if replaced is not None:
                 return
         if len(self.sessions) >= self.settings.limits.sessions:
-            rule = f"this node holds at most {self.settings.limits.sessions} sessions"
+            limit = ExceededLimit("sessions", self.settings.limits.sessions)
+            rule = f"this node holds at most {limit.max} sessions"
             if room is not None and self.has_successor(id):  # every node of the cluster would forward the client here
-                raise NodeFullError("limit", rule, after_ms=FULL_RETRY_MS, retry="same")
-            raise NodeFullError("limit", rule)
+                raise NodeFullError("limit", rule, after_ms=FULL_RETRY_MS, retry="same", limit=limit)
+            raise NodeFullError("limit", rule, limit=limit)
 
     def _check_room_size(self, room: Room, is_additional: bool, is_unlisted: bool) -> None:
         count, limit = len(room.participants) - len(room.recorders), self.settings.limits.room_participants
         if is_additional and room.max_peers is not None and count >= room.max_peers:
-            raise ProtocolError("room_full", f"the room holds at most {room.max_peers} participants")
+            raise ProtocolError(
+                "room_full",
+                f"the room holds at most {room.max_peers} participants",
+                limit=ExceededLimit("maxPeers", room.max_peers),
+            )
         if not is_unlisted and room.dispatcher.count_outside_audience >= limit:
-            raise ProtocolError("room_full", f"the room holds at most {limit} participants")
+            raise ProtocolError(
+                "room_full",
+                f"the room holds at most {limit} participants",
+                limit=ExceededLimit("roomParticipants", limit),
+            )
 
     def joins_audience(self, room: Room, claims: Claims, publishes: bool) -> bool:
         """Return whether the holder of a token would join a room as an unlisted participant."""
@@ -98,7 +107,11 @@ class Capacity:
         """Raise ProtocolError limit if a participant is in the audience, and the room cannot list one more."""
         if participant.is_unlisted and not self.can_list(room, by_moderator=by_moderator):
             limit = self._listing_limit(by_moderator)
-            raise ProtocolError("limit", f"the room lists at most {limit} participants besides its audience")
+            raise ProtocolError(
+                "limit",
+                f"the room lists at most {limit} participants besides its audience",
+                limit=ExceededLimit("listedParticipants", limit),
+            )
 
     def is_ending(self, room: str) -> bool:
         """Return whether this node drains and no other node could take the room over."""
@@ -109,5 +122,6 @@ class Capacity:
             raise ProtocolError("node_draining")
 
     def check_room_limit(self) -> None:
-        if len(self.rooms) >= self.settings.limits.rooms:
-            raise NodeFullError("limit", f"this node holds at most {self.settings.limits.rooms} rooms")
+        limit = self.settings.limits.rooms
+        if len(self.rooms) >= limit:
+            raise NodeFullError("limit", f"this node holds at most {limit} rooms", limit=ExceededLimit("rooms", limit))

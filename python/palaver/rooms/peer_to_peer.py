@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from msgspec import Struct
 
 from palaver.native import OfferAnswer, media_of_sdp, narrow_sdp
-from palaver.protocol.errors import ProtocolError, stale_generation
+from palaver.protocol.errors import ExceededLimit, ProtocolError, stale_generation
 from palaver.protocol.events import MediaMuted, MediaUnmuted, TransportAnswer, TransportOffer
 from palaver.protocol.types import Candidate, Source
 from palaver.rooms.participant import MAX_EARLY_CANDIDATES, EarlyCandidates, Participant
@@ -147,7 +147,11 @@ class PeerConnection(OfferAnswer):
             early = self.early_candidates[sender] = EarlyCandidates(self._timers)
             self.has_early = True
         if not early.add(generation, candidates, end, now):
-            raise ProtocolError("limit", f"at most {MAX_EARLY_CANDIDATES} candidates can be sent before their offer")
+            raise ProtocolError(
+                "limit",
+                f"at most {MAX_EARLY_CANDIDATES} candidates can be sent before their offer",
+                limit=ExceededLimit("earlyCandidates", MAX_EARLY_CANDIDATES),
+            )
         self.mark_changed()
         return False
 

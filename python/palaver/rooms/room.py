@@ -15,7 +15,7 @@ from msgspec import UNSET, Struct
 from msgspec.structs import asdict, replace
 
 from palaver.protocol import events
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.lease import Lease
 from palaver.protocol.methods.room_admin import MAX_ADMITTED, LockRoom
@@ -286,7 +286,10 @@ def new_lock(request: LockRoom, before: RoomLock | None) -> RoomLock:
     admitted |= frozenset(request.admit)
     if len(admitted) > MAX_ADMITTED:
         raise ProtocolError(
-            "invalid_params", f"a locked room can have at most {MAX_ADMITTED} exceptions", path="$.admit"
+            "invalid_params",
+            f"a locked room can have at most {MAX_ADMITTED} exceptions",
+            path="$.admit",
+            limit=ExceededLimit("lockExceptions", MAX_ADMITTED),
         )
     return RoomLock(request.mode, request.message, admitted)
 

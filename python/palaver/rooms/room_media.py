@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from msgspec import convert
 
 from palaver.protocol import events
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.types import Encoding, Source
 from palaver.rooms.media_router import RoomMediaRouter, RoutedSfu
 from palaver.rooms.participant import (
@@ -174,7 +174,11 @@ class RoomMedia:
         if len(participant.transports) >= limit:
             unused = next(filter(participant.can_drop, participant.transports.values()), None)
             if unused is None:
-                raise ProtocolError("limit", f"a participant can have at most {limit} transports to the media node")
+                raise ProtocolError(
+                    "limit",
+                    f"a participant can have at most {limit} transports to the media node",
+                    limit=ExceededLimit("mediaTransports", limit),
+                )
             self.close_transport(participant, unused)
         transport = participant.transports[id] = WebRtcTransport(id, EarlyCandidates(self._timers))
         return transport

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.protocol.errors import ExceededLimit
 from palaver.sdp.codecs import PayloadFormat
 from palaver.sdp.description import Description, Section
 from palaver.sdp.offer import Offer, OfferedSection
@@ -90,7 +91,7 @@ class NegotiatedSections(Struct, frozen=True):
         """
         self._check_order(offer)
         extended = _extend(self, offer)
-        return None if isinstance(extended, str) else extended
+        return None if isinstance(extended, Obstacle) else extended
 
     def _check_order(self, offer: Offer) -> None:
         for index, old in enumerate(self.client_sections):
@@ -127,27 +128,35 @@ class NegotiatedSections(Struct, frozen=True):
         )
 
 
-def find_obstacle(negotiated: NegotiatedSections, offer: Offer) -> str | None:
+class Obstacle(Struct, frozen=True):
+    """Reason why an offer cannot be applied to an existing connection."""
+
+    text: str
+    limit: ExceededLimit | None = None
+
+
+def find_obstacle(negotiated: NegotiatedSections, offer: Offer) -> Obstacle | None:
     """Return why the engine cannot apply an offer to the negotiated sections, or None if it can."""
     extended = _extend(negotiated, offer)
-    return extended if isinstance(extended, str) else None
+    return extended if isinstance(extended, Obstacle) else None
 
 
-def _extend(negotiated: NegotiatedSections, offer: Offer) -> NegotiatedSections | str:
+def _extend(negotiated: NegotiatedSections, offer: Offer) -> NegotiatedSections | Obstacle:
     """Return the sections after an offer, or why the engine cannot apply the offer."""
     live = {section.mid for section in offer.accepted}
     offered = tuple(MediaEngineSection(s.mid, s.text.kind, s.mid in live) for s in offer.sections)
     known = {section.mid: section for section in negotiated.engine}
     if any(section.is_live and known[section.mid] != section for section in offered if section.mid in known):
-        return "the offer uses the mid of an earlier media section again"
+        return Obstacle("the offer uses the mid of an earlier media section again")
     if negotiated.engine and negotiated.tag not in live:  # browsers then connect again with the same credentials
-        return "the offer ends the media section that has established the transport"
+        return Obstacle("the offer ends the media section that has established the transport")
     engine = [section if section.mid in live else replace(section, is_live=False) for section in negotiated.engine]
     engine += [section for section in offered if section.is_live and section.mid not in known]
     if len(engine) > (limit := max(MAX_ENGINE_SECTIONS, 2 * len(offered))):
-        return f"the connection would have had more than {limit} media sections"
+        text = f"the connection would have had more than {limit} media sections"
+        return Obstacle(text, limit=ExceededLimit("sdpSections", limit))
     if any(s.kind == "application" and not s.is_live for s in engine):
-        return "the offer ends the data section"  # the engines support one data section and cannot stop it
+        return Obstacle("the offer ends the data section")  # the engines support one data section and cannot stop it
     return NegotiatedSections(offered, tuple(engine), negotiated.tag or offer.accepted[0].mid)
 
 

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from palaver.sdp.agreement import NegotiatedSections, find_obstacle
+from palaver.sdp.agreement import NegotiatedSections, Obstacle, find_obstacle
 from palaver.sdp.codecs import PayloadFormat
 from palaver.sdp.description import Description
 from palaver.sdp.offer import Offer, OfferedSection
@@ -77,15 +77,15 @@ class LaterOffers:
         keeps_dtls = bool(tls_id) and tls_id == self._tls_id
         restarts_ice = offer.transport.identity != self._identity
         if offer.transport.setup in (_PASSIVE, _ACTIVE) and offer.transport.setup != self._role:
-            obstacle: str | None = "the offer changes the DTLS role"
+            obstacle: Obstacle | None = Obstacle("the offer changes the DTLS role")
         elif tls_id and self._tls_id and not keeps_dtls:
-            obstacle = "the offer changes a=tls-id"
+            obstacle = Obstacle("the offer changes a=tls-id")
         else:
             obstacle = None if is_extensible else find_obstacle(negotiated, offer)
         if obstacle is not None:
             has_lost_tag = all(section.mid != self._tag for section in offer.accepted)
             if keeps_dtls or not (restarts_ice or has_lost_tag):
-                raise SdpError(f"{obstacle}, which needs a new connection")
+                raise SdpError(f"{obstacle.text}, which needs a new connection", limit=obstacle.limit)
             return False
         has_new_tag = offer.accepted[0].mid not in negotiated.client_mids
         if has_new_tag and not keeps_dtls and (restarts_ice or self._leaves_candidates_behind(offer)):

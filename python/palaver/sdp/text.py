@@ -20,6 +20,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.native import split_sdp
+from palaver.protocol.errors import ExceededLimit
 
 MAX_SECTIONS = 64
 """Default maximum number of media sections in one SDP. With aiortc, each incoming section needs a decoder thread."""
@@ -50,9 +51,10 @@ T = TypeVar("T")
 class SdpError(ValueError):
     """Error in an SDP. `line` is the number of the line, starting from 1, or None if no single line is wrong."""
 
-    def __init__(self, message: str, line: int | None = None) -> None:
+    def __init__(self, message: str, line: int | None = None, limit: ExceededLimit | None = None) -> None:
         super().__init__(message)
         self.line = line
+        self.limit = limit
 
 
 class Capabilities(Struct, frozen=True, cache_hash=True):
@@ -166,14 +168,20 @@ class ParsedSdp(Struct, frozen=True):
         if len(sdp) > max_lines and (lines := sdp.count("\n")) > max_lines:
             max_lines = max(MAX_SECTIONS, min(sdp.count("\nm="), max_sections)) * LINES_PER_SECTION
             if lines > max_lines:
-                raise SdpError(f"more than {max_lines} lines", max_lines + 1)
+                raise SdpError(
+                    f"more than {max_lines} lines", max_lines + 1, limit=ExceededLimit("sdpLines", max_lines)
+                )
         if not sdp.startswith("v=0"):
             raise SdpError("an SDP starts with v=0", 1)
         session_text, sections = split_sdp(sdp)
         if not sections:
             raise SdpError("there is no media section (m= line)")
         if len(sections) > max_sections:
-            raise SdpError(f"more than {max_sections} media sections", sections[max_sections][0])
+            raise SdpError(
+                f"more than {max_sections} media sections",
+                sections[max_sections][0],
+                limit=ExceededLimit("sdpSections", max_sections),
+            )
         media = []
         heads: dict[tuple[str, str], tuple[str, int, str, Capabilities]] = {}
         for line, media_line, mid, direction, text, body in sections:
@@ -208,7 +216,10 @@ def _check_repetition(media: Iterable[ParsedMediaSection]) -> None:
     uncached = [each for each, count in repeats.items() for _ in range(1 if each.is_cached else count)]
     lines = sum(capabilities.text.count("\n") for capabilities in uncached)
     if len(uncached) > MAX_SECTIONS or lines > MAX_SECTIONS * LINES_PER_SECTION:
-        raise SdpError(f"more than {MAX_SECTIONS} media sections with different or very long lists of codecs")
+        raise SdpError(
+            f"more than {MAX_SECTIONS} media sections with different or very long lists of codecs",
+            limit=ExceededLimit("sdpSections", MAX_SECTIONS),
+        )
 
 
 def sdp_text(session: Iterable[str], sections: Iterable[str]) -> str:

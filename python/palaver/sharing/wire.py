@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from palaver.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
+from palaver.protocol.errors import ExceededLimit
 from palaver.rooms.peer_to_peer import Key
 
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
@@ -239,6 +240,8 @@ class MediaRpcReply(Message, frozen=True, tag="MediaAnswer"):
     error_message: str = ""
     line: int | None = None
     """Line of the SDP that caused the error."""
+    limit: ExceededLimit | None = None
+    """Limit that the SDP exceeds. Releases before 0.5 send none."""
 
 
 class MediaEvent(Message, frozen=True):

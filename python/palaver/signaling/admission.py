@@ -15,7 +15,7 @@ from msgspec import Struct
 from palaver.native import RateLimit
 from palaver.observe.logs import remove_secrets
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.errors import AppMethodError, NodeBusyError, ProtocolError
+from palaver.protocol.errors import AppMethodError, ExceededLimit, NodeBusyError, ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessage
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.types import MAX_ATTRIBUTES, Role, Source
@@ -433,7 +433,9 @@ def check_attributes(attributes: Mapping[str, str]) -> None:
     """Raise ProtocolError too_large if the attributes exceed MAX_ATTRIBUTES."""
     if attributes and attributes_size(attributes) > MAX_ATTRIBUTES:
         rule = f"attributes may have at most {MAX_ATTRIBUTES} bytes as JSON"
-        raise ProtocolError("too_large", rule, path="$.attributes")
+        raise ProtocolError(
+            "too_large", rule, path="$.attributes", limit=ExceededLimit("attributeBytes", MAX_ATTRIBUTES)
+        )
 
 
 def changed_attributes(attributes: Mapping[str, str], changes: Mapping[str, str | None]) -> dict[str, str]:
@@ -458,7 +460,12 @@ def check_data(data: object, is_msgpack: bool = False) -> int:
             "invalid_params", "data is not valid JSON: encode bytes as text, for example in base64", path="$.data"
         )
     if size > MAX_DATA:
-        raise ProtocolError("too_large", f"a message can have at most {MAX_DATA} bytes as JSON", path="$.data")
+        raise ProtocolError(
+            "too_large",
+            f"a message can have at most {MAX_DATA} bytes as JSON",
+            path="$.data",
+            limit=ExceededLimit("dataBytes", MAX_DATA),
+        )
     return size
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from palaver.protocol.codec import MSGPACK
-from palaver.protocol.errors import AppMethodError, ProtocolError
+from palaver.protocol.errors import AppMethodError, ExceededLimit, ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA
 from palaver.protocol.text import normalized_data
 from palaver.protocol.types import Role
@@ -86,7 +86,9 @@ class AppMethod:
             raise self._to_refusal(error) from None
         if len(message.caller.pending) >= MAX_CALLS_PER_CLIENT:
             rule = f"at most {MAX_CALLS_PER_CLIENT} requests of a client can wait for their replies"
-            raise ProtocolError("unavailable", rule, after_ms=200)
+            raise ProtocolError(
+                "unavailable", rule, after_ms=200, limit=ExceededLimit("pendingRequests", MAX_CALLS_PER_CLIENT)
+            )
         caller = Caller(
             room=room.id,
             identity=participant.identity,
@@ -99,7 +101,12 @@ class AppMethod:
 
     def _decode_params(self, message: Message) -> Any:
         if len(memoryview(message.raw)) > MAX_PARAMS_BYTES:
-            raise ProtocolError("too_large", f"params can have at most {MAX_PARAMS_BYTES} bytes", path="$")
+            raise ProtocolError(
+                "too_large",
+                f"params can have at most {MAX_PARAMS_BYTES} bytes",
+                path="$",
+                limit=ExceededLimit("paramsBytes", MAX_PARAMS_BYTES),
+            )
         data = normalized_data(message.codec.decode_data(message.raw))
         return None if self._params is None else to_params(data, self._params)
 
@@ -108,7 +115,11 @@ class AppMethod:
             result = await run(handler, self._seconds)
         except AppCallTimeout:
             log.warning("a method of the application took too long", extra={"method": self.name})
-            raise ProtocolError("timeout", f"{self.name} has not finished within {self._seconds:g} s") from None
+            raise ProtocolError(
+                "timeout",
+                f"{self.name} has not finished within {self._seconds:g} s",
+                limit=ExceededLimit("timeoutMs", round(self._seconds * 1000)),
+            ) from None
         except ProtocolError as error:
             raise self._to_refusal(error) from None
         return {} if result is None else self._to_json(result)

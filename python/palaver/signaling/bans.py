@@ -12,7 +12,7 @@ from typing import Final, Literal
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.rooms.rights import RANK, Claims, shared_identities, viewer_prefix
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
@@ -305,10 +305,18 @@ class BanStore(ReplicatedStore[BanRecord]):
     def _check_limits(self, added: list[BanRecord]) -> None:
         limits = self._settings.limits
         if added and len(self._active) + len(added) > limits.rulings:
-            raise ProtocolError("limit", f"this node stores at most {limits.rulings} bans and revocations")
+            raise ProtocolError(
+                "limit",
+                f"this node stores at most {limits.rulings} bans and revocations",
+                limit=ExceededLimit("bans", limits.rulings),
+            )
         for room, count in Counter(record.room for record in added).items():
             if room and self._count_by_room[room] + count > limits.rulings_per_room:
-                raise ProtocolError("limit", f"a room can have at most {limits.rulings_per_room} bans and revocations")
+                raise ProtocolError(
+                    "limit",
+                    f"a room can have at most {limits.rulings_per_room} bans and revocations",
+                    limit=ExceededLimit("roomBans", limits.rulings_per_room),
+                )
 
     def sweep(self, now: float) -> None:
         """Delete expired records, at most once per SWEEP_SECONDS unless the store is full.

@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.methods.invitation import MAX_USES, CreateInvitation, Invitation
 from palaver.protocol.types import Role
 from palaver.rooms.jobs import check_not_reserved
@@ -153,7 +153,11 @@ class Invitations:
             raise ProtocolError("forbidden", "you cannot invite guests to a role above your own", need="role")
         id = self._new_id(room) if request.key is None else _idempotent_id(room, by, request.key)
         if self.count(room) >= MAX_PER_ROOM:
-            raise ProtocolError("limit", f"a room can have at most {MAX_PER_ROOM} invitations: revoke some first")
+            raise ProtocolError(
+                "limit",
+                f"a room can have at most {MAX_PER_ROOM} invitations: revoke some first",
+                limit=ExceededLimit("invitations", MAX_PER_ROOM),
+            )
         now = self._wall()
         code = id + _to_letters(self._entropy(CODE_LETTERS - ID_LETTERS))
         record = InvitationRecord(room, code, by, now, request.role, request.uses, request.knock, request.name)

@@ -16,7 +16,7 @@ from itertools import chain, islice
 from typing import Any, Final, Protocol, TypeVar
 
 from palaver.native import first_bad_sdp_line
-from palaver.protocol.errors import NodeBusyError, ProtocolError
+from palaver.protocol.errors import ExceededLimit, NodeBusyError, ProtocolError, optional_data
 from palaver.protocol.events import ConsumerLayers
 from palaver.protocol.methods.producer import CreateProducer, CreateProducerResult, OwnProducerInfo, description_of
 from palaver.protocol.methods.session import JoinOffer, RoomInfoResult, RoomProperties
@@ -418,7 +418,12 @@ def check_sdp(sdp: str, max_bytes: int) -> None:
     implements the check.
     """
     if len(sdp) > max_bytes or (not sdp.isascii() and len(sdp.encode()) > max_bytes):
-        raise ProtocolError("too_large", f"an SDP can have at most {max_bytes} bytes", path="$.sdp")
+        raise ProtocolError(
+            "too_large",
+            f"an SDP can have at most {max_bytes} bytes",
+            path="$.sdp",
+            limit=ExceededLimit("sdpBytes", max_bytes),
+        )
     line = first_bad_sdp_line(sdp)
     if line is None:
         return
@@ -547,8 +552,7 @@ def to_protocol_error(error: BadSdp | MediaUnavailable) -> ProtocolError:
         return ProtocolError("media_unavailable", str(error))
     if isinstance(error, CodecUnsupported):
         return ProtocolError("codec_unsupported", str(error), path="$.sdp")
-    where = {} if error.line is None else {"line": error.line}
-    return ProtocolError("bad_sdp", str(error), path="$.sdp", **where)
+    return ProtocolError("bad_sdp", str(error), path="$.sdp", **optional_data(line=error.line, limit=error.limit))
 
 
 MAX_ALLOWED_IDENTITIES: Final = 2000
@@ -571,7 +575,11 @@ class ProducerManager:
         transports = {item.transport for item in (*producers, *([offer] if offer is not None else ()))}
         limit = self.settings.limits.media_transports_per_peer
         if len(transports) > limit:
-            raise ProtocolError("limit", f"a participant can have at most {limit} transports to the media node")
+            raise ProtocolError(
+                "limit",
+                f"a participant can have at most {limit} transports to the media node",
+                limit=ExceededLimit("mediaTransports", limit),
+            )
         named = [producer.id for producer in producers if producer.id is not None]
         if len(set(named)) < len(named):
             raise ProtocolError("invalid_params", "two producers have the same id", path="$.producers")
@@ -591,10 +599,12 @@ class ProducerManager:
         """Raise ProtocolError limit for too many producers of one participant, or too many identities in their allow-lists."""
         limit = self.settings.limits.producers_per_peer
         if producers > limit:
-            raise ProtocolError("limit", f"a participant can have at most {limit} producers")
+            raise ProtocolError(
+                "limit", f"a participant can have at most {limit} producers", limit=ExceededLimit("producers", limit)
+            )
         if allowed_identities > MAX_ALLOWED_IDENTITIES:
             rule = f"the allow-lists of a participant can contain at most {MAX_ALLOWED_IDENTITIES} identities"
-            raise ProtocolError("limit", rule)
+            raise ProtocolError("limit", rule, limit=ExceededLimit("allowedIdentities", MAX_ALLOWED_IDENTITIES))
 
     def transport(self, room: Room, participant: Participant, id: str) -> WebRtcTransport:
         """Return the participant's transport with this id, creating it if needed. Raise ProtocolError limit."""

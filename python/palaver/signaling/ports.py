@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from palaver.errors import PalaverError
 from palaver.native import ClientProxy, FastPath
+from palaver.protocol.errors import ExceededLimit
 from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse
 from palaver.protocol.types import Candidate as Candidate
 from palaver.protocol.types import Kind as Kind
@@ -39,9 +40,10 @@ FastPathHandler = FastPath | ClientProxy
 class BadSdp(PalaverError):
     """SDP that cannot be parsed or applied. `line` counts from 1; None if unknown."""
 
-    def __init__(self, message: str, line: int | None = None) -> None:
+    def __init__(self, message: str, line: int | None = None, limit: ExceededLimit | None = None) -> None:
         super().__init__(message)
         self.line = line
+        self.limit = limit
 
 
 class CodecUnsupported(BadSdp):

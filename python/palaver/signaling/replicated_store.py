@@ -13,7 +13,7 @@ from typing import Any, Final, Generic, Protocol, TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
 from palaver.signaling.ports import RoomSetupStore
@@ -284,7 +284,11 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         self.sweep()
         limit = self._settings.limits.prepared
         if (kind, id) not in self._active and len(self) >= limit:
-            raise ProtocolError("limit", f"this node stores at most {limit} prepared rooms and invitations")
+            raise ProtocolError(
+                "limit",
+                f"this node stores at most {limit} prepared rooms and invitations",
+                limit=ExceededLimit("prepared", limit),
+            )
 
     def drop(self, kind: str, id: str) -> Change[None]:
         """Replace an entry with a tombstone. Raise ProtocolError with `unavailable` if the change cannot be written to disk."""

@@ -26,7 +26,7 @@ from palaver.native import hs256, replace_lone_surrogates, token_parts
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import split_path
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.text import broken_rule, in_nfc
 from palaver.protocol.types import (
     LIVEKIT_KIND,
@@ -669,14 +669,20 @@ class TokenVerifier:
             when = describe_time(issued - now, now)
             return TokenTimeError("token_invalid", f"the token was issued (iat) {when}; {CLOCK_HINT}")
         return ProtocolError(
-            "token_invalid", f"the lifetime of a token can be at most {settings.max_ttl_seconds:.0f} s"
+            "token_invalid",
+            f"the lifetime of a token can be at most {settings.max_ttl_seconds:.0f} s",
+            limit=ExceededLimit("tokenSeconds", round(settings.max_ttl_seconds)),
         )
 
 
 def _strip_bounded(token: str) -> str:
     """Remove quotes, blanks and `Bearer` around a token. Raise ProtocolError token_invalid if the text is too long."""
     if len(token) > MAX_TOKEN_BYTES:
-        raise ProtocolError("token_invalid", f"a token can have at most {MAX_TOKEN_BYTES} bytes")
+        raise ProtocolError(
+            "token_invalid",
+            f"a token can have at most {MAX_TOKEN_BYTES} bytes",
+            limit=ExceededLimit("tokenBytes", MAX_TOKEN_BYTES),
+        )
     is_bare = token[:1] == "e" and not token[-1].isspace()  # "e" begins the encoded `{` of a header
     return token if is_bare else strip_token(token)
 

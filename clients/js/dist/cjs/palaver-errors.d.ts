@@ -1,4 +1,5 @@
 /** Errors of the client, and the WebSocket close codes after which it does not reconnect. */
+import type { ExceededLimit } from "./protocol.js";
 /** The `error` member of a JSON-RPC reply. */
 export interface WireError {
     code: number;
@@ -12,6 +13,8 @@ export interface ErrorData {
     retry?: Retry;
     /** Delay after which the same request may succeed, in ms; null if the node does not know. */
     afterMs?: number | null;
+    /** Limit that the request exceeds. Nodes before release 0.5 send none. */
+    limit?: ExceededLimit;
     [more: string]: unknown;
 }
 /** Base class of all errors of this package. `reason` is stable and meant for programs, `message` is for people. */

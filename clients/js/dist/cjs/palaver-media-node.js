@@ -11,7 +11,6 @@ const callCounts = new WeakMap();
 const DIRECT_MS = 1500;
 const BUILT_IN_TURN_USER = /^\d+:[0-9a-f]{8}:[0-9a-f]{24}:[0-9a-f]{24}$/;
 const GATHER_MS = 50;
-const LIMITS_BY_UNIT = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
 const SHARPNESS = { screen: 1.5 };
 const SETTLE_MS = 200;
 const HIDDEN_MS = 2000;
@@ -292,16 +291,10 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         this.#closeReceivers();
         this.#restartLater();
     }
-    #learnLimit({ message = "" }) {
-        const [, value, unit = ""] = /at most (\d+) (\w+)/.exec(message) ?? [];
-        const name = LIMITS_BY_UNIT[unit];
-        if (!name)
-            return false;
-        const assumed = this.#limits[name];
-        const limit = Number(value) >= assumed && name === "sdpBytes" ? Math.floor(assumed * 0.75) : Number(value);
-        if (limit < assumed)
-            this.#refusedAt[name] = limit;
-        return limit < assumed;
+    #learnLimit(error) {
+        const lower = (0, palaver_subscriptions_js_1.limitInRefusal)(error, this.#limits);
+        Object.assign(this.#refusedAt, lower);
+        return !!lower;
     }
     #onError(error, epoch) {
         if (epoch !== this.#epoch)

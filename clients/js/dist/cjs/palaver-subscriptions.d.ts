@@ -1,4 +1,5 @@
 /** Rules of an SFU call for the producers that it subscribes to, and for the connection that carries each of them. Does no I/O. */
+import type { WireError } from "./palaver-errors.js";
 import type { Producer } from "./palaver-room.js";
 /**
  * Cameras that a call receives. `all`: every camera. `shown`: the cameras of visible tiles. `auto`: like `shown`, and also every camera
@@ -15,6 +16,8 @@ export interface Limits {
 export type MissingReason = keyof Limits | "client";
 /** Limits of a node that announces none. */
 export declare const DEFAULT_LIMITS: Limits;
+/** Return the limit that a refusal names, if that limit is lower than assumed. */
+export declare function limitInRefusal({ message, data }: Partial<WireError>, assumed: Limits): Partial<Limits> | undefined;
 /** Limits on receiving. `connections` is what the sending connection leaves of `mediaTransports`. */
 export type Capacity = Omit<Limits, "mediaTransports"> & {
     connections: number;

@@ -1,10 +1,22 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.fitsInOffer = exports.SubscriptionSelector = exports.VideoDemand = exports.MAX_PER_KIND = exports.DEFAULT_LIMITS = void 0;
+exports.limitInRefusal = limitInRefusal;
 exports.spareSections = spareSections;
 exports.nextBatch = nextBatch;
 exports.nextStep = nextStep;
 exports.DEFAULT_LIMITS = { consumers: 1000, mediaTransports: 8, sdpBytes: 200 * 1024 };
+function limitInText(message = "") {
+    const names = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
+    const [, max, unit = ""] = /at most (\d+) (\w+)/.exec(message) ?? [];
+    return { name: names[unit], max: Number(max) };
+}
+function limitInRefusal({ message, data }, assumed) {
+    const { name = "", max } = data?.limit ?? limitInText(message);
+    if (max < assumed[name])
+        return { [name]: max };
+    return name === "sdpBytes" ? { sdpBytes: Math.floor(assumed.sdpBytes * 0.75) } : undefined;
+}
 const DEFAULT_CAPACITY = { ...exports.DEFAULT_LIMITS, connections: exports.DEFAULT_LIMITS.mediaTransports - 1 };
 const MAX_TRACKS = 32;
 const MAX_SECTIONS = 48;

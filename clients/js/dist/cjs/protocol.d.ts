@@ -384,6 +384,11 @@ export interface Encoding {
     scalabilityMode?: string | undefined;
     scaleResolutionDownTo?: Resolution | undefined;
 }
+/** Limit because of which a request was refused: the `limit` in the `data` of an error. */
+export interface ExceededLimit {
+    name: string;
+    max: number;
+}
 export interface Heartbeat {
     t: number;
     rttMs?: number | null | undefined;
@@ -2186,3 +2191,5 @@ export interface Events {
 }
 /** Reasons for which a node refuses a request. */
 export type ErrorReason = "parse_error" | "invalid_request" | "method_not_found" | "invalid_params" | "internal" | "unauthenticated" | "token_expired" | "token_revoked" | "token_invalid" | "forbidden" | "wrong_state" | "not_found" | "conflict" | "held" | "invitation_over" | "room_locked" | "room_full" | "banned" | "room_not_open" | "room_over" | "limit" | "too_large" | "rate_limited" | "codec_unsupported" | "bad_sdp" | "stale_generation" | "media_unavailable" | "node_draining" | "unavailable" | "timeout";
+/** Values of `ExceededLimit.name`. Later releases may add names. */
+export type LimitName = "agents" | "allowedIdentities" | "attributeBytes" | "bans" | "batch" | "bodyBytes" | "consumers" | "dataBytes" | "earlyCandidates" | "eventStreams" | "faults" | "invitations" | "leases" | "listedParticipants" | "lockExceptions" | "maxPeers" | "mediaTransports" | "messagesPerSecond" | "nesting" | "paramsBytes" | "pendingRequests" | "prepared" | "producers" | "roomBans" | "roomParticipants" | "rooms" | "sdpBytes" | "sdpLines" | "sdpSections" | "sessions" | "timeoutMs" | "tokenBytes" | "tokenSeconds" | "transports";

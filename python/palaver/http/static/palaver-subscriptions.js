@@ -1,6 +1,20 @@
 /** Rules of an SFU call for the producers that it subscribes to, and for the connection that carries each of them. Does no I/O. */
 /** Limits of a node that announces none. */
 export const DEFAULT_LIMITS = { consumers: 1000, mediaTransports: 8, sdpBytes: 200 * 1024 };
+/** Return the `limit` for a refusal by a node of release 0.3 or 0.4, where only the text tells the limits apart. */
+function limitInText(message = "") {
+    const names = { consumers: "consumers", transports: "mediaTransports", bytes: "sdpBytes" };
+    const [, max, unit = ""] = /at most (\d+) (\w+)/.exec(message) ?? [];
+    return { name: names[unit], max: Number(max) };
+}
+/** Return the limit that a refusal names, if that limit is lower than assumed. */
+export function limitInRefusal({ message, data }, assumed) {
+    const { name = "", max } = data?.limit ?? limitInText(message);
+    if (max < assumed[name])
+        return { [name]: max };
+    // An offer above a known limit means that this browser writes larger sections than planned.
+    return name === "sdpBytes" ? { sdpBytes: Math.floor(assumed.sdpBytes * 0.75) } : undefined;
+}
 const DEFAULT_CAPACITY = { ...DEFAULT_LIMITS, connections: DEFAULT_LIMITS.mediaTransports - 1 };
 /** Maximum number of tracks on one receiving connection. Each change repeats the connection's whole offer, so small ones are cheaper. */
 const MAX_TRACKS = 32;

@@ -256,4 +256,5 @@ def deliver_event(plane: SignalingPlane, node: str, event: str, call: Struct) ->
 
 
 def _error_result(call: wire.MediaRpcRequest, error: Exception) -> wire.MediaRpcReply:
-    return wire.MediaRpcReply(call.number, b"", type(error).__name__, str(error), getattr(error, "line", None))
+    line, limit = (error.line, error.limit) if isinstance(error, BadSdp) else (None, None)
+    return wire.MediaRpcReply(call.number, b"", type(error).__name__, str(error), line, limit)

@@ -194,4 +194,6 @@ class RemoteMediaNode:
 
 def _error(message: wire.MediaRpcReply) -> Exception:
     kind = ERROR_CLASSES.get(message.error, MediaUnavailable)
-    return kind(message.error_message, message.line) if issubclass(kind, BadSdp) else kind(message.error_message)
+    if issubclass(kind, BadSdp):
+        return kind(message.error_message, message.line, message.limit)
+    return kind(message.error_message)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.methods.consumer import (
     ConsumerBatchItem,
     ConsumerIdsParams,
@@ -86,7 +86,9 @@ class ConsumerHandler:
             return first.first_result
         limit = self.settings.limits.consumers_per_peer
         if len(participant.consumers) >= limit:
-            raise ProtocolError("limit", f"a participant can have at most {limit} consumers")
+            raise ProtocolError(
+                "limit", f"a participant can have at most {limit} consumers", limit=ExceededLimit("consumers", limit)
+            )
         self.publishing.transport(room, participant, item.transport).is_referenced = True
         consumer = Consumer(
             id=item.id or self.sessions.new_id("c"),

@@ -10,7 +10,7 @@ from msgspec import UNSET
 
 from palaver.protocol import events
 from palaver.protocol.codec import MSGPACK
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.methods.conversation import (
     DeleteMessages,
     SendMessage,
@@ -153,7 +153,12 @@ def _charge_audience_budget(room: Room, sender: Participant, size: int) -> None:
         return
     if delay := audience.message_delay(sender, size):
         rule = f"a room with an audience carries {MESSAGES_PER_SECOND} messages a second, shared among its senders"
-        raise ProtocolError("rate_limited", rule, after_ms=math.ceil(delay * 1000))
+        raise ProtocolError(
+            "rate_limited",
+            rule,
+            after_ms=math.ceil(delay * 1000),
+            limit=ExceededLimit("messagesPerSecond", MESSAGES_PER_SECOND),
+        )
     audience.charge_message(sender, size)
 
 

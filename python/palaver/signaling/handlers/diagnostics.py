@@ -9,7 +9,7 @@ from typing import Final
 
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.methods.diagnostics import ChaosInject, ChaosInjectResult, DebugPing, DebugPingResult, TraceEvent
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.rooms.fault_injection import MAX_ACTIVE, Fault
@@ -95,7 +95,9 @@ class DiagnosticsHandler:
         require_grant(message.session.claims, "chaos")
         faults = self.sessions.faults
         if len(faults.active) >= MAX_ACTIVE:
-            raise ProtocolError("limit", f"at most {MAX_ACTIVE} faults can be active at once")
+            raise ProtocolError(
+                "limit", f"at most {MAX_ACTIVE} faults can be active at once", limit=ExceededLimit("faults", MAX_ACTIVE)
+            )
         fault = Fault(
             id=self.sessions.new_id("f"),
             kind=params.fault,

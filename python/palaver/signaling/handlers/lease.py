@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.methods.lease import ClaimLease, ClaimResult, Release
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.rooms.room import MAX_LEASES
@@ -43,7 +43,12 @@ class LeaseHandler:
                     "unavailable", "this node reaches fewer than half of its cluster", after_ms=RETRY_MS
                 )
             if len(room.leases.held) >= MAX_LEASES:
-                raise ProtocolError("limit", f"a room can have at most {MAX_LEASES} leases", path="$.name")
+                raise ProtocolError(
+                    "limit",
+                    f"a room can have at most {MAX_LEASES} leases",
+                    path="$.name",
+                    limit=ExceededLimit("leases", MAX_LEASES),
+                )
             self._sessions.capacity.check_listing(room, actor)
             lease = room.lease(params.name, actor.peer, by=actor.peer)
         elif lease.peer != actor.peer:

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from palaver.protocol.errors import ProtocolError, stale_generation
+from palaver.protocol.errors import ExceededLimit, ProtocolError, stale_generation
 from palaver.protocol.events import TransportIce, TransportRestart
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.protocol.methods.transport import (
@@ -272,7 +272,11 @@ class TransportHandler:
         elif transport.generation is not None and params.generation < transport.generation:
             raise stale_generation(transport.generation)
         elif not transport.early_candidates.add(params.generation, params.candidates, params.end, message.now):
-            raise ProtocolError("limit", f"at most {MAX_EARLY_CANDIDATES} candidates can be sent before their offer")
+            raise ProtocolError(
+                "limit",
+                f"at most {MAX_EARLY_CANDIDATES} candidates can be sent before their offer",
+                limit=ExceededLimit("earlyCandidates", MAX_EARLY_CANDIDATES),
+            )
         return EMPTY
 
     def restart_ice(self, message: Message, params: IceRestart) -> IceRestartResult:
@@ -326,7 +330,11 @@ class TransportHandler:
         if connection is None:
             limit = self.settings.limits.transports_per_peer
             if participant.peer_connections_opened >= limit:
-                raise ProtocolError("limit", f"a participant can have at most {limit} peer-to-peer connections")
+                raise ProtocolError(
+                    "limit",
+                    f"a participant can have at most {limit} peer-to-peer connections",
+                    limit=ExceededLimit("transports", limit),
+                )
             self.streams.sessions.capacity.check_listing(room, participant)
             connection = room.negotiation.connect(transport, participant, other)
         return connection
