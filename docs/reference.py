@@ -5,11 +5,13 @@ The packages, their names and the stable members of a node's classes are those t
 
 from __future__ import annotations
 
+import inspect
 import json
 import re
 import shutil
+from importlib import import_module
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from msgspec.structs import fields
 
@@ -57,10 +59,28 @@ def copy_source(module: str, folder: Path) -> None:
             copy_source(imported, folder)
 
 
+def copy_package(package: str, folder: Path) -> None:
+    """Copy the source that a package's page needs: the modules of its names, and those of their base classes."""
+    copy_source(package, folder)
+    for name in read_packages()[package]:
+        for base in getattr(getattr(import_module(package), name), "__mro__", ())[1:]:
+            if base.__module__.startswith("palaver."):
+                copy_source(base.__module__, folder)
+
+
+def choose_options(name: str, value: Any) -> dict[str, object]:
+    """Return the options of mkdocstrings in which an exported name differs from the defaults of site.toml."""
+    if name in SETTING_GROUPS:
+        return {"filters": ["!^_", *(f"!^{field.name}$" for field in fields(value))], "merge_init_into_class": False}
+    if inspect.isclass(value):
+        return {} if value.__name__ == name else {"show_bases": False}  # see ClassAliases in griffe_extensions.py
+    return {} if inspect.isroutine(value) else {"show_attribute_values": True}  # the value defines a type alias
+
+
 def render_page(package: str, names: list[str]) -> str:
     """Return the Markdown of a package's page, which lies in a folder below the manual's pages."""
     parts = [f"# `{package}`", f"Import these names from `{package}`. Later releases [keep them](../building-on.md)."]
-    options: dict[str, dict[str, object]] = {name: {"members": False} for name in SETTING_GROUPS}
+    options = {name: choose_options(name, getattr(import_module(package), name)) for name in names}
     if package in PARTLY_STABLE:
         parts.append("This page shows only the [stable members](../building-on.md#gateway-and-signaling).")
         members = read_table("| class | instance | stable members |")
@@ -68,10 +88,13 @@ def render_page(package: str, names: list[str]) -> str:
             options[name] = {"members": members.get(name, False), "merge_init_into_class": name == "ClientGateway"}
     elif package == "palaver.settings":
         parts.append("[Settings](../settings.md#all-settings) has the fields of each group, such as `GatewaySettings`.")
+    elif package == "palaver.core":
+        internals = ", ".join(f"`{name}`" for name in sorted(set(core.__all__) - set(names), key=str.lower))
+        parts.append(f"The package also has [names to avoid](../building-on.md#names-to-avoid): {internals}.")
     elif package == "palaver.cluster":
         shared = [name for name in names if getattr(cluster, name) is getattr(core, name, None)]
         links = ", ".join(f"[`{name}`][palaver.core.{name}]" for name in shared)
         parts.append(f"The package also has these classes of `palaver.core`: {links}.")
         names = [name for name in names if name not in shared]
-    parts += [f"::: {package}.{name}\n    options: {json.dumps(options.get(name, {}))}" for name in names]
+    parts += [f"::: {package}.{name}\n    options: {json.dumps(options[name])}" for name in names]
     return "\n\n".join(parts) + "\n"

@@ -121,8 +121,8 @@ def main(site: Path) -> None:
             pages.lay_out(each)
         for package, names in reference.read_packages().items():
             pages.add(f"python/{package.removeprefix('palaver.')}.md", reference.render_page(package, names))
-            reference.copy_source(package, Path(work) / "source")
-        for name in ("site.toml", "stub_overloads.py"):
+            reference.copy_package(package, Path(work) / "source")
+        for name in ("site.toml", "griffe_extensions.py"):
             shutil.copy(DOCS / name, work)
         subprocess.run(
             [sys.executable, "-m", "zensical", "build", "--strict", "--config-file", "site.toml"], cwd=work, check=True

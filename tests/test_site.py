@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import dis
+import inspect
 import json
 import re
 import subprocess
@@ -10,6 +12,7 @@ from pathlib import Path
 
 from compat.surface import NODE_PACKAGES, PACKAGES, exported
 from harness.program_import import import_program
+from palaver import core
 
 ROOT = Path(__file__).parent.parent
 
@@ -31,14 +34,40 @@ def test_documentation_site_builds_with_all_pages_valid_links_and_a_search_index
     check_python_reference(tmp_path / "site/python")
 
 
+def public_members(value: object) -> set[str]:
+    """Return the public methods and attributes that palaver defines for a class, including those of instances and bases."""
+    names: set[str] = set()
+    for base in value.__mro__ if inspect.isclass(value) else ():
+        if base.__module__.startswith("palaver."):
+            names |= {*vars(base), *inspect.get_annotations(base)}
+            if inspect.isfunction(init := vars(base).get("__init__")):
+                names |= {op.argval for op in dis.get_instructions(init) if op.opname == "STORE_ATTR"}
+    return {name for name in names if not name.startswith("_")}
+
+
 def check_python_reference(folder: Path) -> None:
-    promised = import_program("reference", "docs").read_packages()
+    reference = import_program("reference", "docs")
+    promised, stable = reference.read_packages(), reference.read_table("| class | instance | stable members |")
     assert promised.keys() == {f"palaver.{package}" for package in PACKAGES + NODE_PACKAGES}
-    html = "".join(page.read_text() for page in folder.glob("*/index.html"))
+    pages = {page.parent.name: page.read_text() for page in folder.glob("*/index.html")}
+    html = "".join(pages.values())
     headings = set(re.findall(r'<h\d id="(palaver\.[\w.]+)"', html))
-    missing = {f"{package}.{name}" for package, names in promised.items() for name in names} - headings
-    assert {name.replace("palaver.cluster.", "palaver.core.") for name in missing} <= headings  # shown only once
-    assert "palaver.core.MembershipTable.merge" in headings  # the stub of the native module has only overloads of it
+    expected = set()
+    for package in PACKAGES + NODE_PACKAGES:
+        for name, value in exported(package).items():
+            is_shown_at_core = package == "cluster" and getattr(core, name, None) is value
+            is_to_avoid = package == "core" and name not in promised["palaver.core"]
+            if is_shown_at_core or is_to_avoid:
+                assert f"<code>{name}</code>" in pages[package]
+                continue
+            members = set(stable.get(name, ())) if package in NODE_PACKAGES else public_members(value)
+            if name in reference.SETTING_GROUPS:
+                members -= set(value.__struct_fields__)  # docs/settings.md has the fields
+            expected |= {f"palaver.{package}.{name}", *(f"palaver.{package}.{name}.{member}" for member in members)}
+    assert sorted(expected - headings) == []
+    assert (
+        "unreachable" in re.findall(r'<h2 id="palaver.core.Status".*?</h2>', html, re.DOTALL)[0]
+    )  # values of an alias
     assert exported("server")["make_token"].__doc__.partition("`")[0] in html
     router = {heading.rpartition(".")[2] for heading in headings if ".SignalingRouter." in heading}
     assert router == {"route", "register"}  # only its stable members
