@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.waiting import poll_until
 from palaver.node.load_sampler import Totals, cpu_share, used_shares
 from palaver.observe.child_processes import ChildProcesses, ChildUsage
 from palaver.observe.cpu_usage import QuotaUsage
@@ -96,3 +97,18 @@ def test_child_is_measured_and_yields_to_its_node(is_background):
     assert children.read() == running._replace(memory_bytes=0)
     assert score == min(own + (1000 if is_background else 500), 1000)
     assert niceness == (max(5, os.nice(0)) if is_background else os.nice(0))
+
+
+@pytest.mark.skipif(not Path("/proc/self/autogroup").exists(), reason="the kernel has no autogroups")
+@pytest.mark.parametrize("has_own_session", [False, True])
+def test_background_child_lowers_the_priority_of_its_autogroup_unless_it_shares_the_group(has_own_session):
+    def group_niceness(pid: int | str) -> int:
+        return int(Path(f"/proc/{pid}/autogroup").read_text().rpartition(" ")[2] or 0)
+
+    children, own = ChildProcesses(), group_niceness("self")
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, start_new_session=has_own_session) as child:
+        children.add(child, is_background=True)
+        poll_until(
+            lambda: children.read() and group_niceness(child.pid) == (5 if has_own_session else own), "it yields"
+        )
+    assert group_niceness("self") == own

@@ -45,6 +45,8 @@ class _Child:
     process: Process
     is_background: bool
     cpu_seconds: float = 0.0
+    needs_group_nice: bool = False
+    """Whether the next reading must repeat the change of the autogroup's nice value."""
 
 
 class ChildProcesses:
@@ -68,6 +70,7 @@ class ChildProcesses:
         if is_background:
             with suppress(OSError):
                 os.setpriority(os.PRIO_PROCESS, process.pid, max(BACKGROUND_NICENESS, os.nice(0)))
+            _renice_group(self._children[process.pid])
 
     def read(self) -> ChildUsage:
         """Return the usage. The CPU time between the last reading of a process and its end is not counted."""
@@ -79,6 +82,8 @@ class ChildProcesses:
                 continue
             self._seconds[child.is_background] += seconds - child.cpu_seconds
             child.cpu_seconds = seconds
+            if child.needs_group_nice:
+                _renice_group(child)
             memory += private_bytes(Path(PROC, str(pid)))
         return ChildUsage(self._seconds[False], self._seconds[True], memory)
 
@@ -90,6 +95,20 @@ CHILDREN: Final = ChildProcesses()
 def lower_priority() -> None:
     """Give this process the nice value BULK_NICENESS, unless its priority is lower already."""
     os.nice(max(0, BULK_NICENESS - os.nice(0)))
+
+
+def _renice_group(child: _Child) -> None:
+    """Give the autogroup of a background process that has its own session the nice value BACKGROUND_NICENESS.
+
+    Outside of a CPU cgroup, Linux divides the processor among sessions first, whatever the nice values of their processes
+    (sched(7)). The group yields to every other session of the machine, so BULK_NICENESS would starve a mixer on a busy one.
+    """
+    pid, child.needs_group_nice = child.process.pid, False
+    try:
+        if os.getsid(pid) == pid:
+            Path(PROC, str(pid), "autogroup").write_text(str(BACKGROUND_NICENESS))
+    except OSError as error:  # Linux allows one unprivileged change in 100 ms
+        child.needs_group_nice = isinstance(error, BlockingIOError)
 
 
 def _cpu_seconds(pid: int) -> float | None:
