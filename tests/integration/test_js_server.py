@@ -23,6 +23,8 @@ from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET
 from harness.web_app import serve_application
 from palaver.client import connect
+from palaver.protocol.mixes import Mix, Mp4Options, RecordingPart
+from palaver.recording import part_folder
 from palaver.server import (
     ANY_ROOM,
     Admin,
@@ -217,13 +219,24 @@ async def test_javascript_and_python_report_an_unreachable_node_identically() ->
     assert "ECONNREFUSED" in answers[0]["error"]["message"]
 
 
-async def test_javascript_admin_client_lists_rooms_and_kicks_participants() -> None:
+def write_failed_recording(folder: Path) -> None:
+    part = RecordingPart(part_folder.part_id(folder), 1, "a", "failed", 1, 1, error="the disk was away")
+    status = Mix(folder.name, "r", 1, "none", Mp4Options(), "failed", 1, 2, 2, stopped=2, parts=[part])
+    part_folder.write_status(folder, status)
+    (folder / "alice.webm").write_text("media")
+
+
+async def test_javascript_admin_client_manages_rooms_participants_and_recordings(tmp_path: Path) -> None:
     room = "a room/?"
-    async with running_node(http={"admin_token": ADMIN_TOKEN}, media={"embedded": False}) as node:
+    for id in "monday?", "tuesday?":
+        write_failed_recording(tmp_path / id)
+    async with running_node(
+        http={"admin_token": ADMIN_TOKEN}, media={"embedded": False}, recording={"folder": str(tmp_path)}
+    ) as node:
         admin = [node.http, ADMIN_TOKEN]
         async with connect(node.url, make_token(KEY_ID, SECRET, "alice", room)) as alice:
             await alice.join(room)
-            rooms, people, muted, unmuted, _, _, _, kicked, gone, unnamed, wrong = await asyncio.to_thread(
+            rooms, people, muted, unmuted, _, _, _, kicked, gone, unnamed, wrong, *recordings = await asyncio.to_thread(
                 ask,
                 ["Admin.rooms", admin],
                 ["Admin.participants", admin, room],
@@ -236,6 +249,9 @@ async def test_javascript_admin_client_lists_rooms_and_kicks_participants() -> N
                 ["Admin.close", admin, "nothing"],
                 ["Admin.close", admin, ".."],
                 ["Admin.rooms", [node.http, "wrong"]],
+                ["Admin.retryRecording", admin, "monday?", {"s3": {"bucket": "calls"}}],
+                ["Admin.retryRecording", admin, "monday?"],
+                ["Admin.deleteRecording", admin, "tuesday?"],
             )
         assert [each["id"] for each in rooms["result"]] == [room]
         assert [each["identity"] for each in people["result"]] == ["alice"]
@@ -245,6 +261,11 @@ async def test_javascript_admin_client_lists_rooms_and_kicks_participants() -> N
         assert (gone["error"]["status"], gone["error"]["reason"]) == (404, "not_found")
         assert unnamed["error"]["message"] == "no URL can name the room .."
         assert (wrong["error"]["name"], wrong["error"]["status"]) == ("AdminError", 401)
+        refused, retried, deleted = recordings
+        assert refused["error"]["reason"] == "invalid_params"
+        assert (retried["result"]["mix"]["state"], retried["result"]["mix"]["retries"]) == ("mixing", 1)
+        assert deleted["result"] == {"deleted": "tuesday?", "unreached": []}
+        assert [folder.name for folder in tmp_path.iterdir()] == ["monday?"]
 
 
 async def test_javascript_admin_client_bans_identities_and_lifts_only_the_named_ban() -> None:
