@@ -236,7 +236,7 @@ class RecorderManager:
         may_read = self._gateway.table.may_read
         if may_read is not None and not may_read():
             return
-        self._watch.check(self._waiting)
+        self._watch.check(self._waiting, self._started_at)
         beginning = self._tasks.keys() - self._started_at.keys()
         self._waiting = {id: reason for id, reason in self._waiting.items() if id in beginning}
         sessions = self._sessions

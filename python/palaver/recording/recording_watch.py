@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Mapping
 from copy import copy
 from typing import Final
@@ -23,6 +24,8 @@ log = logging.getLogger(__name__)
 
 SILENT_SECONDS: Final = 8.0
 """Time without a working recorder after which a recording has a problem, in seconds. Replacing a recorder takes less."""
+LAUNCH_SECONDS: Final = 30.0
+"""Time that a recorder's process may take to join on a busy machine before it counts as not answering, in seconds."""
 
 
 class _StoreProbe:
@@ -53,15 +56,20 @@ class RecordingWatch:
         self._notified: dict[str, dict[str, object]] = {}
         """Socket over which each moderator has got the current problem, by room name and peer id."""
 
-    def check(self, waiting: Mapping[str, str]) -> None:
-        """Announce changed problems. `waiting` has the reason why a recorder cannot start yet, by recording id."""
+    def check(self, waiting: Mapping[str, str], launched_at: Mapping[str, float]) -> None:
+        """Announce changed problems.
+
+        `waiting` has the reason why a recorder cannot start yet, and `launched_at` the time at which this node has launched
+        a recorder, both by recording id.
+        """
         rooms, now = self._sessions.index.recorded, self._sessions.now()
         self._worked_at = {id: max(self._worked_at.get(id, now), _worked_at(room, now)) for id, room in rooms.items()}
         notified, self._notified = self._notified, {}
         self._update_probes()
         for id, room in rooms.items():
-            reported = next((problem for problem, _ in room.recording.reports.values() if problem), "")
-            problem = "the recorder does not answer" if now - self._worked_at[id] >= SILENT_SECONDS else reported
+            problem = next((problem for problem, _ in room.recording.reports.values() if problem), "")
+            if now - self._worked_at[id] >= SILENT_SECONDS:
+                problem = _why_silent(room, now - launched_at.get(room.recording.requested_id, -math.inf))
             if reason := waiting.get(room.recording.requested_id):
                 self._worked_at[id] = now  # the recorder gets the usual time for its start
                 problem = f"the recording waits, because {reason}"
@@ -107,6 +115,17 @@ class RecordingWatch:
                 sockets[peer] = session.sink
 
 
+def _why_silent(room: Room, launch_age: float) -> str:
+    """Return the problem of a room without a working recorder, whose latest recorder was launched `launch_age` seconds ago."""
+    recording = room.recording
+    recorder = room.find_participant(recording.requested_id)
+    if launch_age >= LAUNCH_SECONDS or (recorder is not None and recorder.session.sink is not None):
+        return "the recorder does not answer"
+    # Until the first recorder joins, nobody has been told that the room is recorded.
+    is_first = recording.status is not None and recording.status.state == "starting"
+    return "" if is_first else "the recording waits for a new recorder, which is starting"
+
+
 def _worked_at(room: Room, now: float) -> float:
     """Return the time of the last sign of life of a room's requested recorder, or `now` if the room needs none."""
     recording = room.recording
@@ -114,5 +133,5 @@ def _worked_at(room: Room, now: float) -> float:
         return now
     recorder = room.find_participant(recording.requested_id)
     if recorder is None or recorder.session.sink is None:
-        return float("-inf")
+        return -math.inf
     return recording.reports.get(recorder.peer, ("", now))[1]  # a recorder of release 0.3.0 sends no reports

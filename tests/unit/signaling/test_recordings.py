@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,6 +12,7 @@ from harness.settings import node_settings
 from harness.slow_media import SlowMedia
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mp4Options
+from palaver.recording.recording_watch import RecordingWatch
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.replica import restore_room, take_snapshot
 
@@ -195,3 +197,23 @@ def test_composite_recording_stores_the_error_with_which_its_recorder_stopped(st
     assert mix is not None
     recorder(stage, mix.id).call("stopRecording", reason="the disk is full")
     assert mix.error == "the disk is full"
+
+
+def test_recorder_that_starts_slowly_is_not_reported_as_not_answering(stage: Stage, alice: Client) -> None:
+    stage.plane.recordings.start(room := stage.plane.sessions.rooms["room"])
+    watch, recording, wanted = RecordingWatch(stage.plane.sessions, Mock()), room.recording, room.recording.requested_id
+
+    def problem_after(seconds: float, launched_at: float) -> str:
+        watch.check({}, {wanted: launched_at})
+        stage.now += seconds
+        watch.check({}, {wanted: launched_at})
+        return recording.problem
+
+    launched_at = stage.now
+    assert problem_after(20, launched_at) == ""
+    assert problem_after(20, launched_at) == "the recorder does not answer"
+    client = recorder(stage, wanted)
+    recording.refresh(recording.status)
+    assert problem_after(1, launched_at) == ""
+    client.lose()
+    assert problem_after(9, stage.now) == "the recording waits for a new recorder, which is starting"
