@@ -16,7 +16,8 @@ from typing import Any
 
 import av
 import pytest
-from aiortc import RTCPeerConnection, RTCRtpSender, RTCRtpTransceiver
+from aiortc import RTCPeerConnection, RTCRtpReceiver, RTCRtpSender, RTCRtpTransceiver
+from aiortc.rtp import RtpPacket
 
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.failing_disk import FailingDisk
@@ -213,6 +214,25 @@ async def test_recording_index_lists_tracks_with_unsupported_codecs(tmp_path: Pa
                 await wait_until(lambda: "problem" in reports, "the recorder reports it")
     index = json.loads((tmp_path / "recording.json").read_text())
     assert index["missing"] == ["the codec of alice's camera cannot be recorded"]
+
+
+async def test_recording_index_names_a_microphone_that_loses_most_packets_without_a_gap(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    receive = RTCRtpReceiver._handle_rtp_packet
+
+    async def overflow(receiver: RTCRtpReceiver, packet: RtpPacket, arrival_time_ms: int) -> None:
+        """Drop packets as does the full socket buffer of a recorder that lacks CPU time."""
+        if packet.sequence_number % 4 == 0:
+            await receive(receiver, packet, arrival_time_ms)
+
+    monkeypatch.setattr(RTCRtpReceiver, "_handle_rtp_packet", overflow)
+    async with running_node(media={"engine": "native", "port": 0}) as node, participant(node, "alice") as alice:
+        await alice.publish(TestTone())
+        async with recorder(node, tmp_path):
+            await wait_until((tmp_path / "recording.json").exists, "the recorder has joined")
+            missing = await wait_until(lambda: recording_folder.read_index(tmp_path).missing, "the loss is noted")
+    assert missing == ["alice's microphone is missing in whole or in part, because audio packets were lost"]
 
 
 async def test_audio_in_the_pcmu_codec_is_recorded(node: RunningNode, tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -23,6 +23,7 @@ from palaver.client.peer_calls import TRANSPORT
 from palaver.client.reconnector import repeat_while_busy
 from palaver.client.recording import RecordingError
 from palaver.client.room import Peer, Producer
+from palaver.client.subscription import Subscription
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.recording import REPORT_SECONDS, WANTS_REPLACEMENT
 from palaver.protocol.types import LIVEKIT_KIND
@@ -30,7 +31,8 @@ from palaver.recording.file_repair import start_repair
 from palaver.recording.media_file import MediaFile
 from palaver.recording.media_watch import STALL_SECONDS, LiveTrack, MediaWatch
 from palaver.recording.recording_folder import LiveStream, RecordingFolder
-from palaver.recording.stream_recorder import StreamRecorder
+from palaver.recording.stream_recorder import StreamRecorder, packet_seconds
+from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer, reorder_buffer_of
 from palaver.tasks import cancel_and_wait
 
 Report = Callable[[str, Mapping[str, Any]], None]
@@ -56,6 +58,27 @@ WATCH_SECONDS: Final = 0.25
 """Interval at which the recorder checks that media arrive and are written, in seconds."""
 MAX_QUEUED_WRITES: Final = 20_000
 """Maximum number of writes queued for the file thread. Beyond this limit the recording fails: the disk is too slow."""
+
+
+class _LossCounter:
+    """Counter of the audio packets that a subscription has lost anywhere between the publisher and this process."""
+
+    def __init__(self, subscription: Subscription) -> None:
+        self._subscription = subscription
+        self._moves = -1
+        self._buffer: AudioReorderBuffer | None = None
+        self._counted = 0
+
+    def take(self) -> int:
+        """Return the number of packets that were lost since the previous call on the same connection."""
+        subscription, transport = self._subscription, self._subscription.transport
+        if subscription.moves != self._moves and transport is not None:
+            transceiver = transport.transceiver(transport.mids_by_consumer.get(subscription.id, ""))
+            self._moves = subscription.moves
+            self._buffer = None if transceiver is None else reorder_buffer_of(transceiver.receiver)
+            self._counted = self._buffer.lost if self._buffer else 0  # the section may have had another track
+        previous, self._counted = self._counted, self._buffer.lost if self._buffer else 0
+        return self._counted - previous
 
 
 class RoomRecorder:
@@ -191,17 +214,21 @@ class RoomRecorder:
                 f"{peer.identity}'s {producer.source} is end-to-end encrypted and cannot be recorded", id
             )
         else:
-            self._spawn(self._record(producer, self._stream_for(peer, producer)), f"recorder: {id}")
+            track = LiveTrack(peer.identity, producer.source)
+            self._spawn(self._record(producer, track, self._stream_for(peer, producer)), f"recorder: {id}")
 
-    async def _record(self, producer: Producer, recorder: StreamRecorder) -> None:
+    async def _record(self, producer: Producer, track: LiveTrack, recorder: StreamRecorder) -> None:
         is_video = producer.kind == "video"
         if is_video and not producer.paused:
             recorder.expects_video = True
         with contextlib.suppress(MediaStreamError, MediaEnded):
             subscription = await self.client.subscribe(producer.id)
+            losses = _LossCounter(subscription)
             while True:
                 packet = cast("Packet[Any]", await subscription.track.recv())
-                self._watch.record_packet(producer.id, self._now())
+                self._watch.record_packet(producer.id, self._now(), packet_seconds(packet))
+                if not is_video:
+                    self._watch.record_loss(producer.id, track, losses.take())
                 self._queue_write(partial(recorder.write, packet, is_video))
 
     def _stream_for(self, peer: Peer, producer: Producer) -> StreamRecorder:
@@ -331,9 +358,14 @@ class RoomRecorder:
 
     async def _save_index(self) -> None:
         while True:
-            self._queue_write(partial(self._folder.add_spans, [*self._watch.spans]))
+            self._queue_write(partial(self._add_coverage, [*self._watch.spans], [*self._watch.incomplete]))
             self._report("progress", await self._run_in_thread(self._folder.save, self._now()))
             await asyncio.sleep(SAVE_SECONDS)
+
+    def _add_coverage(self, spans: list[tuple[float, float]], incomplete: Iterable[str]) -> None:
+        self._folder.add_spans(spans)
+        for message in incomplete:
+            self._folder.add_missing(message)
 
     # --- problems ---
 
@@ -450,7 +482,7 @@ class RoomRecorder:
         for recorder in self._streams.values():
             recorder.close()
         self._folder.index.ended = reason
-        self._folder.add_spans(self._watch.spans)
+        self._add_coverage(self._watch.spans, self._watch.incomplete)
         self._folder.save(now)
 
 

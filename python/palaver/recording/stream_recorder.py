@@ -63,7 +63,7 @@ class StreamRecorder:
         """Add an encoded packet. The packets of each kind must come in the order of their timestamps."""
         if self._unmatched and self._unmatched[0][1] != is_video:
             self._overdue = 0
-            while self._unmatched and _seconds(self._unmatched[0][0]) <= _seconds(packet):
+            while self._unmatched and packet_seconds(self._unmatched[0][0]) <= packet_seconds(packet):
                 self._write(*self._unmatched.popleft())
             if self._unmatched:
                 self._write(packet, is_video)
@@ -137,7 +137,7 @@ class StreamRecorder:
             self._set_expected_size(codec, size, key_frame)
 
     def _set_expected_size(self, codec: str, size: tuple[int, int], key_frame: Packet[Any]) -> None:
-        self._codec, self._size, self._size_changed_at = codec, size, _seconds(key_frame)
+        self._codec, self._size, self._size_changed_at = codec, size, packet_seconds(key_frame)
 
     def _end_smaller_video(self) -> None:
         """Write the buffered packets to the current file, because the video has switched to a larger size.
@@ -152,11 +152,11 @@ class StreamRecorder:
     def _buffer(self, packet: Packet[Any], is_video: bool) -> None:
         """Buffer a packet, and start a file once the video size is stable or no video is expected any more."""
         self._buffered.append((packet, is_video))
-        now = _seconds(packet)
+        now = packet_seconds(packet)
         if self._codec:
             is_known = now - self._size_changed_at >= SETTLE_SECONDS
         else:
-            is_known = not self.expects_video or now - _seconds(self._buffered[0][0]) > VIDEO_WAIT_SECONDS
+            is_known = not self.expects_video or now - packet_seconds(self._buffered[0][0]) > VIDEO_WAIT_SECONDS
         if is_known:
             self._start_file()
 
@@ -164,7 +164,7 @@ class StreamRecorder:
         """Start a file with the buffered packets."""
         if self._file is not None:
             self._file.close()
-        start = min(_seconds(packet) for packet, _ in self._buffered)
+        start = min(packet_seconds(packet) for packet, _ in self._buffered)
         self._file = self._open_file(start, self._codec, self._size)
         self._write_buffered()
 
@@ -172,7 +172,7 @@ class StreamRecorder:
         """Write the buffered packets in the order of their timestamps."""
         assert self._file is not None, "the caller has checked or started the file"
         packets, self._buffered, self._codec, self._size = self._buffered, [], "", (0, 0)
-        for packet, is_video in sorted(packets, key=lambda entry: _seconds(entry[0])):
+        for packet, is_video in sorted(packets, key=lambda entry: packet_seconds(entry[0])):
             self._file.write(packet, is_video)
 
 
@@ -209,7 +209,7 @@ class OpusConverter:
         return converted
 
 
-def _seconds(packet: Packet[Any]) -> float:
+def packet_seconds(packet: Packet[Any]) -> float:
     return float((packet.pts or 0) * packet.time_base)
 
 

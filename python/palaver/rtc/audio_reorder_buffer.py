@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from aiortc import RTCRtpReceiver
 from aiortc.jitterbuffer import MAX_MISORDER, JitterFrame
 from aiortc.rtp import RtpPacket
 from aiortc.utils import uint16_add
@@ -23,6 +24,8 @@ class AudioReorderBuffer:
     """Buffer that releases audio packets in order, and delays them only while an earlier packet is missing."""
 
     def __init__(self) -> None:
+        self.lost = 0
+        """Number of packets that the buffer has stopped waiting for."""
         self._expected: int | None = None
         """Sequence number of the next packet to release."""
         self._pending: dict[int, JitterFrame] = {}
@@ -40,6 +43,14 @@ class AudioReorderBuffer:
             if pending != expected and not (is_lost and number in self._pending):
                 break
             frames.append(self._pending.pop(pending))
+            if (skipped := uint16_add(pending, -expected)) < 1 << 15:
+                self.lost += skipped
             expected = uint16_add(pending, 1)
         self._expected = expected
         return False, frames
+
+
+def reorder_buffer_of(receiver: RTCRtpReceiver) -> AudioReorderBuffer | None:
+    """Return the buffer of an audio receiver, or None for a video receiver."""
+    buffer = getattr(receiver, "_RTCRtpReceiver__jitter_buffer", None)
+    return buffer if isinstance(buffer, AudioReorderBuffer) else None

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from palaver.recording.media_watch import LiveTrack, MediaWatch
 
 
@@ -10,7 +12,7 @@ def run(watch: MediaWatch, sources: list[str], arriving: list[int], start: int, 
     live = {str(number): LiveTrack(f"p{number}", source) for number, source in enumerate(sources)}
     for now in (step / 4 for step in range(4 * start, 4 * end + 1)):
         for number in arriving:
-            watch.record_packet(str(number), now)
+            watch.record_packet(str(number), now, now)
         problem = watch.check(live, True, now)
     return problem
 
@@ -22,6 +24,29 @@ def test_stalled_track_is_named_after_six_seconds_and_only_a_stall_of_all_tracks
     run(watch, sources, [], 6, 9)
     assert run(watch, sources, [0, 1], 9, 10) == ""
     assert watch.spans == [(0, 6), (9, 10)]
+    assert [*watch.incomplete] == [
+        "p1's camera is missing in whole or in part, because nothing arrived for 6 s or more"
+    ]
+
+
+def test_spans_of_a_lagging_recorder_end_with_its_last_packet() -> None:
+    watch = MediaWatch()
+    for step in range(21):
+        watch.record_packet("0", now=step / 2, timestamp=step / 4)
+    watch.record_packet("1", now=10, timestamp=4)
+    assert watch.spans == [(0, 5)]
+
+
+@pytest.mark.parametrize(
+    ("losses", "is_incomplete"),
+    [([1, *[0] * 19] * 1000, False), ([0, 40, 0], False), ([0, 50, 0], True), ([1] * 60, True)],
+    ids=["5 % for minutes", "short burst", "burst of a second", "every other packet"],
+)
+def test_heavy_audio_loss_makes_a_track_incomplete(losses: list[int], is_incomplete: bool) -> None:
+    watch = MediaWatch()
+    for lost in losses:
+        watch.record_loss("0", LiveTrack("p0", "microphone"), lost)
+    assert bool(watch.incomplete) == is_incomplete
 
 
 def test_muted_room_and_still_screen_are_neither_a_problem_nor_a_gap() -> None:
