@@ -31,10 +31,11 @@ from palaver.client import Client, TestTone, connect
 from palaver.protocol.mixes import Mix, Mp4Options, RecordingPart
 from palaver.protocol.object_store import S3Store
 from palaver.recording import part_folder
+from palaver.recording.part_processor import PartProcessor
 from palaver.recording.recording_folder import RecordingFolder
 from palaver.recording.upload import CHUNK_BYTES, UploadJob, run_job
 from palaver.server import Admin
-from palaver.settings import Override, load
+from palaver.settings import LiveSettings, Override, load
 
 pytestmark = needs_store
 PARTS: dict[str, Any] = {
@@ -230,6 +231,16 @@ async def test_mix_outlasts_a_full_disk_and_a_signal_and_its_files_end_with_the_
     assert [status["state"] for status in statuses if "ended" in status] == ["complete"]
     assert (len(mixers), is_audible(store.read("tuesday.ogg"))) == (2, True)
     assert {file.name for file in tmp_path.rglob("*")} == {"tuesday", "mix.json", ".part", ".lock"}
+
+
+async def test_node_that_stops_just_as_its_mixer_ends_leaves_one_mix(tmp_path: Path) -> None:
+    folder = write_stopped_recording(tmp_path, "monday")
+    status = part_folder.read_status(folder)
+    # The name of the mix only reaches a copy of the part, as in a node that stops before it stores the status.
+    await PartProcessor(LiveSettings(node_settings())).prepare(status, status.parts[0], folder)
+    async with running_node(recording={"folder": str(tmp_path)}, media={"embedded": False}):
+        await wait_until(lambda: part_folder.read_status(folder).is_final, "the mix is repeated")
+    assert [str(file) for file in tmp_path.glob("*.ogg")] == [part_folder.read_status(folder).path]
 
 
 async def test_failed_mix_uploads_its_sources_and_the_operator_repeats_it_and_deletes_the_recording(

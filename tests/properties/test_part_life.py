@@ -1,11 +1,21 @@
 """A part of a recording reaches one final event and loses no media, whichever of its steps are interrupted."""
 
+import asyncio
 import random
+import shutil
 from copy import deepcopy
+from unittest.mock import AsyncMock
 
 import pytest
 
+from harness.plane import Stage
+from harness.settings import node_settings
+from harness.slow_media import SlowMedia
 from harness.suites import seeds
+from harness.waiting import wait_until
+from palaver.admin import AdminResponse
+from palaver.admin.operation import OperationCall
+from palaver.admin.recordings import RecordingsApi, StartRecordingBody
 from palaver.protocol.mixes import Mix, Mp4Options, RecordedObject, RecordingPart
 from palaver.recording.lifecycle import (
     MAX_CRASHES,
@@ -19,7 +29,11 @@ from palaver.recording.lifecycle import (
     is_confirmed,
     why_no_retry,
 )
+from palaver.recording.mixes import MixManager
 from palaver.recording.recording_result import final_status, reopened_status
+from palaver.settings import LiveSettings
+from palaver.signaling.write_queue import completed
+from palaver.tasks import cancel_and_wait
 
 SOURCES = {"alice.webm": 500, "bob.webm": 700}
 MIX = "room.mp4"
@@ -31,7 +45,7 @@ LASTING = ("refusal", "mixer error", "mixer crash", "small disk")
 class Node:
     """Model of a node, its disk and a store. It does the steps as `MixManager` and `retention` do."""
 
-    def __init__(self, chance, lasting=""):
+    def __init__(self, chance, lasting="", has_recorder=True):
         self.chance, self.lasting, self.now = chance, lasting, 0.0
         layout = "grid" if lasting in LASTING[1:] else chance.choice(("none", "grid"))
         self.store = chance.choice(("settings", "request", *(() if lasting == "refusal" else ("",))))
@@ -39,14 +53,21 @@ class Node:
         part = RecordingPart("p", 1, "node", "pending", 0, 0)
         self.stored = Mix("monday", "room", 1, layout, Mp4Options(), "recording", 0, 0, parts=[part])
         self.disk, self.objects, self.is_released = dict(SOURCES), {}, True
+        if not has_recorder:  # the status is that of the acceptance
+            self.stored.state, self.stored.parts, self.disk = "starting", [], {}
+        self.has_recorder = has_recorder
         self.events, self.mixer_runs, self.unstored_events = [], 0, 0
         self.fault_rate, self.interrupted, self.starts = chance.uniform(0, 0.7), set(), 0
         self.start()
 
     def start(self):
         mix = deepcopy(self.stored)
-        self.life, self.signals = PartLife(mix, deepcopy(mix.parts[0])), 0
+        self.life, self.signals = PartLife(mix, deepcopy(self.stored_part)), 0
         self.starts += 1
+
+    @property
+    def stored_part(self):
+        return self.stored.parts[0] if self.stored.parts else RecordingPart("p", 1, "node", "pending", 0, 0)
 
     @property
     def files(self):
@@ -73,7 +94,7 @@ class Node:
         pytest.fail("the recording has no end")
 
     def do(self, step, fault):
-        life, part = self.life, self.stored.parts[0]
+        life, part = self.life, self.stored_part
         if step is Step.RECORD:
             life.mix.state, life.mix.stopped = "mixing", 1.0
         elif step is Step.WAIT:
@@ -116,6 +137,9 @@ class Node:
             raise StepFailed("killed", Cause.CRASH)
         if step is Step.SAVE:
             self.stored, self.is_released = deepcopy(mix), not mix.is_final
+        elif not self.has_recorder:
+            if step is not Step.UPLOAD:
+                raise StepFailed("no index", Cause.NO_MEDIA)
         elif step is Step.MIX and mix.layout == "none":
             part.path = "monday"
         elif step is Step.MIX:
@@ -135,10 +159,10 @@ class Node:
                 part.objects.append(RecordedObject(f"monday/{name}", "", self.disk[name]))
 
     def check_media(self):
-        for name in SOURCES.keys() - self.disk.keys():
+        for name in SOURCES.keys() - self.disk.keys() if self.has_recorder else ():
             assert self.stored.is_final, "the mix may still need its sources"
             assert name in self.objects or (MIX in self.objects and self.retention >= 0)
-        if self.stored.parts[0].path == MIX:
+        if self.stored_part.path == MIX:
             assert MIX in self.disk or MIX in self.objects
 
     def check_end(self, state, events=1):
@@ -147,7 +171,7 @@ class Node:
         assert self.events[-1].state == self.stored.state == state
         if self.store and self.lasting != "refusal" and self.retention >= 0:
             assert not self.disk
-        elif not self.store or not (self.deletes_uploaded or self.retention >= 0):
+        elif self.has_recorder and not (self.store and (self.deletes_uploaded or self.retention >= 0)):
             assert SOURCES.items() <= self.disk.items()
 
 
@@ -162,6 +186,56 @@ def test_passing_causes_at_any_step_never_fail_a_recording(seed):
             assert (MIX if node.stored.layout == "grid" else "bob.webm") in node.objects
         interrupted |= node.interrupted
     assert interrupted >= {(step, fault) for step in {*Step} - {Step.KEEP, Step.DONE} for fault in PASSING}
+
+
+@pytest.mark.parametrize("seed", seeds(3, quick=1))
+def test_accepted_recording_without_a_recorder_is_aborted_whichever_step_is_interrupted(seed):
+    chance = random.Random(seed)
+    for _ in range(100):
+        node = Node(chance, has_recorder=False)
+        node.run()
+        node.check_end("aborted")
+
+
+def start_manager(folder, events):
+    """Return a signaling plane with a real `MixManager`, which has no recorders."""
+    stage = Stage(node_settings(recording={"folder": str(folder)}), {"slow": SlowMedia()}, observer=events.append)
+    closed_room = AsyncMock(return_value=AdminResponse(404, b""))
+    manager = MixManager(LiveSettings(stage.settings), stage.plane.sessions, closed_room, lambda id: False)
+    stage.plane.recordings.on_mix_requested = manager.begin
+    stage.plane.recordings.wait_until_stored = manager.wait_until_stored
+    return stage, manager
+
+
+@pytest.mark.parametrize("last_step", ["reply", "part", "stop"])
+@pytest.mark.parametrize(("entrance", "layout"), [("protocol", "none"), ("admin", "grid")])
+async def test_crash_between_acceptance_and_recorder_leaves_one_final_event(entrance, layout, last_step, tmp_path):
+    events = []
+    stage, manager = start_manager(tmp_path / "before", [])
+    owner = stage.enter("alice", role="owner")
+    if entrance == "protocol":
+        request = owner.request("startRecording", mix=layout)
+        while request not in owner.replies:
+            await stage.spawned.pop()
+    else:
+        api = RecordingsApi(stage.plane.administration, stage.plane.recordings)
+        await completed(api.start(OperationCall({"room": "room"}, None, StartRecordingBody(mix=layout))))
+    (accepted,) = manager.current()
+    if last_step == "part":
+        await manager.store(accepted.id)
+    elif last_step == "stop":
+        owner.call("stopRecording")
+        await manager.close()
+    shutil.copytree(tmp_path / "before", tmp_path / "after")  # all that a crash leaves
+    await manager.close()
+
+    _, manager = start_manager(tmp_path / "after", events)
+    running = asyncio.create_task(manager.run())
+    await wait_until(lambda: any(mix.is_final for mix in manager.current()), "the recording has ended")
+    await cancel_and_wait(running)
+    await manager.close()
+    (final,) = (event.details for event in events if event.details.is_final)
+    assert (final.id, final.state, [part.number for part in final.parts]) == (accepted.id, "aborted", [1])
 
 
 @pytest.mark.parametrize("lasting", LASTING)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import json
+import os
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
@@ -21,8 +23,9 @@ from palaver.admin.requests import AdminRequest, decode_request, encode_result
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mix, Mp4Options, Period, RecordingPart
 from palaver.protocol.object_store import S3Store, store_problem
-from palaver.recording import mixes, part_folder
+from palaver.recording import lifecycle, mixes, part_folder
 from palaver.recording.finished_recordings import FinishedRecordings
+from palaver.recording.recording_result import final_status, part_spans
 from palaver.sdp.local_candidates import is_marked, mark_offer
 from palaver.settings import LiveSettings, RecordingSettings
 from palaver.tasks import cancel_and_wait
@@ -117,6 +120,51 @@ async def test_lost_part_fails_the_recording_and_its_late_node_corrects_the_stat
     assert nodes.running["b"][0].current()[0].gaps == [Period(100, 133)]
 
 
+@pytest.mark.parametrize("order", ["d a b c", "a b c d"])
+async def test_node_that_has_only_accepted_a_recording_adds_no_event_and_no_gap(
+    nodes: Nodes, tmp_path: Path, order: str
+) -> None:
+    part_folder.accept(tmp_path / "d" / "monday", Mix("monday", "room", 1, "none", Mp4Options(), "starting", 1, 1))
+    *early, last = order.split()
+    nodes.start(*early)
+    await wait_until(lambda: nodes.events)
+    nodes.start(last)
+    mix = await nodes.final_event()
+    assert (mix.state, mix.parts[0].id, mix.gaps) == ("complete", "a", [Period(130, 133)])
+
+
+@pytest.mark.parametrize("code", [errno.ENOSPC, errno.EROFS])
+async def test_status_that_cannot_be_stored_is_logged_once(
+    nodes: Nodes, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, code: int
+) -> None:
+    write_status, failures = part_folder.write_status, iter(range(6))
+
+    def fail_at_first(folder: Path, mix: Mix) -> None:
+        if folder.parent.name == "a" and next(failures, None) is not None:
+            raise OSError(code, os.strerror(code))
+        write_status(folder, mix)
+
+    monkeypatch.setattr(part_folder, "write_status", fail_at_first)
+    monkeypatch.setattr(lifecycle, "MIN_PAUSE_SECONDS", 0.005)
+    nodes.start("a", "b", "c")
+    await nodes.final_event()
+    reasons = [getattr(record, "why", "") for record in caplog.records]
+    assert reasons.count(f"the status cannot be stored: {os.strerror(code)}") == 1
+
+
+@pytest.mark.parametrize(
+    ("joined", "first_media", "gaps"),
+    [(103, 103.5, []), (101, 104, [Period(101, 104)]), (106, 108, [Period(100, 108)])],
+)
+def test_wait_for_media_after_the_first_recorder_has_joined_is_a_gap(
+    joined: float, first_media: float, gaps: list[Period]
+) -> None:
+    part = RecordingPart("a", 1, "a", "complete", 100, 100)
+    part.spans = part_spans(part, [(first_media, 110)], joined)
+    mix = Mix("monday", "room", 1, "none", Mp4Options(), "mixing", 100, 100, stopped=110, parts=[part])
+    assert final_status(mix, 111).gaps == gaps
+
+
 async def test_recording_whose_end_no_node_has_seen_is_reported_as_cut_off(nodes: Nodes) -> None:
     nodes.start("a", wait_seconds=0.05)
     assert "cut off" in (await nodes.final_event()).missing[0]
@@ -142,6 +190,7 @@ async def test_retry_at_any_node_repeats_the_failed_part_and_ends_with_one_furth
         nodes.start("b", "c", wait_seconds=0.05)
     reopened = (await nodes.admin(asked).retry("monday", None)).mix
     assert [part.state for part in reopened.parts] == ["complete", "pending", "complete"]
+    assert "ended" not in msgspec.to_builtins(reopened)
     mix = await nodes.final_event()
     assert (mix.state, mix.error, mix.retries, mix.gaps) == ("complete", "", 1, [Period(130, 133)])
     with pytest.raises(ProtocolError, match="no mix or upload has failed"):

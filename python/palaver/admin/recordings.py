@@ -16,6 +16,7 @@ from palaver.protocol.mixes import Channels, Format, Labels, Mix, Mp4Options
 from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import Params, Result
 from palaver.signaling.administration import OPERATOR, ModerationService, RecordingController
+from palaver.signaling.write_queue import Deferred, then
 
 
 class StartRecordingBody(StartRecording, forbid_unknown_fields=True):
@@ -103,7 +104,7 @@ class RecordingsApi:
                       "List the recordings that give a mix, oldest first.", self.list_mixes, MixPage, MixQuery),
         )  # fmt: skip
 
-    def start(self, call: OperationCall) -> StartRecordingResult:
+    def start(self, call: OperationCall) -> Deferred[StartRecordingResult]:
         room = self._administration.find_room(call.path["room"])
         has_started = self._recordings.start(
             room,
@@ -115,7 +116,8 @@ class RecordingsApi:
             labels=call.body.labels,
             key=call.door_arguments.get("key", ""),
         )
-        return StartRecordingResult(has_started, room.recording.mix if has_started else None)
+        result = StartRecordingResult(has_started, room.recording.mix if has_started else None)
+        return then(self._recordings.wait_until_stored(room.recording.requested_id), lambda _: result)
 
     def stop(self, call: OperationCall) -> ChangedFlagResult:
         room = self._administration.find_room(call.path["room"])

@@ -40,6 +40,9 @@ def mix(
         typer.Option(help="agent: agents left, all others right. alternate: participants left and right in turn."),
     ] = "mixed",
     labels: Annotated[bool, typer.Option(help="Show the participants' names in their tiles.")] = True,
+    for_node: Annotated[
+        bool, typer.Option(help="Run as started by a node: replace the result of an interrupted run.", hidden=True)
+    ] = False,
     json: Json = False,
     verbose: Verbose = False,
 ) -> None:
@@ -78,7 +81,9 @@ def mix(
 
     lower_priority()
     try:
-        result = mix_recording(folder, target, layout, options, print_progress, channels=channels, labels=labels)
+        result = mix_recording(
+            folder, target, layout, options, print_progress, channels=channels, labels=labels, for_node=for_node
+        )
     except NothingRecorded:
         if json:
             print_json({"event": "empty"})

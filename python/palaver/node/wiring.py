@@ -325,6 +325,7 @@ class NodeComponents(NodeParts):
         )
         plane.recordings.check_capacity = self.recorders.check_capacity
         plane.recordings.on_mix_requested = self.recorders.mixes.begin
+        plane.recordings.wait_until_stored = self.recorders.mixes.wait_until_stored
         plane.recordings.why_no_upload = why_no_upload
         has_other_disks = settings.cluster.enabled and not (worker and worker.invitation)
         self.recorders.mixes.cluster = RecordingCluster(

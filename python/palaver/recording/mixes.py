@@ -2,7 +2,8 @@
 
 A recording has one *part* for each disk on which a recorder has run. While the room is recorded, the status with its parts
 is in the room's replicated state. A node also stores the status in the folder of its part, because a recording outlives its room
-and must survive a restart of the node. After the end of the recording:
+and must survive a restart of the node. While a recording has no part, the room's owner stores the status without one. If no
+recorder ever runs on that disk, the folder becomes an empty part. After the end of the recording:
 
 1. Each node does the steps that the `PartLife` of its part selects, once no recorder holds LOCK_FILE. That lock selects one node
    if several share the disk.
@@ -55,6 +56,8 @@ MAX_POLL_SECONDS: Final = 4.0
 JOIN_SECONDS: Final = 10.0
 """Time that a starting node leaves its unfinished mixes alone, in seconds. Until the node has found its cluster, a room that
 another node still records seems to be closed."""
+ACCEPT_SECONDS: Final = 2.0
+"""Maximum time for which the reply to a new recording waits for a disk that hangs, in seconds."""
 MAX_FINISHED: Final = 1000
 """Number of finished recordings that a node lists. Older ones keep their files."""
 SWEEP_SECONDS: Final = 30.0
@@ -63,6 +66,7 @@ SWEEP_CPU_SHARE: Final = 0.002
 """Share of a core that the searches may take. With many recordings, their interval grows."""
 FAILURE_REPORT_SECONDS: Final = 3600.0
 """Time for which a failed recording stays in the node's health report, in seconds."""
+SAVE_FAILED: Final = "the status cannot be stored"
 
 
 async def is_requested_at_owner(
@@ -106,6 +110,10 @@ class _Recording(Struct, eq=False):
     room: Room | None = None
     """Room of this node that still requests the recording."""
     task: asyncio.Task[None] | None = None
+    acceptance: asyncio.Task[None] | None = None
+    """Task that stores the status ahead of the first recorder. All later writes wait for this task."""
+    save_problem: str = ""
+    """Logged reason why the status cannot be stored, until a write succeeds."""
 
 
 class MixManager:
@@ -169,18 +177,10 @@ class MixManager:
         self._update()
         for recording in [*self._recordings.values()]:
             mix = recording.mix
-            with contextlib.suppress(OSError):
-                if not (mix.parts or mix.is_final or recording.part) and (recording.room is not None or mix.stopped):
-                    await self._store_empty_part(recording)
-                elif recording.part and mix.state == "mixing":  # other nodes may not know of the end yet
+            await _wait_for_acceptance(recording)
+            if recording.part and mix.state == "mixing":  # other nodes may not know of the end yet
+                with contextlib.suppress(OSError):
                     await self._save(recording)
-
-    async def _store_empty_part(self, recording: _Recording) -> None:
-        """Store a recording for which no recorder has started, so that the next start sends its final event. Raise OSError."""
-        if self._settings.recording.folder:
-            recording.part, now = await asyncio.to_thread(part_folder.part_id, recording.folder), time.time()
-            recording.mix.merge_parts([RecordingPart(recording.part, 1, self.cluster.name, "pending", now, now)])
-            await self._save(recording)
 
     def current(self) -> list[Mix]:
         self._update()
@@ -201,12 +201,18 @@ class MixManager:
         self._announce(mix)
         self._update()
 
+    async def wait_until_stored(self, id: str) -> None:
+        """Wait until a restart of this node would find a requested recording, for at most ACCEPT_SECONDS."""
+        if (recording := self._recordings.get(id)) is not None:
+            await _wait_for_acceptance(recording, ACCEPT_SECONDS)
+
     async def store(self, id: str) -> None:
         """Add this node's part to a recording and store the status, before this node starts a recorder. Raise OSError."""
         self._update()
         if (recording := self._recordings.get(id)) is None or (room := recording.room) is None:
             return
         folder, store = self._folder_of(id), room.recording.store
+        await _wait_for_acceptance(recording)
         recording.folder, recording.part = folder, await asyncio.to_thread(part_folder.part_id, folder)
         part = self._own_part(recording)
         # A node that was cut off may have processed its part already, which further files make outdated.
@@ -307,9 +313,21 @@ class MixManager:
             recording = self._recordings[mix.id] = _Recording(mix, self._folder_of(mix.id))
         if recording.room is not room or recording.mix is not mix:
             recording.mix, recording.room = mix, room
+            if not (mix.parts or recording.acceptance) and self._settings.recording.folder:
+                recording.acceptance = asyncio.create_task(self._accept(recording), name=f"status of {mix.id}")
             self._follow(recording)
         if room.recording.refresh(mix):
             self._announce(mix)
+
+    async def _accept(self, recording: _Recording) -> None:
+        """Store a recording that has no part yet, so that this node sends the final event even after a crash.
+
+        The status lists no part for this disk, because the first recorder may run elsewhere, and must get the first part.
+        """
+        try:
+            recording.part = await asyncio.to_thread(part_folder.accept, recording.folder, copy(recording.mix))
+        except OSError as error:
+            _log_save_problem(recording, f"{SAVE_FAILED}: {error.strerror}")
 
     def _follow(self, recording: _Recording, delay: float = 0) -> None:
         if recording.task is not None:
@@ -333,6 +351,7 @@ class MixManager:
     async def _finish(self, recording: _Recording, delay: float) -> None:
         """Wait `delay` seconds and for the end of a recording, and bring the recording to a final state."""
         mix = recording.mix
+        await _wait_for_acceptance(recording)
         await self._find_part(recording)
         await asyncio.sleep(delay)
         while await self._is_requested(recording) or self._has_recorder(mix.id):  # noqa: ASYNC110 (other nodes)
@@ -379,6 +398,9 @@ class MixManager:
         async with self._locked(recording):
             stored = await self._read(recording)
             life = PartLife(recording.mix, self._own_part(recording))
+            index = await asyncio.to_thread(part_folder.read_index, recording.folder)
+            if not (recording.mix.parts or index):
+                life.part.number = 1  # no recorder has run, so the part has no objects that could replace others
             if stored is None:
                 await self._do_steps(recording, life)
         final = await self._wait_for_result(recording)
@@ -401,10 +423,10 @@ class MixManager:
             except StepFailed as failure:
                 life.fail(step, failure, time.monotonic(), self._settings.recording.upload_seconds)
             except (OSError, ValueError, KeyError) as error:
-                subject = "the status cannot be stored" if step is Step.SAVE else "the recording cannot be processed"
+                subject = SAVE_FAILED if step is Step.SAVE else "the recording cannot be processed"
                 failed = StepFailed(f"{subject}: {getattr(error, 'strerror', error)}", cause_of(error))
-                if step is Step.SAVE and str(failed) != life.problem:
-                    log.warning("a recording has a problem", extra={"recording": life.mix.id, "why": str(failed)})
+                if step is Step.SAVE:
+                    _log_save_problem(recording, str(failed))
                 life.fail(step, failed, time.monotonic(), self._settings.recording.upload_seconds)
             else:
                 life.succeed(step)
@@ -447,6 +469,7 @@ class MixManager:
 
     async def _write(self, recording: _Recording) -> None:
         await asyncio.shield(asyncio.to_thread(part_folder.write_status, recording.folder, copy(recording.mix)))
+        recording.save_problem = ""
 
     # --- the result of all parts ---
 
@@ -520,8 +543,8 @@ class MixManager:
     def _set_problem(self, mix: Mix, problem: str) -> None:
         if problem != mix.problem:
             mix.problem = problem
-            if problem:
-                log.warning("a recording has a problem", extra={"room": mix.room, "recording": mix.id, "why": problem})
+            if problem and not problem.startswith(SAVE_FAILED):  # the failed write has logged its cause
+                _log_problem(mix, problem)
             self._observe("recording_problem", mix, problem)
             self._announce(mix)
 
@@ -535,6 +558,21 @@ class MixManager:
         self._sessions.observe(
             RoomChangeEvent(name, mix.room, 0, reason=reason, details=copy(mix), is_independent=True)
         )
+
+
+async def _wait_for_acceptance(recording: _Recording, seconds: float | None = None) -> None:
+    if recording.acceptance is not None and not recording.acceptance.done():
+        await asyncio.wait([recording.acceptance], timeout=seconds)
+
+
+def _log_problem(mix: Mix, problem: str) -> None:
+    log.warning("a recording has a problem", extra={"room": mix.room, "recording": mix.id, "why": problem})
+
+
+def _log_save_problem(recording: _Recording, problem: str) -> None:
+    if problem != recording.save_problem:
+        recording.save_problem = problem
+        _log_problem(recording.mix, problem)
 
 
 def _learn(mix: Mix, other: Mix) -> None:

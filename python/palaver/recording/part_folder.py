@@ -23,6 +23,8 @@ STORE_FILE: Final = ".store.json"
 """File with the store and the credentials of the recording's request, which exists while an upload may need them."""
 UNRELEASED_FILE: Final = ".unreleased"
 """Empty file that exists from the final event until the step RELEASE, so that a restarted node makes up for that step."""
+RECEIPT_FILE: Final = ".mixed"
+"""File in which a node's mixer names its result, because the node may stop before it stores the name. RELEASE deletes it."""
 INDEX_FILE: Final = "recording.json"
 SCENES_FILE: Final = "scenes.jsonl"
 
@@ -34,6 +36,14 @@ def part_id(folder: Path) -> str:
     folder.mkdir(parents=True, exist_ok=True)
     write_atomically(folder / PART_FILE, secrets.token_hex(4).encode(), mode=0o644)
     return (folder / PART_FILE).read_text()
+
+
+def accept(folder: Path, mix: Mix) -> str:
+    """Store the first status of a recording, unless a node on the same disk has done so. Return the part id. Raise OSError."""
+    id = part_id(folder)
+    if not (folder / STATUS_FILE).exists():
+        write_status(folder, mix)
+    return id
 
 
 def write_store(folder: Path, store: S3Store) -> None:
@@ -109,6 +119,24 @@ def list_files(folder: Path, mix: Mix, part: RecordingPart) -> PartFiles:
             mixed, status = Path(part.path).stat(), (folder / STATUS_FILE).stat()
             has_mix = mixed.st_size == part.bytes and mixed.st_mtime <= status.st_mtime
     return PartFiles(sources, has_mix, (folder / INDEX_FILE).exists(), not (folder / UNRELEASED_FILE).exists())
+
+
+def write_receipt(folder: Path, draft: Path, path: Path) -> None:
+    """Note that the finished mix `draft` is about to get the name `path`. Raise OSError."""
+    stat = draft.stat()
+    receipt = str(path.absolute()), stat.st_size, stat.st_mtime_ns
+    write_atomically(folder / RECEIPT_FILE, msgspec.json.encode(receipt), mode=0o644)
+
+
+def discard_unstored_mix(folder: Path) -> None:
+    """Delete the mix that the receipt names, for a part whose status names no mix. Raise OSError."""
+    with suppress(FileNotFoundError, NotADirectoryError, msgspec.DecodeError):
+        path, size, modified = msgspec.json.decode((folder / RECEIPT_FILE).read_bytes(), type=tuple[str, int, int])
+        stat = Path(path).stat()
+        # An empty file reserves the name. Any other file belongs to a recording that has taken the name since.
+        if not stat.st_size or (stat.st_size, stat.st_mtime_ns) == (size, modified):
+            Path(path).unlink()
+    (folder / RECEIPT_FILE).unlink(missing_ok=True)
 
 
 def try_reopen(folder: Path, mix: Mix, store: S3Store | None) -> bool:

@@ -21,11 +21,11 @@ import msgspec
 from msgspec.structs import replace
 
 from palaver.observe.child_processes import CHILDREN
-from palaver.protocol.mixes import RESERVED_BYTES, Mix, Period, RecordingPart
+from palaver.protocol.mixes import RESERVED_BYTES, Mix, RecordingPart
 from palaver.protocol.object_store import S3Store
 from palaver.recording import part_folder
 from palaver.recording.lifecycle import Cause, StepFailed
-from palaver.recording.recording_result import MAX_MISSING, MAX_SPANS, NEVER_BEGAN
+from palaver.recording.recording_result import MAX_MISSING, NEVER_BEGAN, part_spans
 from palaver.recording.upload import UploadJob, UploadResult
 from palaver.recording.upload_scheduler import UploadScheduler
 from palaver.settings import LiveSettings
@@ -85,8 +85,7 @@ class PartProcessor:
             raise StepFailed("the recording has no media", Cause.NO_MEDIA)
         # Recorders of release 0.3.0 store no spans.
         spans = index.get("spans") or [(part.first_media, part.first_media + part.seconds)]
-        longest = sorted(spans, key=lambda span: span[0] - span[1])[:MAX_SPANS]
-        part.spans = [Period(*span) for span in sorted(longest)]
+        part.spans = part_spans(part, spans, datetime.fromisoformat(index["started"]).timestamp())
 
     async def _mix(self, mix: Mix, part: RecordingPart, folder: Path) -> None:
         target = folder.parent / mix.file
@@ -96,7 +95,7 @@ class PartProcessor:
             raise StepFailed(f"the disk is full ({free // 1_000_000} MB free)", Cause.SHORTAGE, has_run=False)
         options = msgspec.json.encode(replace(mix.mp4, file="")).decode()
         arguments = ["mix", str(folder), "--json", "--layout", mix.layout, "--to", str(target), "--mp4", options]
-        arguments += ["--channels", mix.channels, "--labels" if mix.labels else "--no-labels"]
+        arguments += ["--channels", mix.channels, "--labels" if mix.labels else "--no-labels", "--for-node"]
         report: dict[str, Any] = {"event": ""}
         last_text = ""
         async with _process("palaver", *arguments, stderr=STDOUT) as process:

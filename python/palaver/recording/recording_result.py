@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from palaver.protocol.mixes import MIN_GAP_SECONDS, Mix, MixState, Period, RecordingPart
 
 START_SECONDS: Final = 5.0
-"""Time that the first recorder may take to start and connect before that time counts as a gap, in seconds."""
+"""Time that the first recorder may take to start and join before that time counts as a gap, in seconds."""
 STOP_SECONDS: Final = 2.0
 """Time by which a node may notice the end of a recording later than its recorder, in seconds."""
 MAX_MISSING: Final = 20
@@ -51,7 +51,17 @@ def reopened_status(final: Mix, retries: int, part_ids: Collection[str], now: fl
     ]
     # No retry makes up for a failure of the recorder.
     error = "" if final.state != "failed" or final.error == _part_errors(final.parts) else final.error
-    return replace(final, state="mixing", error=error, parts=parts, retries=retries, updated=now, ended=0.0, gaps=[])
+    # msgspec omits a float only if it is the very object of the default, so `ended=0.0` would be sent.
+    unended = Mix(**{name: value for name, value in asdict(final).items() if name != "ended"})
+    return replace(unended, state="mixing", error=error, parts=parts, retries=retries, updated=now, gaps=[])
+
+
+def part_spans(part: RecordingPart, recorded: Iterable[tuple[float, float]], joined: float) -> list[Period]:
+    """Return the spans of a part, given the recorded periods and the time at which the part's first recorder joined."""
+    spans = [Period(*span) for span in sorted(sorted(recorded, key=lambda span: span[0] - span[1])[:MAX_SPANS])]
+    # The room has been told that it is recorded, so an empty span ends the allowance of START_SECONDS.
+    is_late = part.number == 1 and spans and spans[0].start - joined >= MIN_GAP_SECONDS
+    return [Period(joined, joined), *spans] if is_late else spans
 
 
 def _part_errors(parts: list[RecordingPart]) -> str:
@@ -63,9 +73,11 @@ def _part_errors(parts: list[RecordingPart]) -> str:
 
 
 def _gaps(parts: Iterable[RecordingPart], start: float, end: float) -> list[Period]:
-    gaps, covered, tolerance = [], start, START_SECONDS
+    gaps: list[Period] = []
+    covered, tolerance = start, START_SECONDS
     for span in sorted((span for part in parts for span in part.spans), key=lambda span: span.start):
         if span.start - covered >= tolerance:
-            gaps.append(Period(covered, span.start))
+            is_continued = gaps and gaps[-1].end == covered  # across an empty span
+            gaps.append(Period(gaps.pop().start if is_continued else covered, span.start))
         covered, tolerance = max(covered, span.end), MIN_GAP_SECONDS
     return [*gaps, Period(covered, end)] if end - covered >= STOP_SECONDS else gaps

@@ -100,6 +100,9 @@ def _release(folder: Path, mix: Mix, part: RecordingPart, files: PartFiles, *, d
             (folder / name).unlink(missing_ok=True)
     if why_no_retry(mix, part, part_folder.list_files(folder, mix, part)):
         (folder / part_folder.STORE_FILE).unlink(missing_ok=True)
+    if not part.path:
+        part_folder.discard_unstored_mix(folder)
+    (folder / part_folder.RECEIPT_FILE).unlink(missing_ok=True)
     # A recorder that meets a full disk leaves the draft of its index, even in a folder that has nothing else to remove.
     (folder / f".{part_folder.INDEX_FILE}").unlink(missing_ok=True)
     (folder / part_folder.UNRELEASED_FILE).unlink(missing_ok=True)
@@ -110,7 +113,7 @@ def _remove(folder: Path, mix: Mix, part: RecordingPart, files: PartFiles) -> No
         Path(part.path).unlink(missing_ok=True)
     kept = (part_folder.STATUS_FILE, part_folder.PART_FILE, LOCK_FILE)
     hidden = [file for file in folder.glob(".*") if file.name not in kept and not file.is_dir()]
-    # A node that stops just as its mixer ends makes the mix again, under a numbered name.
+    # A node of release 0.4.0 that stops just as its mixer ends has the mix made again, under a numbered name.
     first_mixes = folder.glob(default_file(format_of(mix.file))) if mix.layout != "none" else ()
     sources = [folder / name for name in files.sources]
     for file in (*hidden, *first_mixes, *sources, folder / part_folder.SCENES_FILE, folder / part_folder.INDEX_FILE):

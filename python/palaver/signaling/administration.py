@@ -634,6 +634,8 @@ class RecordingController:
     check_capacity: Callable[[], str] = lambda: ""
     """Function that returns why the node has no capacity for another recording, or an empty string."""
     on_mix_requested: Callable[[Mix], None] = lambda mix: None
+    wait_until_stored: Callable[[str], Deferred[None]] = lambda id: None
+    """Function that waits until the recording with an id is on the disk. The reply to `start` must follow this wait."""
     why_no_upload: Callable[[], str] = lambda: ""
 
     def start(

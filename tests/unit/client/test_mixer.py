@@ -173,6 +173,22 @@ def test_recording_mixer_reports_why_it_failed_and_leaves_no_output_file(tmp_pat
     assert not [*tmp_path.glob("*.mp4"), *tmp_path.glob(".*.part")]
 
 
+@pytest.mark.parametrize("is_taken_since", [False, True])
+def test_mix_that_a_restarted_node_repeats_replaces_only_its_own_earlier_result(
+    tmp_path: Path, is_taken_since: bool
+) -> None:
+    folder = RecordingFolder(tmp_path / "monday", "room", 0)
+    write_file(folder, ALICE, "", [], encoded_tone(400, 0, 0.2))
+    finish(folder, 1)
+    (target := tmp_path / "call.ogg").write_bytes(b"earlier")
+    first = Path(mix_recording(folder.path, target, "audio", SMALL, for_node=True).path)
+    if is_taken_since:
+        first.write_bytes(b"another recording")
+    second = Path(mix_recording(folder.path, target, "audio", SMALL, for_node=True).path)
+    assert (first.name, second.name) == ("call-2.ogg", "call-3.ogg" if is_taken_since else "call-2.ogg")
+    assert {*tmp_path.glob("*.ogg")} == {target, first, second}
+
+
 def test_recording_mix_command_reports_progress_and_overwrites_no_file(
     tmp_path: Path, call: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

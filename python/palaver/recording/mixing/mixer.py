@@ -26,6 +26,7 @@ from msgspec import Struct
 from palaver.client.recording import RecordingError
 from palaver.observe.cpu_usage import CpuQuotas
 from palaver.protocol.mixes import RESERVED_BYTES, Channels, Format, Layout, Mp4Options, format_of
+from palaver.recording import part_folder
 from palaver.recording.mixing.audio_decoder import RATE
 from palaver.recording.mixing.audio_mixer import AudioMixer, Side, level
 from palaver.recording.mixing.canvas import Canvas
@@ -74,11 +75,13 @@ def mix_recording(
     *,
     channels: Channels = "mixed",
     labels: bool = True,
+    for_node: bool = False,
 ) -> MixResult:
     """Mix a recording into `target`, or into a numbered file beside it if `target` exists. Raise RecordingError.
 
     The suffix of `target` selects the format, with which the options must have no `encoding_problem`.
     `report_progress` gets the part of the work that is done, from 0 to 1. The file gets its name only when it is complete.
+    With `for_node`, the mix replaces that of an earlier run, whose node has stopped before it stored the name.
     """
     try:
         index = read_index(folder)
@@ -95,6 +98,8 @@ def mix_recording(
         target.parent.mkdir(parents=True, exist_ok=True)
         for abandoned in target.parent.glob(f".{job}.*.part"):  # a killed mixer cannot clean up
             abandoned.unlink(missing_ok=True)
+        if for_node:
+            part_folder.discard_unstored_mix(folder)
         format = format_of(target.name)
         muxer_options = {"movflags": "+faststart"} if format == "mp4" else {}
         with av.open(str(partial), "w", format=format, container_options=muxer_options) as output:
@@ -113,7 +118,9 @@ def mix_recording(
                 if (free := shutil.disk_usage(target.parent).free) < RESERVED_BYTES:
                     raise RecordingError(f"the disk is full: {free // 1_000_000} MB free")
                 report_progress(part)
-        path = _reserve_name(target)
+        path = _reserve_name(
+            target, lambda name: part_folder.write_receipt(folder, partial, name) if for_node else None
+        )
         try:
             partial.replace(path)
         except OSError:
@@ -313,10 +320,16 @@ def _end(entry: RecordedFile) -> float:
     return entry.start + entry.seconds
 
 
-def _reserve_name(target: Path) -> Path:
-    """Create an empty file with the name of `target`, or with the first free number after that name, and return its path."""
+def _reserve_name(target: Path, note: Callable[[Path], None]) -> Path:
+    """Create an empty file with the name of `target`, or with the first free number after that name, and return its path.
+
+    `note` gets the path before the file is created.
+    """
     for number in count(1):
         path = target if number == 1 else target.with_stem(f"{target.stem}-{number}")
+        if os.path.lexists(path):
+            continue
+        note(path)
         with suppress(FileExistsError):
             os.close(os.open(path, os.O_CREAT | os.O_EXCL))
             break

@@ -11,6 +11,7 @@ from palaver.protocol.methods.session import Empty
 from palaver.signaling.administration import RecordingController, caller_as_moderator
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
+from palaver.signaling.write_queue import Deferred, then
 
 
 class RecordingHandler:
@@ -21,9 +22,10 @@ class RecordingHandler:
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {"startRecording": self.start, "stopRecording": self.stop, "reportRecording": self.report}
 
-    def start(self, message: Message, params: StartRecording) -> ChangedFlagResult:
+    def start(self, message: Message, params: StartRecording) -> Deferred[ChangedFlagResult]:
         room, _ = caller_as_moderator(message)
-        return ChangedFlagResult(self._recordings.start(room, params.mix))
+        result = ChangedFlagResult(self._recordings.start(room, params.mix))
+        return then(self._recordings.wait_until_stored(room.recording.requested_id), lambda _: result)
 
     def stop(self, message: Message, params: StopRecording) -> ChangedFlagResult:
         """Stop the recording of a room for a moderator. If a recorder calls, note why it stops, and start no replacement."""
