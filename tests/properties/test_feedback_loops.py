@@ -116,8 +116,8 @@ class Rush:
 
     @property
     def longest_late_setup(self) -> float:
-        """Longest setup of a call that has arrived in the last 5 s, in seconds."""
-        since = self.RUSH_SECONDS + self.CALM_SECONDS - 5
+        """Longest setup of a call that has arrived at least 2 s after the rush, in seconds."""
+        since = self.RUSH_SECONDS + 2
         return max(served_at - arrived_at for arrived_at, served_at in self.calls.items() if arrived_at > since)
 
 

@@ -26,6 +26,8 @@ FAIR_SECONDS: Final = 2.0
 in a lasting overload, the oldest are about to give up, and the work for their calls would be wasted."""
 MIN_RETRY_SECONDS: Final = 1.0
 MAX_RETRY_SECONDS: Final = 10.0
+REMEMBERED_SECONDS: Final = 3 * MAX_RETRY_SECONDS
+"""Time after a refusal in which further joins of the same new room count as repeated, in seconds."""
 
 MIN_JOINS_PER_SECOND: Final = 5.0
 """Lowest pace of admissions while the node is not overloaded."""
@@ -81,6 +83,9 @@ class JoinQueue:
             "new_room": OrderedDict(),
         }
         self._by_new_room: dict[str, dict[Message, None]] = {}
+        self._refused_rooms: OrderedDict[str, float] = OrderedDict()
+        """Time of the latest refusal by new room, oldest first, for at most MAX_WAITING rooms. Kept by room, because many
+        clients repeat a join on another connection."""
         self._blocked: frozenset[JoinKind] = frozenset()
         self._pace = math.inf
         """Joins per second that may be admitted."""
@@ -112,6 +117,7 @@ class JoinQueue:
         self._admitted += 1
         self._credit -= 1
         if kind == "new_room":
+            self._refused_rooms.pop(room, None)
             for companion in self._by_new_room.pop(room, ()):
                 del self._order[kind][companion]
                 self._order["open_room"][companion] = None
@@ -120,7 +126,7 @@ class JoinQueue:
     def add(self, message: Message, wait: JoinMustWait, finish: Callable[[NodeBusyError | None], None]) -> None:
         """Let a join wait. `finish` gets None when the join must be handled again, or the error with which it is refused."""
         if len(self._waiting) >= MAX_WAITING:
-            self.refused[wait.kind] += 1
+            self._record_refusal(wait.room, wait.kind, message.now)
             finish(wait)
             return
         self.held[wait.kind] += 1
@@ -130,9 +136,9 @@ class JoinQueue:
             self._impatient[message] = None
         if wait.kind == "new_room":
             self._by_new_room.setdefault(wait.room, {})[message] = None
-            if message.caller.was_held:  # a repeated join is not among the newest
+            # If repeated joins counted as the newest, they would displace newcomers, who would be refused and return in turn.
+            if wait.room in self._refused_rooms:
                 self._order[wait.kind].move_to_end(message, last=False)
-        message.caller.was_held = True
 
     def discard(self, message: Message) -> None:
         """Forget a request of a client that has gone, if the request is a waiting join."""
@@ -149,6 +155,8 @@ class JoinQueue:
             self._average_rate * math.exp(-seconds / AVERAGED_SECONDS) + self._admitted / AVERAGED_SECONDS
         )
         self._admitted, self._blocked = 0, blocked
+        while self._refused_rooms and now - next(iter(self._refused_rooms.values())) > REMEMBERED_SECONDS:
+            self._refused_rooms.popitem(last=False)
         if blocked or self._waiting:
             self._needed_at = now
         if blocked:
@@ -178,7 +186,7 @@ class JoinQueue:
             if oldest not in self._impatient or now - self._waiting[oldest].since < HOLD_SECONDS:
                 return False
         join = self._remove(oldest)
-        self.refused[join.kind] += 1
+        self._record_refusal(join.room, join.kind, now)
         join.finish(NodeBusyError(self._retry_ms(oldest)))
         return True
 
@@ -186,6 +194,14 @@ class JoinQueue:
         if kind in self._blocked:
             return False
         return self._credit > -self._pace if kind == "open_room" else self._credit >= 1
+
+    def _record_refusal(self, room: str, kind: JoinKind, now: float) -> None:
+        self.refused[kind] += 1
+        if kind == "new_room":
+            self._refused_rooms[room] = now
+            self._refused_rooms.move_to_end(room)
+            if len(self._refused_rooms) > MAX_WAITING:
+                self._refused_rooms.popitem(last=False)
 
     def _remove(self, message: Message) -> _WaitingJoin:
         join = self._waiting.pop(message)

@@ -186,8 +186,6 @@ class ClientConnectionState:
     """Requests that wait for a media node or another node, with their batches."""
     wanted_room: str = NO_ROOM
     """Room that the client has last asked to join. The client's requests use this room's share of a turn before the join, too."""
-    was_held: bool = False
-    """Whether a join of this connection has had to wait because the node was busy."""
     behind_join: list[Message] | None = None
     """Requests that need a seat and have followed a join that waits for admission. None if no join waits."""
     backlog: ClientBacklog | None = None

@@ -194,6 +194,19 @@ def test_newest_rooms_go_first_once_the_oldest_have_waited_long(stage):
     assert stage.seated == ["late", "early"]
 
 
+@pytest.mark.parametrize(("absence", "first"), [(1, "newcomer"), (join_queue.REMEMBERED_SECONDS + 1, "refused")])
+def test_recently_refused_room_is_not_among_the_newest_even_on_another_socket(stage, absence, first):
+    stage.run(TICK, NO_JOINS)
+    stage.ask("refused", "a")
+    stage.run(join_queue.HOLD_SECONDS + absence, NO_JOINS)
+    stage.ask("early", "b")
+    stage.run(join_queue.FAIR_SECONDS + 0.5, NO_JOINS)
+    stage.ask("newcomer", "c")
+    stage.ask("refused", "a")
+    stage.run(0.5, IDLE)
+    assert stage.seated[0] == first
+
+
 def test_waiting_crowd_is_admitted_at_a_growing_pace_and_pacing_ends_afterwards(stage):
     stage.run(TICK, NO_JOINS)
     for number in range(50):
