@@ -6,6 +6,7 @@ import logging
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -16,6 +17,7 @@ from harness.silent_publishers import silent_publishers
 from harness.spanning_rooms import ROOM, room_in_regions
 from harness.suites import for_release
 from harness.waiting import wait_until
+from palaver.doors.client import InProcessClient, RequestRefused
 from palaver.doors.livekit.media_sections import parse_sdp
 from palaver.sdp.codecs import codec_names
 
@@ -44,6 +46,31 @@ async def wait_until_accounted_for(caller: LiveKitCaller, tracks: set[str]) -> N
         lambda: caller.received == tracks - caller.omitted,
         lambda: f"{len(caller.received)} received and {len(caller.omitted)} omitted make {len(tracks)} tracks",
     )
+
+
+@both_modes
+async def test_consumers_start_even_if_the_first_request_to_resume_them_is_refused(
+    has_subscriber: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    send, refusals = InProcessClient.call, [RequestRefused("too many requests", "rate_limited")]
+
+    async def refuse_once(client: InProcessClient, method: str, *arguments: Any) -> Any:
+        if method == "resumeConsumer" and refusals:
+            raise refusals.pop()
+        return await send(client, method, *arguments)
+
+    async with (
+        running_node(**NODE) as node,
+        silent_publishers(node.url, ROOM) as others,
+        scripted_call(node.url, ROOM) as call,
+    ):
+        caller = await enter(call, has_subscriber)
+        monkeypatch.setattr(InProcessClient, "call", refuse_once)
+        await others.add()
+        room = node.node.plane.sessions.rooms[ROOM]
+        consumers = room.participants[room.peer_of[caller.identity]].consumers.values()
+        await wait_until(lambda: [consumer.paused for consumer in consumers] == [False, False])
+        assert not refusals
 
 
 @both_modes

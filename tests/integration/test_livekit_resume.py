@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -10,7 +11,7 @@ from typing import Any
 import pytest
 from aiohttp import ClientWebSocketResponse
 from livekit.protocol.models import ParticipantInfo, TrackType, VideoQuality
-from livekit.protocol.rtc import SignalResponse
+from livekit.protocol.rtc import SessionDescription, SignalResponse
 
 from harness.livekit.raw_client import joined, send
 from harness.node import RunningNode, running_node
@@ -70,6 +71,14 @@ class Ann:
                 self.token = message.refresh_token or self.token
                 if message.WhichOneof("message") == kind:
                     return message
+
+    async def answer_offer(self) -> SessionDescription:
+        """Accept all sections of the node's next offer, and return that offer."""
+        offered = (await self.receive("offer")).offer
+        sdp = re.sub(r"a=(ssrc|msid|candidate|ice-lite).*\n", "", offered.sdp)
+        sdp = sdp.replace("a=sendonly", "a=recvonly").replace("a=setup:actpass", "a=setup:active")
+        await self.send(answer={"type": "answer", "sdp": sdp, "id": offered.id})
+        return offered
 
     async def announce(self) -> str:
         """Announce a video with two simulcast layers, and return the id of its producer."""
@@ -241,7 +250,8 @@ async def test_livekit_sync_state_on_resume_makes_up_for_lost_subscription_reque
     for id in names:
         await create_camera(bob, id)
     async with ann.connected():
-        last_offer = (await ann.receive("offer")).offer
+        last_offer = await ann.answer_offer()
+        await wait_until(lambda: not ann.participant.consumers["enabled"].paused)
         await ann.send(track_setting={"track_sids": ["TR_enabled"], "disabled": True})
         await wait_until(lambda: ann.participant.consumers["enabled"].paused)
     async with ann.connected():
@@ -249,6 +259,7 @@ async def test_livekit_sync_state_on_resume_makes_up_for_lost_subscription_reque
         await ann.send(
             sync_state={"offer": last_offer, "subscription": subscription, "track_sids_disabled": ["TR_disabled"]}
         )
+        await ann.answer_offer()
         consumers = ann.participant.consumers
         await wait_until(lambda: {id: consumers[id].paused for id in consumers} == {"disabled": True, "enabled": False})
 
@@ -290,10 +301,12 @@ async def test_livekit_track_settings_apply_to_a_consumer_that_is_created_later(
 ) -> None:
     await create_camera(bob)
     async with ann.connected():
-        await ann.receive("offer")
+        await ann.answer_offer()
         consumers = ann.participant.consumers
         await ann.send(subscription={"track_sids": ["TR_camera"], "subscribe": False})
-        await wait_until(lambda: not consumers)
+        await ann.answer_offer()
+        assert not consumers
         await ann.send(track_setting={"track_sids": ["TR_camera", "TR_unknown"], **setting})
         await ann.send(subscription={"track_sids": ["TR_camera"], "subscribe": True})
+        await ann.answer_offer()
         await wait_until(lambda: [(c.paused, min(c.spatial, 2)) for c in consumers.values()] == [(is_paused, layer)])

@@ -20,13 +20,15 @@ from livekit.protocol.models import (
 )
 from livekit.protocol.rtc import RequestResponse, SignalResponse
 
-from harness.livekit.client import python_client
+from harness.livekit.balancer import balancer
+from harness.livekit.client import LiveKitClient, python_client
 from harness.livekit.raw_client import joined, receive, send
-from harness.livekit.scenarios import ROOM, join, ours
+from harness.livekit.scenarios import ROOM, join, livekit_url, ours
 from harness.node import RunningNode, running_node
 from harness.offers import CODECS, media, offer
-from harness.waiting import TIMEOUT_SECONDS
-from palaver.doors.livekit.ids import producer_of
+from harness.silent_publishers import silent_publishers
+from harness.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.doors.livekit.ids import participant_sid, producer_of
 from palaver.rooms.room import Room
 
 Socket = ClientWebSocketResponse
@@ -116,6 +118,48 @@ async def test_livekit_python_sdk_decodes_video_in_each_codec_that_the_applicati
             for source in ("camera", "microphone"):
                 await lena.run("unpublish", source)
             await max.until(lambda state: not state["participants"]["lena"]["tracks"], "sees no track")
+
+
+async def sends_video(client: LiveKitClient, packets: int = 10) -> None:
+    """Wait until a participant with the Python SDK has sent further video packets."""
+    goal = (await client.run("video_packets"))["sent"] + packets
+
+    async def has_sent() -> bool:
+        return (await client.run("video_packets"))["sent"] >= goal
+
+    await wait_until(has_sent, "video is sent")
+
+
+@pytest.mark.parametrize("has_two_connections", [False, True], ids=["new section", "reused section"])
+async def test_no_video_packet_reaches_a_stream_of_libwebrtc_before_the_sdp_that_names_its_track(
+    node: RunningNode, has_two_connections: bool
+) -> None:
+    """A packet that libwebrtc handles while an SDP replaces the packet's stream can leave the video without a sink."""
+    async with (
+        balancer(livekit_url(node)) as proxy,
+        silent_publishers(node.url, ROOM, 3),  # for the sections that the SDK offers in advance
+        python_client() as lena,
+        python_client(has_two_connections) as max,
+    ):
+        await asyncio.gather(join(lena, node, "lena"), join(max, node, "max", url=proxy.url))
+        if has_two_connections:  # the node sends nothing in a new section until the client has answered
+            await lena.run("publish")
+            await max.receives("lena", "video", "audio")
+            proxy.hold_from(b"a=inactive")
+            await lena.run("unpublish", "camera")
+            await wait_until(lambda: proxy.is_holding, "the offer without the camera is delayed")
+        else:
+            proxy.hold_from(f"a=msid:{participant_sid(room_of(node).peer_of['lena'])}".encode())
+        await max.run("record_debug_log")
+        before = (await max.run("video_packets"))["received"]
+        await lena.run("show", [255, 0, 0])
+        await wait_until(lambda: proxy.is_holding, "the SDP is delayed")
+        await sends_video(lena)
+        assert (await max.run("video_packets"))["received"] == before
+        proxy.release()
+        await max.receives("lena", "video")
+        await wait_until(lambda: max.run("search_debug_log", "webrtc_video_engine.cc"), "libwebrtc's log arrives")
+        assert not await max.run("search_debug_log", "Creating default receive stream")
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,10 @@ class Balancer:
         self.gate.set()
         self.refusals = 0
         """Number of further connections that fail."""
+        self.is_holding = False
+        """Whether data for a client waits for `release`."""
+        self._marker: bytes | None = None
+        self._released = asyncio.Event()
         self._nodes = [urlsplit(node) for node in nodes]
         self._writers: set[asyncio.StreamWriter] = set()
 
@@ -27,6 +31,15 @@ class Balancer:
     def use(self, *nodes: str) -> None:
         """Forward new connections to these nodes only, starting with the first."""
         self._nodes = [urlsplit(node) for node in nodes]
+
+    def hold_from(self, marker: bytes) -> None:
+        """Delay the data for a client until `release`, from the next chunk that contains `marker`."""
+        self._marker = marker
+        self._released.clear()
+
+    def release(self) -> None:
+        self._marker, self.is_holding = None, False
+        self._released.set()
 
     def cut(self) -> None:
         """Break all connections."""
@@ -53,18 +66,20 @@ class Balancer:
         self._writers |= ends
         try:
             async with asyncio.TaskGroup() as both:
-                both.create_task(_copy(reader, back))
-                both.create_task(_copy(there, writer))
+                both.create_task(self._copy(reader, back, is_for_client=False))
+                both.create_task(self._copy(there, writer, is_for_client=True))
         finally:
             self._writers -= ends
 
-
-async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    with contextlib.suppress(OSError):
-        while data := await reader.read(65536):
-            writer.write(data)
-            await writer.drain()
-    writer.close()
+    async def _copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_for_client: bool) -> None:
+        with contextlib.suppress(OSError):
+            while data := await reader.read(65536):
+                if is_for_client and self._marker is not None and self._marker in data:
+                    self.is_holding = True
+                    await self._released.wait()
+                writer.write(data)
+                await writer.drain()
+        writer.close()
 
 
 @contextlib.asynccontextmanager
@@ -78,4 +93,5 @@ async def balancer(*nodes: str) -> AsyncIterator[Balancer]:
         yield balancer
     finally:
         server.close()
+        balancer.release()
         balancer.cut()

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import io
 import json
+import logging
 import os
 import sys
 from typing import Any
@@ -44,6 +46,7 @@ class Participant:
         self.speakers: list[str] = []
         self.log: list[str] = []
         """Names of connection events, in order."""
+        self._debug_log = io.StringIO()
         self._frame_ms: int | None = None
         """Duration of received audio frames. Long frames save processor time in a call with many tracks."""
         self._tasks: set[asyncio.Task[None]] = set()
@@ -102,6 +105,27 @@ class Participant:
             "log": self.log,
             "dataTracks": self.data_tracks,
         }
+
+    async def video_packets(self) -> dict[str, int]:
+        """Return the numbers of packets that libwebrtc's video streams have sent and received, without unsignaled streams."""
+        stats = await self.room.get_rtc_stats()
+        entries = [*stats.publisher_stats, *stats.subscriber_stats]
+        outgoing = [entry.outbound_rtp for entry in entries if entry.outbound_rtp.stream.kind == "video"]
+        incoming = [entry.inbound_rtp for entry in entries if entry.inbound_rtp.stream.kind == "video"]
+        return {
+            "sent": sum(stream.sent.packets_sent for stream in outgoing),
+            "received": sum(stream.received.packets_received for stream in incoming),
+        }
+
+    async def record_debug_log(self) -> None:
+        """Keep the further debug messages of the SDK and of libwebrtc for `search_debug_log`."""
+        os.environ["LIVEKIT_RTC_DEBUG"] = "true"
+        logger = logging.getLogger("livekit")
+        logger.setLevel(logging.DEBUG)
+        logger.addHandler(logging.StreamHandler(self._debug_log))
+
+    async def search_debug_log(self, text: str) -> list[str]:
+        return [line for line in self._debug_log.getvalue().splitlines() if text in line]
 
     async def publish(self, codec: str | None = None) -> None:
         video = rtc.VideoSource(320, 180)

@@ -27,6 +27,7 @@ _SENDING: Final = ("sendonly", "sendrecv")
 _RECEIVING: Final = ("recvonly", "sendrecv")
 _LAYERS: Final = {prefix + rid: index for index, rid in enumerate(RIDS) for prefix in ("", "~")}
 """Position by size of each of LiveKit's rids, also if the layer is paused."""
+_MID_EXTENSION: Final = re.compile(r"\r\na=extmap:\S+ urn:ietf:params:rtp-hdrext:sdes:mid(?=\r|$)")
 _MSID_LINES: Final = re.compile(r"\r\na=(?:ssrc:\d+ )?msid:[^\r]*")
 
 
@@ -187,6 +188,44 @@ def remove_codecs(answer: ParsedSdp, mids: Collection[str], codecs: Collection[s
 def receiving_sections(offer: ParsedSdp) -> Counter[str]:
     """Return the number of sections on which the client wants to receive, by kind of media."""
     return Counter(section.kind for _, section in _track_sections(offer, _RECEIVING))
+
+
+def hide_mid_extension(offer: ParsedSdp) -> ParsedSdp:
+    """Return a client's offer in which receiving sections lack the MID header extension. Pass its answer to `echo_mid_extension`.
+
+    No message shows when a client has applied an answer, so the first packets of a track may precede that step. For a packet
+    with a MID, libwebrtc creates an unsignaled stream, and the race with the signaled stream can leave the video without a sink.
+    Packets without a MID are dropped until the answer has declared their SSRC (RFC 9143 § 9.2). LiveKit's server sends no MID.
+    """
+    changed = {
+        mid: replace(section, capabilities=_with_mid_extension(section.capabilities, ""))
+        for mid, section in _track_sections(offer, ("recvonly",))
+    }
+    return _with_sections(offer, changed)
+
+
+def echo_mid_extension(offer: ParsedSdp, answer: ParsedSdp) -> ParsedSdp:
+    """Return an answer that accepts the MID header extension in each section in which the client has offered the extension.
+
+    If a section lacks the extension, libwebrtc routes unknown SSRCs by payload type, which also creates unsignaled streams.
+    """
+    offered, changed = dict(_track_sections(offer)), {}
+    for mid, section in _track_sections(answer):
+        if mid in offered and not section.is_stopped and not _mid_extension(section.capabilities):
+            line = _mid_extension(offered[mid].capabilities)
+            changed[mid] = replace(section, capabilities=_with_mid_extension(section.capabilities, line))
+    return _with_sections(answer, changed)
+
+
+@cached_by_capabilities
+def _mid_extension(capabilities: Capabilities) -> str:
+    """Return the a=extmap line of the MID header extension with the preceding CR LF, or an empty string."""
+    return match[0] if (match := _MID_EXTENSION.search(capabilities.text)) else ""
+
+
+@cached_by_capabilities
+def _with_mid_extension(capabilities: Capabilities, line: str) -> Capabilities:
+    return replace(capabilities, text=line + _MID_EXTENSION.sub("", capabilities.text))
 
 
 def shown_tracks(sdp: ParsedSdp) -> dict[str, str]:

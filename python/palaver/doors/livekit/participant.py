@@ -24,7 +24,9 @@ from palaver.doors.livekit.device_codecs import broken_encoders
 from palaver.doors.livekit.ids import participant_sid, producer_of
 from palaver.doors.livekit.media_sections import (
     SubscribedTrack,
+    echo_mid_extension,
     first_tracks,
+    hide_mid_extension,
     name_tracks,
     parse_resumed_sdp,
     parse_sdp,
@@ -601,12 +603,14 @@ class LiveKitParticipant(ClientEventListener):
     async def _accept_offer(self, offer: rtc.SessionDescription) -> None:
         """Answer an offer, and publish and unpublish tracks according to its sections."""
         offered = parse_sdp(offer.sdp)
-        in_order = sort_layers(offered)
+        adapted = sort_layers(offered)
         if self._subscriber is None:
+            if self._client_info.sdk != ClientInfo.GO:  # Pion creates no unsignaled streams
+                adapted = hide_mid_extension(adapted)
             await self.subscriptions.wait()
         self._generation += 1
         self._count_sdp(offer.sdp, offer.sdp)
-        request = SdpOffer(TRANSPORT, "send", offer.sdp if in_order is offered else in_order.text, self._generation)
+        request = SdpOffer(TRANSPORT, "send", offer.sdp if adapted is offered else adapted.text, self._generation)
         answer = await self.client.call("sdpOffer", request, SdpOfferResult)
         self._socket.allow_large_sdp()  # livekit-client never reuses the section of a track that it has unpublished
         sdp = await self.publications.publish(offered, parse_sdp(answer.sdp))
@@ -615,8 +619,9 @@ class LiveKitParticipant(ClientEventListener):
             receiving = receiving_sections(offered)
             self._capacity.measure(offered, receiving, answer.max_sections)
             tracks = self._tracks_of(self._sections.negotiate(answer.consumers, receiving))
-            sdp = name_tracks(sdp, tracks)
+            sdp = name_tracks(echo_mid_extension(offered, sdp), tracks)
             description.mid_to_track_id.update({mid: track.sid for mid, track in tracks.items()})
+            self._sections.confirm()
         description.sdp = sdp.text
         self._socket.send(SignalResponse(answer=description))
         if self._sent_resume_state is not None and self._sent_resume_state.announced:
@@ -652,8 +657,8 @@ class LiveKitParticipant(ClientEventListener):
             self._continue_negotiation()
 
     def _continue_negotiation(self) -> None:
-        """Subscribe to the tracks for which a completed negotiation has made space, and then negotiate again if necessary."""
-        if self._sections.awaits_sync_state:
+        """Start the tracks of a completed negotiation, subscribe to those that now fit, and negotiate again if necessary."""
+        if self._sections.awaits_sync_state and not self.subscriptions.has_unstarted:
             self._request_offer()
         else:
             self.subscriptions.update()

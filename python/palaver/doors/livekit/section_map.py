@@ -110,7 +110,8 @@ class NegotiationPacer:
 class SubscriberSectionMap:
     """Assignment of received producers to a client's media sections. Detects when the client's SDP is out of date.
 
-    Call `assign` and `release` when a consumer is created or closed, `negotiate` for each SDP, and then `request_sections`.
+    Call `assign` and `release` when a consumer is created or closed. For each SDP, call `negotiate`, then `confirm` when the
+    negotiation is complete, and then `request_sections`.
     """
 
     def __init__(self) -> None:
@@ -121,6 +122,8 @@ class SubscriberSectionMap:
         because the Go SDK negotiates first, and ends a track whose section has been inactive."""
         self._shown: dict[str, str] = {}
         """Producer in each media section (by mid) of the last SDP sent to the client. Shows when a renegotiation is needed."""
+        self._confirmed: dict[str, str] = {}
+        """Entries of `_shown` that are also part of a completed negotiation."""
         self._may_request = False
         """Whether the node may ask the client for another SDP offer. False while a requested offer is outstanding."""
         self._offered = Counter[str]()
@@ -134,6 +137,7 @@ class SubscriberSectionMap:
     def restore(self, shown: Mapping[str, str]) -> None:
         """Restore which producer each media section carries (`shown`, by mid) in the SDP that a resuming client still has."""
         self._shown, self.awaits_sync_state = {**shown}, False
+        self.confirm()
 
     def assign(self, producer: str, mid: str | None) -> None:
         self.assigned[producer] = mid
@@ -154,6 +158,7 @@ class SubscriberSectionMap:
         self._shown = {
             mid: producer for mid, producer in self._current().items() if self._shown.get(mid, producer) == producer
         }
+        self._confirmed = dict(self._confirmed.items() & self._shown.items())
         if offered is None:
             self._requested.clear()
         else:
@@ -161,6 +166,14 @@ class SubscriberSectionMap:
             self._offered = offered
         self._may_request = True
         return self._shown
+
+    def confirm(self) -> None:
+        """Record that the last negotiation is complete: the client's answer has arrived, or the node's answer has been sent."""
+        self._confirmed = self._shown
+
+    def is_negotiated(self, producer: str) -> bool:
+        """Return whether a completed negotiation has named a producer in the media section that is now assigned to it."""
+        return self._confirmed.get(self.assigned.get(producer) or "") == producer
 
     @property
     def shown_tracks(self) -> int:

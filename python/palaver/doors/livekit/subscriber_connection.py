@@ -91,6 +91,7 @@ class SubscriberConnection:
         active = reactivate_sections(parse_sdp(answer.sdp))
         sdp = (widen_codecs(active) if self.is_pion else active).text
         self.on_answer(answer.sdp, sdp)
+        self.sections.confirm()
         await self.client.call("sdpAnswer", SdpAnswer(SUBSCRIBER, sdp, generation), Empty)
 
     def close(self) -> None:

@@ -41,6 +41,8 @@ FULL_FPS: Final = 1000
 """Frame rate that selects all temporal layers."""
 MAX_WAITING: Final = 64
 """Maximum number of consumers that wait for a media section. The engine forwards nothing while it reads new sections."""
+RETRY_SECONDS: Final = 1.0
+"""Delay before a refused request to resume consumers is repeated, in seconds."""
 
 
 @dataclass(eq=False)
@@ -53,6 +55,9 @@ class Subscriptions:
 
     If not all tracks fit into the client's connection, audio comes first. The client is told of each track that is left out, and
     receives it as soon as there is space. Call `update` after each negotiation, too.
+
+    A consumer stays paused until its track is negotiated. In a reused media section, earlier packets would be played as the
+    previous track, and a packet that arrives while libwebrtc applies an SDP can detach the video from its sink for good.
     """
 
     client: InProcessClient
@@ -79,6 +84,8 @@ class Subscriptions:
         self._layers: dict[str, PreferredLayers] = {}
         self._unapplied: set[str] = set()
         """Producers whose preferences in `_is_paused` and `_layers` have not been applied to their consumer yet."""
+        self._unstarted: set[str] = set()
+        """Producers whose consumer stays paused until its track is negotiated."""
         self._is_flowing: dict[str, bool] = {}
         """Stream state of each video as last reported to the client: False if the client's bandwidth is too low for the video."""
         self._resumed: set[str] = set()
@@ -87,6 +94,12 @@ class Subscriptions:
         """Producers that the client wants but does not receive, and has been told so."""
         self._has_warned = False
         self._task: asyncio.Task[None] | None = None
+        self._retry: asyncio.TimerHandle | None = None
+
+    @property
+    def has_unstarted(self) -> bool:
+        """Whether a consumer waits for a negotiation."""
+        return bool(self._unstarted)
 
     @property
     def omits_tracks(self) -> bool:
@@ -105,8 +118,9 @@ class Subscriptions:
             await asyncio.wait([task])
 
     def close(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
+        for pending in (self._task, self._retry):
+            if pending is not None:
+                pending.cancel()
 
     def forget(self, producer: str) -> None:
         for preferences in (
@@ -118,6 +132,7 @@ class Subscriptions:
         ):
             preferences.pop(producer, None)
         self._unapplied.discard(producer)
+        self._unstarted.discard(producer)
         self._omitted.discard(producer)
 
     def subscribe(self, request: rtc.UpdateSubscription) -> None:
@@ -245,6 +260,7 @@ class Subscriptions:
     async def _reconcile(self) -> None:
         assigned = self.sections.assigned
         refused: set[str] = set()
+        attempted: set[str] = set()
         while True:
             selected, omitted = self._select()
             missing = [id for id in selected if id not in assigned and id not in refused]
@@ -260,8 +276,15 @@ class Subscriptions:
             elif changed := self._unapplied & assigned.keys():
                 self._unapplied -= changed
                 await self._apply_preferences(sorted(changed))
+            elif (negotiated := set(filter(self.sections.is_negotiated, self._unstarted))) and negotiated != attempted:
+                attempted = negotiated  # one closed consumer fails the whole request, which is then repeated without it
+                await self._resume(sorted(negotiated))
             else:
                 break
+        if negotiated:
+            if self._retry is not None:
+                self._retry.cancel()
+            self._retry = asyncio.get_running_loop().call_later(RETRY_SECONDS, self.update)
         self._report_omitted([*omitted, *refused & self.view.tracks.keys()])
         if omitted and not self._has_warned:
             self._has_warned = True
@@ -284,9 +307,7 @@ class Subscriptions:
         """Create a consumer for each producer. Return the producers for which the node has refused one."""
         layers = {"spatial": 0} if self.is_adaptive else None
         items = [
-            ConsumerBatchItem(
-                producer=id, id=id, layers=layers, pad=self.needs_padding, paused=self._is_paused.get(id, False)
-            )
+            ConsumerBatchItem(producer=id, id=id, layers=layers, pad=self.needs_padding, paused=True)
             for id in producers
         ]
         request = CreateConsumer(transport=self.transport, items=items)
@@ -299,6 +320,7 @@ class Subscriptions:
                 refused.add(id)
                 continue
             self.sections.assign(id, result.get("mid"))
+            self._unstarted.add(id)
             if id in self._layers:
                 self._unapplied.add(id)
         self._report_streams(
@@ -311,6 +333,13 @@ class Subscriptions:
         for id in producers:
             if (layers := self._layers.get(id)) is not None:
                 await self.client.try_call("preferredLayers", layers, PreferredLayersResult)
-        for method, is_paused in (("pauseConsumer", True), ("resumeConsumer", False)):
-            if ids := [id for id in producers if self._is_paused.get(id) == is_paused]:
-                await self.client.try_call(method, ConsumerIdsParams(ids=ids), ChangedFlagResult)
+        if ids := [id for id in producers if self._is_paused.get(id)]:
+            await self.client.try_call("pauseConsumer", ConsumerIdsParams(ids=ids), ChangedFlagResult)
+        await self._resume([id for id in producers if id not in self._unstarted])
+
+    async def _resume(self, producers: list[str]) -> None:
+        """Resume the consumers of those producers that the client has not paused. After a refusal, they count as unstarted."""
+        self._unstarted.difference_update(producers)
+        ids = [id for id in producers if not self._is_paused.get(id)]
+        if ids and await self.client.try_call("resumeConsumer", ConsumerIdsParams(ids=ids), ChangedFlagResult) is None:
+            self._unstarted.update(ids & self.view.tracks.keys())
