@@ -156,13 +156,13 @@ rolling-restart: $(VENV)/.release ## restart three nodes under the full load of 
 # Prints the expected duration of a benchmark, and stops the benchmark at its time limit.
 MEASURE = @$(BIN)/python benches/program.py $@
 
-bench: $(VENV)/.release ## compare Palaver with plain baselines, in a few minutes once built; writes a table and a chart to target/bench
+bench: $(VENV)/.release ## measure the rates of the README beside rivals, in a few minutes once built; writes a table and a chart to target/bench
 	$(MEASURE) $(BIN)/python benches/headline.py $(ARGS)
 
 PAGE_BENCHES := servers gateway people rooms overload claims media small-calls recording turn networks regions calls livekit agents broadcasts cluster core node start
 
 bench-page: $(VENV)/.release ## measure all benchmarks of the manual and rewrite their tables, in about 110 minutes (needs root, ip, nft, go, node, chromium)
-	@$(MAKE) --no-print-directory --jobs 1 --keep-going $(PAGE_BENCHES:%=bench-%) ARGS="--write"
+	@$(MAKE) --no-print-directory --jobs 1 --keep-going bench $(PAGE_BENCHES:%=bench-%) ARGS="--write"
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
 	$(MEASURE) $(BIN)/pytest $(SIGNALING_BENCHES) --benchmark-columns=min,median,mean,ops --benchmark-disable-gc $(ARGS)
@@ -170,7 +170,7 @@ bench-signaling: $(VENV)/.release ## measure the cost of each signaling message 
 bench-gateway: $(VENV)/.release ## compare the gateway with relays in C and Go, and with PeerJS; writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/compare_gateway.py $(ARGS)
 
-bench-servers: $(VENV)/.release ## compare a node with Centrifugo and LiveKit's server (needs root, ip, nft, go; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
+bench-servers: $(VENV)/.release ## compare a node with Centrifugo and LiveKit's server (needs go; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/compare_servers.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
 bench-media: $(VENV)/.release ## compare the native media engine with pion and Janus; ARGS=--write writes docs/benchmarks/

@@ -21,6 +21,8 @@ from typing import Any, Final, NamedTuple
 
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
+from program import WorkMissing
+
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.core import (
     AsyncCluster,
@@ -260,10 +262,10 @@ class Run(NamedTuple):
         return [latency for reader in self.readers for latency in reader.latencies]
 
     def verified(self) -> Run:
-        """Return this run. Raise RuntimeError unless each reader has read all messages once and in order."""
+        """Return this run. Raise WorkMissing unless each reader has read all messages once and in order."""
         for reader in self.readers:
             if reader.received != self.sent or reader.lost or reader.misplaced:
-                raise RuntimeError(
+                raise WorkMissing(
                     f"of {self.sent} broadcasts, a member has read {reader.received}, {reader.misplaced} of them out of"
                     f" order, and was told of {reader.lost} lost ones"
                 )

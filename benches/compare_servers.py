@@ -13,13 +13,11 @@ from __future__ import annotations
 
 import argparse
 import os
-import shutil
 import sys
 import time
-from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, ExitStack, contextmanager
-from functools import cached_property, partial
+from collections.abc import Callable, Sequence
+from contextlib import AsyncExitStack, ExitStack
+from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import Final, NamedTuple
@@ -31,33 +29,24 @@ from loaded_node import PROGRAM, print_progress
 from media_floor import AudioCallsFloor
 from page import Section, describe_origin, options, report
 from pairs import LOAD_CORE
-from program import Skipped, reason_of
-from rival_servers import (
-    Side,
-    Step,
-    WorkMissing,
-    build_clients,
-    centrifugo_with_rooms,
-    find_centrifugo,
-    isolated_network,
-    livekit_with_calls,
-    module_version,
-    node_with_calls,
-    node_with_rooms,
-)
+from program import WorkMissing, reason_of
+from rival_servers import isolated_network
 from server_figures import EARLIER, PALAVER, Figure, describe_losses
+from server_turns import (
+    CALLERS_PER_SECOND,
+    CROWD_PAUSE_MS,
+    LEAVES_PER_SECOND,
+    LIVEKIT,
+    SET_UP_PAUSE_MS,
+    Contenders,
+    warm_up_rooms,
+)
 from small_calls import CallingNode
 
 from palaver.bench.load_test import raise_file_limit
 
-CENTRIFUGO, LIVEKIT, FLOOR = "Centrifugo", "LiveKit", "kernel floor"
-LEAVES_PER_SECOND: Final = 1_000
-CALLERS_PER_SECOND: Final = 16
-"""Rate at which people join calls, so that eight join within half a second."""
+FLOOR: Final = "kernel floor"
 CROWD: Final = 8
-SET_UP_PAUSE_MS, CROWD_PAUSE_MS = 500, 100
-"""Pause between the frames of a track until a call is set up. Forwarding must hardly count there, but a track arrives only with
-a frame."""
 MICROS, MILLIS, SECONDS = "{:,.1f} µs", "{:,.1f} ms", "{:.2f} s"
 
 
@@ -96,58 +85,6 @@ LARGE_ROOMS: Final = RoomLoad(50, 20, 400, join_bars=None, message_bars=(0.55, 0
 LOOP_BARS: Final = {"palaver": (0.65, 0.3), "livekit": (0.55, 0.3), "livekit-two": (0.55, 0.3)}
 FLOOR_BARS: Final = (1.9, 1.4)
 
-Starter = Callable[[ExitStack], Side]
-
-
-class Turns:
-    """Steps that servers run in turns, with the results of each server."""
-
-    def __init__(self, starters: Mapping[str, Starter], skipped: Skipped) -> None:
-        self._starters = dict(starters)
-        self._skipped = skipped
-        self._sides: dict[str, Side] = {}
-        self._steps: dict[tuple[str, str], list[Step]] = defaultdict(list)
-        """Results by the label of the command and the name of the server."""
-
-    @contextmanager
-    def started(self) -> Iterator[None]:
-        """Run a new process of each server during the block."""
-        with ExitStack() as stack:
-            self._sides = {name: start(stack) for name, start in self._starters.items()}
-            yield
-
-    def run(self, **commands: tuple[str, *tuple[int, ...]]) -> None:
-        """Give each server a turn with these commands, and keep the results under their keywords. Raise WorkMissing.
-
-        The order of the servers is the opposite of that in the last round with the same commands.
-        """
-        earlier_rounds = len(self._steps[next(iter(commands)), PALAVER])
-        for name in list(self._sides)[:: -1 if earlier_rounds % 2 else 1]:
-            try:
-                for label, command in commands.items():
-                    self._steps[label, name].append(self._sides[name].run(*command))
-            except WorkMissing as error:
-                if name != EARLIER:
-                    raise WorkMissing(f"{name}: {reason_of(error)}") from error
-                self._skipped[f"the {EARLIER} in a part"] = reason_of(error)
-                del self._sides[name], self._starters[name]
-
-    def steps(self, label: str) -> dict[str, list[Step]]:
-        return {name: self._steps[label, name] for name in self._starters}
-
-    def values(self, label: str, value: Callable[[Step], float]) -> dict[str, list[float]]:
-        return {name: [*map(value, steps)] for name, steps in self.steps(label).items()}
-
-    def cpu_micros(self, label: str) -> dict[str, list[float]]:
-        return self.values(label, lambda step: step.cpu / step.units * 1e6)
-
-    def rate(self, what: str, label: str) -> Figure:
-        loads = {
-            name: (median(step.server_load for step in steps), median(step.client_load for step in steps))
-            for name, steps in self.steps(label).items()
-        }
-        return Figure(what, "{:,.0f}", self.values(label, lambda step: step.units / step.seconds), loads=loads)
-
 
 class Comparison:
     """One run of the benchmark. Each public method measures a part."""
@@ -159,46 +96,19 @@ class Comparison:
         if chosen.earlier:
             self._pythons[EARLIER] = chosen.earlier.absolute()
         self._nodes = {name: python.with_name(PROGRAM.name) for name, python in self._pythons.items()}
-        self.skipped = Skipped()
-        self.versions: list[str] = []
-        self.notes: list[str] = []
-
-    @cached_property
-    def _room_servers(self) -> dict[str, Starter]:
-        clients = build_clients("rooms")
-        servers = {name: partial(node_with_rooms, palaver, clients) for name, palaver in self._nodes.items()}
-        with self.skipped.unless_possible(CENTRIFUGO):
-            centrifugo = find_centrifugo()
-            self.versions.append(f"{CENTRIFUGO} {module_version(centrifugo)}.")
-            servers[CENTRIFUGO] = partial(centrifugo_with_rooms, centrifugo, clients)
-        return {**servers}
-
-    @cached_property
-    def _call_servers(self) -> dict[str, Callable[[str, ExitStack], Side]]:
-        clients = build_clients("calls")
-        servers = {name: partial(node_with_calls, palaver, clients) for name, palaver in self._nodes.items()}
-        if livekit := shutil.which("livekit-server"):
-            self.versions.append(f"{LIVEKIT} {module_version(Path(livekit).absolute())}.")
-            servers[LIVEKIT] = partial(livekit_with_calls, Path(livekit), clients)
-        else:
-            self.notes.append("Left out: LiveKit's server, because `livekit-server` is not on the PATH.")
-        return {**servers}
+        self.servers = Contenders(self._nodes)
 
     def rooms(self, load: RoomLoad) -> list[Figure]:
-        effort, turns = self._effort, Turns(self._room_servers, self.skipped)
+        effort, turns = self._effort, self.servers.with_rooms()
         group = effort.scaled(load.rooms / effort.bursts)
         with isolated_network():
             for _ in range(effort.starts):
                 with turns.started():
-                    turns.run(warm_up=("join", 8, 4))
-                    turns.run(warm_up=("send", 100, load.messages_per_second))
-                    turns.run(warm_up=("leave", 8, LEAVES_PER_SECOND))
+                    warm_up_rooms(turns)
                     for _ in range(effort.bursts):
                         turns.run(join=("join", group, load.size))
                     for _ in range(effort.bursts):
                         turns.run(message=("send", effort.burst_ms, load.messages_per_second))
-                    for _ in range(max(1, effort.bursts // 2)):
-                        turns.run(flood=("send", effort.burst_ms, 0))
                     for _ in range(effort.bursts):
                         turns.run(leave=("leave", group, LEAVES_PER_SECOND))
         memory = {
@@ -214,22 +124,10 @@ class Comparison:
             Figure(f"CPU per message, {rooms}", MICROS, turns.cpu_micros("message"), load.message_bars),
             Figure(f"CPU per leave, {rooms}", MICROS, turns.cpu_micros("leave"), load.leave_bars),
             Figure(f"memory per session, {rooms}", "{:.1f} KiB", memory, earlier_bars=(1.05, 1)),
-            # A room gets one person at a time, so the few large rooms cannot saturate a server with joins.
-            *([turns.rate(f"joins a second, {rooms}", "join")] if load is SMALL_ROOMS else []),
-            turns.rate(f"messages a second, {rooms}", "flood"),
         ]
 
-    @contextmanager
-    def _calling(self) -> Iterator[Turns]:
-        servers = self._call_servers
-        with isolated_network() as address:
-            turns = Turns({name: partial(start, address) for name, start in servers.items()}, self.skipped)
-            with turns.started():
-                turns.run(warm_up=("join", 1, 2, CALLERS_PER_SECOND, CROWD_PAUSE_MS), leave=("leave",))
-                yield turns
-
     def calls(self) -> list[Figure]:
-        with self._calling() as turns:
+        with self.servers.with_calls() as turns:
             for _ in range(self._effort.call_rounds):
                 join = ("join", self._effort.scaled(5), 4, CALLERS_PER_SECOND, SET_UP_PAUSE_MS)
                 turns.run(join=join, play=("play", 4 * self._effort.burst_ms), leave=("leave",))
@@ -242,7 +140,7 @@ class Comparison:
         ]
 
     def crowd(self) -> list[Figure]:
-        with self._calling() as turns:
+        with self.servers.with_calls() as turns:
             for _ in range(self._effort.crowd_rounds):
                 turns.run(join=("join", 1, CROWD, CALLERS_PER_SECOND, CROWD_PAUSE_MS), leave=("leave",))
         typical = turns.values("join", lambda step: median(step.reply["connectSeconds"]) * 1e3)
@@ -276,6 +174,7 @@ class Comparison:
     def floor(self) -> list[Figure]:
         """Measure the audio calls of `make bench-small-calls` on one media thread."""
         calls, seconds = self._effort.scaled(100), 4 * self._effort.burst_ms / 1000
+        is_strict = self._effort is not QUICK
 
         async def measure() -> dict[str, list[float]]:
             async with AsyncExitStack() as stack:
@@ -287,9 +186,11 @@ class Comparison:
                 for turn in range(self._effort.call_rounds):
                     for name, node in [*nodes.items()][:: -1 if turn % 2 else 1]:
                         node.callers.ask("send", VIDEO_BITRATE)
-                        costs[name].append((await node.sample(seconds)).packet_micros)
+                        sample = await node.sample(seconds)
+                        sample.require_audio(2 * calls, is_strict=is_strict)
+                        costs[name].append(sample.packet_micros)
                         node.callers.ask("send", 0)
-                    costs[FLOOR].append(await floor.burst(seconds))
+                    costs[FLOOR].append(await floor.burst(seconds, is_strict=is_strict))
                 return costs
 
         with ExitStack() as stack:
@@ -330,11 +231,13 @@ def main() -> int:
             print_progress(f"{part} took {time.monotonic() - began:.0f} s")
         except OSError as error:
             has_failed = True
-            comparison.notes.append(f"The part `{part}` was not measured: {reason_of(error)}.")
-            print_progress(comparison.notes[-1])
+            comparison.servers.notes.append(f"The part `{part}` was not measured: {reason_of(error)}.")
+            print_progress(comparison.servers.notes[-1])
     rows = [row for figure in figures for row in figure.rows()]
-    origin = " ".join([describe_origin("bench-servers"), *comparison.versions])
-    notes = "\n\n".join(filter(None, [describe_losses(figures), *comparison.notes, str(comparison.skipped)]))
+    origin = " ".join([describe_origin("bench-servers"), *comparison.servers.versions])
+    notes = "\n\n".join(
+        filter(None, [describe_losses(figures), *comparison.servers.notes, str(comparison.servers.skipped)])
+    )
     is_complete = not (chosen.only or chosen.short or has_failed)
     status = report(Section("servers", origin, rows, notes), chosen, is_complete=is_complete)
     return 1 if has_failed else status

@@ -25,7 +25,7 @@ class Duration(NamedTuple):
 
 
 DURATIONS: Final = {
-    "bench": Duration(3, 15),
+    "bench": Duration(5, 40),
     "bench-agents": Duration(3, 15),
     "bench-broadcasts": Duration(3, 12),
     "bench-calls": Duration(2, 30),
@@ -48,9 +48,7 @@ DURATIONS: Final = {
     "bench-start": Duration(2, 20),
     "bench-turn": Duration(4, 20),
 }
-PAGE_MINUTES: Final = sum(
-    duration.usual for target, duration in DURATIONS.items() if target not in ("bench", "bench-signaling")
-)
+PAGE_MINUTES: Final = sum(duration.usual for target, duration in DURATIONS.items() if target != "bench-signaling")
 """Usual duration of `make bench-page`, in minutes."""
 FIRST_BUILD_MINUTES: Final = 8
 """Duration of the release build on two cores."""

@@ -111,7 +111,7 @@ def children_cpu() -> float:
 
 def row(name: str, starts: list[StartResult]) -> Row:
     seconds, cpu, relay = map(median, zip(*starts, strict=True))
-    return Row(name, f"{seconds:.0f} s ({cpu:.0f} s of CPU); {round(1e6 / relay, -3):,.0f} relays a second on one core")
+    return Row(name, f"{seconds:.0f} s ({cpu:.0f} s of CPU); its node needs {relay:.0f} µs of CPU for a relay")
 
 
 def main() -> int:

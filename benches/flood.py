@@ -55,7 +55,7 @@ def round_trips(prober: ProductionNode, link: socket.socket, seconds: float) -> 
         for address, payload, stream in prober.send_gossip():
             if not stream:
                 host, _, port = address.rpartition(":")
-                asked = time.monotonic()
+                asked = asked or time.monotonic()  # a lost probe counts as the wait for the next answer
                 link.sendto(payload, (host, int(port)))
         if not poller.poll(max(0.0, min(due, end) - now) * 1000):
             continue

@@ -36,6 +36,7 @@ RIVALS = {
         Rival("gorilla (Go)", RAW, (PEERS / "gorilla_relay",), "go"),
         Rival("gorilla (Go) with TLS", RAW, (PEERS / "gorilla_relay",), "go", is_secure=True),
         Rival("PeerJS server", PEERJS, ("node", SOURCES / "peerjs_relay.js"), "node"),
+        Rival("PeerJS server with TLS", PEERJS, ("node", SOURCES / "peerjs_relay.js"), "node", is_secure=True),
     )
 }
 

@@ -1,4 +1,4 @@
-"""The servers that compare_servers measures, each with its clients: nodes, Centrifugo and LiveKit's server.
+"""The servers that `rates` and `compare_servers` measure, each with its clients: nodes, Centrifugo and LiveKit's server.
 
 A server runs on `SERVER_CORE`, and its clients on `LOAD_CORE`. The clients are the Go programs in peers/servers/clients.
 """
@@ -15,6 +15,7 @@ import time
 import tomllib
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from ipaddress import ip_address
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from typing import Any, Final, NamedTuple
@@ -26,11 +27,12 @@ from janus import free_port
 from loaded_node import CONFIG, LoadedNode
 from page import ROOT
 from pairs import LOAD_CORE
-from program import install
+from program import WorkMissing, install
 from server import Server
 
 from harness.host_network import HostNetwork, missing_requirement
 from palaver.bench.server_process import ServerProcess
+from palaver.media.addresses import media_addresses
 
 SOURCES: Final = Path(__file__).parent / "peers" / "servers"
 PROGRAMS: Final = ROOT / ".peers" / "servers"
@@ -48,10 +50,6 @@ CENTRIFUGO_CHANNELS: Final = {
     "allow_publish_for_subscriber": True,
 }
 """Options with which a channel does the work of a room: a list of people, their joins and leaves, and recovery of messages."""
-
-
-class WorkMissing(OSError):
-    """Failure of a step: a server refused a request, or something did not reach the clients."""
 
 
 class Step(NamedTuple):
@@ -153,13 +151,16 @@ def module_version(program: Path) -> str:
 
 
 @contextmanager
-def isolated_network() -> Iterator[str]:
-    """Move this thread and its new processes to a network without a route to the outside. Raise OSError without the rights.
+def isolated_network() -> Iterator[str | None]:
+    """Move this thread and its new processes to a network without a route to the outside, if this user has the rights.
 
-    Yields the address for media, because WebRTC clients ignore the loopback interface.
+    Yields the address for media, because WebRTC clients ignore the loopback interface. Without the rights, that is an address of
+    this machine, or None.
     """
-    if problem := missing_requirement():
-        raise OSError(problem)
+    if missing_requirement():
+        addresses = map(ip_address, media_addresses())
+        yield next((str(address) for address in addresses if address.version == 4 and not address.is_loopback), None)
+        return
     with closing(HostNetwork()) as network:
         network.add(1)
         with network.inside(1):

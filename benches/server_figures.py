@@ -11,14 +11,12 @@ from pairs import quartiles
 
 PALAVER, EARLIER = "Palaver", "earlier release"
 """Names of the servers that are nodes."""
-SATURATED: Final = 0.9
-"""Share of its core from which a process counts as fully busy."""
 TIE: Final = 0.05
 """Relative difference up to which neither server counts as better."""
 
 
 class Figure(NamedTuple):
-    """Quantity with its measurements. Values at the same position were measured in the same round."""
+    """Cost with its measurements. Values at the same position were measured in the same round."""
 
     what: str
     form: str
@@ -30,23 +28,10 @@ class Figure(NamedTuple):
     earlier_bars: tuple[float, float] | None = None
     """Bar and goal of the ratio to release 0.4.0."""
     summary: Callable[[Sequence[float]], float] = median
-    loads: Mapping[str, tuple[float, float]] | None = None
-    """For a rate at saturation, the shares of their cores that each server and its clients used. A greater rate is better."""
     is_published: bool = True
 
     def text(self, server: str) -> str:
-        """Return the figure of a server. A rate that did not saturate the server is marked as a lower bound."""
-        figure = self.form.format(self.summary(self.values[server]))
-        if self.loads is None:
-            return figure
-        server_load, client_load = self.loads[server]
-        busy = f"server {100 * server_load:.0f} % busy, clients {100 * client_load:.0f} %"
-        if not self.is_lower_bound(server):
-            return f"{figure} ({busy})"
-        return f"at least {figure} ({busy}{': limited by the clients' * (client_load >= SATURATED)})"
-
-    def is_lower_bound(self, server: str) -> bool:
-        return self.loads is not None and self.loads[server][0] < SATURATED
+        return self.form.format(self.summary(self.values[server]))
 
     def ratios(self, other: str) -> list[float]:
         """Return Palaver's value divided by that of another server, for each round. Extreme values have only one ratio."""
@@ -65,19 +50,15 @@ class Figure(NamedTuple):
         for other in others:
             is_published = self.is_published and other != EARLIER
             row = Row(self.what, self.text(PALAVER), f"{other}: {self.text(other)}", is_published=is_published)
-            if (ratios := self.ratios(other)) and not any(map(self.is_lower_bound, (PALAVER, other))):
+            if ratios := self.ratios(other):
                 ratio, bars = geometric_mean(ratios), self.earlier_bars if other == EARLIER else self.bars
                 spread = quartiles(ratios) if len(ratios) > 1 else None
                 row = row._replace(ratio=format_ratio(ratio, spread), check=check_bars(ratio, bars))
             yield row
 
     def is_better_at(self, rival: str) -> bool:
-        """Return whether a rival is ahead of Palaver by more than `TIE`. A lower bound of the rival's rate can show that."""
-        if rival not in self.values:
-            return False
-        if self.loads is None:
-            return geometric_mean(self.ratios(rival) or [1]) > 1 + TIE
-        return not self.is_lower_bound(PALAVER) and 1 / geometric_mean(self.ratios(rival)) > 1 + TIE
+        """Return whether a rival is ahead of Palaver by more than `TIE`."""
+        return rival in self.values and geometric_mean(self.ratios(rival) or [1]) > 1 + TIE
 
 
 def describe_losses(figures: Sequence[Figure]) -> str:

@@ -34,7 +34,7 @@ LAST_RELEASE: Final = "6966b8de"
 
 CALLERS: Final = ("--callers", "target/debug/palaver-callers")
 BENCHMARKS: Final = {
-    "bench": ("benches/headline.py", "--quick", *CALLERS, "--folder", str(OUTPUT / "bench")),
+    "bench": ("benches/headline.py", "--quick", "--baselines", *CALLERS, "--folder", str(OUTPUT / "bench")),
     "bench-agents": ("benches/voice_takeover.py", "--quick"),
     "bench-broadcasts": ("benches/broadcasts.py", "--quick"),
     "bench-calls": ("benches/call_setup.py", "--quick"),

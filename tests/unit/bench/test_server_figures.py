@@ -31,25 +31,12 @@ def test_figure_without_a_rival_is_published_alone(figures):
     ]
 
 
-def test_rate_that_did_not_saturate_its_server_is_a_lower_bound_without_a_ratio(figures):
-    loads = {"Palaver": (0.99, 0.5), "Rival": (0.7, 0.98)}
-    (row,) = figures.Figure("rate", "{}", {"Palaver": [10], "Rival": [20]}, loads=loads).rows()
-    assert row.cells[1:] == (
-        "10 (server 99 % busy, clients 50 %)",
-        "Rival: at least 20 (server 70 % busy, clients 98 %: limited by the clients)",
-        "",
-    )
+def test_conclusion_names_higher_costs_but_no_ties(figures):
+    def figure(what, ours):
+        return figures.Figure(what, "{}", {"Palaver": [ours], "earlier release": [1], "Rival": [100]})
 
-
-def test_conclusion_names_higher_costs_and_lower_rates_but_no_ties(figures):
-    def figure(what, ours, **options):
-        return figures.Figure(what, "{}", {"Palaver": [ours], "earlier release": [1], "Rival": [100]}, **options)
-
-    saturated = dict.fromkeys(("Palaver", "earlier release", "Rival"), (1, 0.5))
-    limited = saturated | {"Rival": (0.5, 1)}
-    won = [figure("lower cost", 50), figure("tie", 104), figure("higher rate", 200, loads=saturated)]
-    lost = [figure("higher cost", 200), figure("lower rate", 50, loads=saturated), figure("bound", 50, loads=limited)]
-    assert figures.describe_losses(won + lost) == (
-        "- **Rival is more than 5 % better** in these rows: higher cost; lower rate; bound."
+    won = [figure("lower cost", 50), figure("tie", 104)]
+    assert figures.describe_losses([*won, figure("higher cost", 200)]) == (
+        "- **Rival is more than 5 % better** in these rows: higher cost."
     )
     assert figures.describe_losses(won) == "- **Rival is more than 5 % better** in no row."

@@ -56,7 +56,9 @@ func Await(what string, expected int, count func() int64) {
 	}
 }
 
-// Pace waits until the step with this index is due in a series of perSecond steps a second.
-func Pace(began time.Time, index, perSecond int) {
-	time.Sleep(time.Until(began.Add(time.Duration(index) * time.Second / time.Duration(perSecond))))
+// Pace waits until the step with this index is due in a series of perSecond steps a second, and returns the due time.
+func Pace(began time.Time, index, perSecond int) time.Time {
+	due := began.Add(time.Duration(index) * time.Second / time.Duration(perSecond))
+	time.Sleep(time.Until(due))
+	return due
 }

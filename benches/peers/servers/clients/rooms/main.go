@@ -2,6 +2,7 @@
 //
 //	join ROOMS SIZE          fills new rooms as fast as the server admits people
 //	send MILLISECONDS RATE   sends RATE messages a second to the rooms, or with 0 as many as the server takes
+//	offer MILLISECONDS RATE  sends RATE messages a second without waiting for replies, and measures how many the server delivers
 //	leave ROOMS RATE         empties the oldest rooms, with RATE people a second
 //
 // Each reply has the count of joins, messages or leaves.
@@ -18,6 +19,7 @@ import (
 	"io"
 	"os"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,6 +35,10 @@ const (
 	messagesInFlight = 512
 	// firstMessageID is above the ids of the requests that a join needs.
 	firstMessageID = 3
+	textLength     = 160
+	// marker begins the text of every message. The time at which the message was due follows, in microseconds since `started`.
+	marker     = "@@"
+	timeDigits = 12
 )
 
 // protocol has the requests of a server, and the texts by which its replies and events are recognized without parsing them.
@@ -76,12 +82,16 @@ var (
 		HandshakeTimeout: commands.Timeout,
 		TLSClientConfig:  &tls.Config{InsecureSkipVerify: true, CurvePreferences: []tls.CurveID{tls.X25519}},
 	}
-	text = "@@" + strings.Repeat("x", 160)
+	padding = strings.Repeat("x", textLength-len(marker)-timeDigits)
+	started = time.Now()
 
 	rooms                   []*room
 	roomCount, messageCount int
 	inFlight                = make(chan struct{}, messagesInFlight)
-	deliveries, closings    atomic.Int64
+	deliveries, replies     atomic.Int64
+	closings                atomic.Int64
+	// latencies counts the deliveries by their delay in milliseconds. The last entry includes all longer delays.
+	latencies [10_000]atomic.Int64
 )
 
 type room struct {
@@ -121,16 +131,16 @@ func (p *person) read(listed chan<- string) {
 		}
 		// Centrifugo puts several messages into a frame, one in each line.
 		for line := range bytes.SplitSeq(buffer.Bytes(), []byte("\n")) {
-			switch {
-			case bytes.Contains(line, []byte("@@")):
-				deliveries.Add(1)
+			switch _, text, isMessage := bytes.Cut(line, []byte(marker)); {
+			case isMessage:
+				countDelivery(text)
 			case bytes.Contains(line, []byte(`"error":`)):
 				commands.Fail("a request was refused: %s", line)
 			case !hasJoined && bytes.Contains(line, []byte(`"id":2,`)):
 				hasJoined = true
 				listed <- string(line)
 			case bytes.Contains(line, server.reply):
-				<-inFlight
+				countReply()
 			case bytes.Contains(line, server.joinedEvent):
 				p.joins.Add(1)
 			case bytes.Contains(line, server.leftEvent):
@@ -140,6 +150,22 @@ func (p *person) read(listed chan<- string) {
 			}
 		}
 	}
+}
+
+func countDelivery(text []byte) {
+	due, err := strconv.Atoi(string(text[:timeDigits]))
+	commands.Check(err)
+	delay := time.Since(started) - time.Duration(due)*time.Microsecond
+	latencies[min(max(0, int(delay.Milliseconds())), len(latencies)-1)].Add(1)
+	deliveries.Add(1)
+}
+
+func countReply() {
+	select {
+	case <-inFlight:
+	default: // `offer` has no window
+	}
+	replies.Add(1)
 }
 
 // finish waits for the server to close the connection, which RFC 6455 § 7.1.1 leaves to it.
@@ -216,27 +242,71 @@ func join(arguments []int) commands.Reply {
 	return commands.Reply{"count": count * size}
 }
 
+// burst is a series of messages, each from the next person to the person's room.
+type burst struct {
+	began           time.Time
+	watchdog        *time.Timer
+	buffer          []byte
+	count, expected int
+}
+
+func newBurst(duration time.Duration) *burst {
+	deliveries.Store(0)
+	replies.Store(0)
+	for index := range latencies {
+		latencies[index].Store(0)
+	}
+	watchdog := time.AfterFunc(duration+2*commands.Timeout, func() { commands.Fail("messages got no reply") })
+	return &burst{began: time.Now(), watchdog: watchdog}
+}
+
+func (b *burst) send(due time.Time) {
+	room := rooms[messageCount%len(rooms)]
+	text := fmt.Sprintf("%s%0*d%s", marker, timeDigits, due.Sub(started).Microseconds(), padding)
+	b.buffer = fmt.Appendf(b.buffer[:0], server.send, firstMessageID+messageCount, room.name, text)
+	room.people[messageCount/len(rooms)%len(room.people)].write(b.buffer)
+	messageCount++
+	b.count++
+	b.expected += len(room.people) - 1 + server.echoes
+}
+
+// finish waits until every message has reached everybody in its room, and has been answered.
+func (b *burst) finish() {
+	commands.Await("deliveries", b.expected, deliveries.Load)
+	commands.Await("replies", b.count, replies.Load)
+	b.watchdog.Stop()
+}
+
 func send(arguments []int) commands.Reply {
 	duration, rate := time.Duration(arguments[0])*time.Millisecond, arguments[1]
-	watchdog := time.AfterFunc(duration+2*commands.Timeout, func() { commands.Fail("messages got no reply") })
-	defer watchdog.Stop()
-	deliveries.Store(0)
-	var message []byte
-	count, expected := 0, 0
-	for began := time.Now(); time.Since(began) < duration; count++ {
+	b := newBurst(duration)
+	for time.Since(b.began) < duration {
 		if rate > 0 {
-			commands.Pace(began, count, rate)
+			commands.Pace(b.began, b.count, rate)
 		}
 		inFlight <- struct{}{}
-		room := rooms[messageCount%len(rooms)]
-		message = fmt.Appendf(message[:0], server.send, firstMessageID+messageCount, room.name, text)
-		room.people[messageCount/len(rooms)%len(room.people)].write(message)
-		messageCount++
-		expected += len(room.people) - 1 + server.echoes
+		b.send(time.Now())
 	}
-	commands.Await("deliveries", expected, deliveries.Load)
-	commands.Await("replies", count, func() int64 { return int64(count - len(inFlight)) })
-	return commands.Reply{"count": count}
+	b.finish()
+	return commands.Reply{"count": b.count}
+}
+
+// offer replies with the rates at which messages were written and delivered until the time was over, and with the p99 of their delays.
+// A delay counts from the time at which the message was due, so clients that fall behind cannot hide it.
+func offer(arguments []int) commands.Reply {
+	duration, rate := time.Duration(arguments[0])*time.Millisecond, arguments[1]
+	b := newBurst(duration)
+	for time.Since(b.began) < duration {
+		b.send(commands.Pace(b.began, b.count, rate))
+	}
+	offered := float64(b.count) / time.Since(b.began).Seconds()
+	served := offered * float64(deliveries.Load()) / float64(b.expected)
+	b.finish()
+	p99 := len(latencies) - 1
+	for slower := latencies[p99].Load(); p99 > 0 && slower <= int64(b.expected/100); slower += latencies[p99].Load() {
+		p99--
+	}
+	return commands.Reply{"count": b.count, "offered": offered, "served": served, "p99Milliseconds": p99 + 1}
 }
 
 func leave(arguments []int) commands.Reply {
@@ -262,5 +332,5 @@ func leave(arguments []int) commands.Reply {
 
 func main() {
 	debug.SetGCPercent(400) // the clients have one core, and memory to spare
-	commands.Serve(map[string]func([]int) commands.Reply{"join": join, "send": send, "leave": leave})
+	commands.Serve(map[string]func([]int) commands.Reply{"join": join, "send": send, "offer": offer, "leave": leave})
 }
