@@ -29,8 +29,8 @@ HEAD: Final = ("a second", PALAVER, "rival", "ratio")
 PEERJS, ZENOH = "PeerJS", "Zenoh"
 SECURE_PEERJS: Final = "PeerJS server with TLS"
 """Name of the server in `gateway_rivals`."""
-SATURATED: Final = 0.9
-"""Share of its core from which a server counts as fully busy."""
+SATURATED: Final = 0.85
+"""Share of its core from which a server counts as fully busy. A turn includes the start and the end of the load."""
 CALCULATED: Final = "†"
 ROOM_SIZE, MEMBERS, BROADCAST_BYTES = 4, 5, 1024
 
