@@ -123,7 +123,7 @@ GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("load-testing.md", "table"): capacity.table,
     ("load-testing.md", "video"): capacity.video_table,
     ("benchmarks.md", "headlines"): headlines.table,
-    ("../README.md", "figures"): headlines.readme_table,
+    ("../README.md", "figures"): headlines.readme_figures,
     ("settings.md", "live"): live_settings,
     ("settings.md", "settings"): all_settings,
     ("building-on.md", "packages"): packages,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import textwrap
 from collections.abc import Iterator
 from html import escape
 from math import ceil, floor, log2
@@ -19,8 +20,6 @@ class Headline(NamedTuple):
     title: str
     section: str
     label: str
-    has_baseline: bool = True
-    """Whether the two cells after the figure are a baseline and a ratio."""
 
 
 class Measurement(NamedTuple):
@@ -35,52 +34,26 @@ RELAY = Headline("CPU to relay an offer, without TLS", "gateway", "CPU per relay
 TLS_RELAY = Headline("CPU to relay an offer, with TLS", "gateway", "CPU per relayed offer, with TLS")
 PACKET = Headline("CPU to forward a packet to one of 10 receivers", "media", "CPU per packet, 10 receivers")
 BROADCAST = Headline("CPU to deliver a broadcast of 1 KiB", "broadcasts", "CPU per delivery of 1 KiB")
-AGAINST_SERVERS: Final = (
+KILLED = Headline("pause after a kill", "rooms", "owner and home killed: pause of requests, p99")
+FROZEN = Headline("pause after a freeze", "rooms", "owner frozen: pause of requests, p99")
+LEAVE = Headline("CPU of a leave from a room of four, with TLS", "servers", "CPU per leave, rooms of 4")
+CONNECT = Headline("time until a client is connected", "servers", "eight people: typical time to connect")
+REPLICATED_JOIN = Headline("CPU of a replicated join", "rooms", "replicated join")
+COMPARED: Final = (
     Headline("CPU of a join in a room of four, with TLS", "servers", "CPU per join, rooms of 4"),
     Headline("CPU of a message to a room of four, with TLS", "servers", "CPU per message, rooms of 4"),
-    Headline("CPU of a leave from a room of four, with TLS", "servers", "CPU per leave, rooms of 4"),
+    LEAVE,
     Headline("CPU to set up one LiveKit client in a call of four", "servers", "CPU per person to set up calls of four"),
     Headline("CPU to forward a packet in calls of four", "servers", "CPU per packet in calls of four"),
-)
-COMPARED: Final = (
-    *AGAINST_SERVERS,
     TLS_RELAY,
     RELAY,
     Headline("CPU per receiver of an event in a room of 1,000", "gateway", "CPU per receiver of a fan-out to 1,000"),
     PACKET,
-    Headline("memory per media receiver", "media", "memory per receiver"),
+    Headline("memory per session in rooms of four", "servers", "memory per session, rooms of 4"),
     BROADCAST,
     Headline("time to check an Ed25519 signature of an unknown key", "core", "one signature check, unknown key"),
 )
-"""Figures at the top of the page: work that a deployed node does. All are costs, so that a lower ratio is always better."""
-IN_README: Final = (
-    *AGAINST_SERVERS,
-    Headline(
-        "one person in a video call of four, 720p, with TLS", "small-calls", "person in a video call of four, 720p"
-    ),
-    Headline(
-        "CPU to set up a video call of four, with TLS",
-        "calls",
-        "CPU for a call of 4: Palaver's protocol",
-        has_baseline=False,
-    ),
-    TLS_RELAY,
-    RELAY,
-    Headline("15,000 people in calls of four, with TLS, without media", "people", "15,000 people at one node"),
-    PACKET,
-    Headline(
-        "pause of 1,000 sessions with TLS whose node is killed, p99",
-        "rooms",
-        "owner and home killed: pause of requests, p99",
-    ),
-    Headline(
-        "pause of 1,000 sessions whose rooms are on a frozen node, p99", "rooms", "owner frozen: pause of requests, p99"
-    ),
-    BROADCAST,
-    Headline("CPU to deliver a broadcast of 64 KiB", "broadcasts", "CPU per delivery of 64 KiB"),
-    Headline("time to ingest a signed gossip heartbeat", "core", "ingest of a signed heartbeat"),
-)
-"""Figures of the README. Where the page has several cases, this is the one that a deployed node has, or else the worse one."""
+"""Figures of the table of costs: work that a deployed node does. All are costs, so that a lower ratio is always better."""
 
 
 def section_of(headline: Headline) -> tuple[str, str]:
@@ -100,16 +73,12 @@ def measurements(headline: Headline) -> Iterator[Measurement]:
         if line.startswith("| "):
             cells = [*(cell.strip() for cell in line.split("|")[1:-1]), "", ""]
             label, figure = cells[0] or label, cells[1] or figure  # an empty cell repeats the one above
-            if label != headline.label:
-                continue
-            if headline.has_baseline:
+            if label == headline.label:
                 yield Measurement(figure, cells[2], cells[3].partition(" ")[0])
-            else:
-                yield Measurement(figure, "", "")
 
 
 def table() -> str:
-    """Return the table at the top of the page."""
+    """Return the table of costs in docs/benchmarks.md."""
     lines = ["|  | Palaver | baseline | ratio |", "|---|---|---|---|"]
     for headline in COMPARED:
         title, above = f"[{headline.title}]({section_of(headline)[0]})", ""
@@ -119,20 +88,25 @@ def table() -> str:
     return "\n".join(lines)
 
 
-def readme_table() -> str:
-    """Return the table of the README, with the rivals of each figure divided into faster and slower ones."""
-    lines = ["|  | Palaver | faster than Palaver | slower than Palaver | processor |", "|---|---|---|---|---|"]
-    for headline in IN_README:
-        chapter, text = section_of(headline)
-        if rows := list(measurements(headline)):
-            link = f"[{headline.title}](docs/{chapter})"
-            rivals = [row for row in rows if row.ratio and not row.baseline.startswith("Palaver")]
-            faster = "; ".join(row.baseline for row in rivals if float(row.ratio) >= 1)
-            slower = "; ".join(row.baseline for row in rivals if float(row.ratio) < 1)
-            figure = (rivals or rows)[0].figure  # only a figure that was measured beside a rival compares with it
-            processor = re.sub(r"\(R\)|\(TM\)| Processor| @.*| \(family.*", "", text.split(", ")[3])
-            lines.append(f"| {link} | {figure} | {faster} | {slower} | {processor} |")
-    return "\n".join(lines)
+def readme_figures() -> str:
+    """Return the rates of `make bench` without their spreads, and three sentences: the machine, the pauses and the losses."""
+    section = (DOCS / "benchmarks.md").read_text("utf-8").split("<!-- rates -->\n")[1]
+    origin, rates, *_ = section.split("\n\n")
+    rates = re.sub(r" \([\d.]+ to [\d.]+\)", "", rates)
+    processor = re.sub(r"\(R\)|\(TM\)| Processor| \(family.*", "", origin.split(", ")[3]).replace("@", "at")
+    killed, frozen = (next(measurements(pause)).figure.partition(" (")[0] for pause in (KILLED, FROZEN))
+    leave, connect, replicated = (next(measurements(loss)).ratio for loss in (LEAVE, CONNECT, REPLICATED_JOIN))
+    sentences = (
+        f"The machine is a virtual {processor} with two cores, where a server has one core and its clients have the other, and"
+        f" [the five processes of the broadcasts](docs/benchmarks.md#rates) share both.",
+        f"When a node with 1,000 sessions is killed, [requests pause](docs/{section_of(KILLED)[0]}) for {killed} (p99), and for"
+        f" {frozen} when it freezes.",
+        f"[Palaver loses](docs/{section_of(LEAVE)[0]}) where a client leaves ({leave} times Centrifugo's CPU time), where a crowd"
+        f" connects ({connect} times LiveKit's delay), and on several cores: both rivals use them in one process, while Palaver's"
+        f" signaling needs workers, whose replicated joins cost {replicated} times as much.",
+    )
+    paragraph = textwrap.fill(" ".join(sentences), 140, break_long_words=False, break_on_hyphens=False)
+    return f"{rates}\n\n† Calculated from the server's CPU time, because the clients could not fill its core.\n\n{paragraph}"
 
 
 def chart() -> str:

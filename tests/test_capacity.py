@@ -73,7 +73,7 @@ def test_documented_pause_after_a_media_node_failure_matches_the_benchmark_and_t
 
 def test_headline_figures_include_no_unsigned_record_which_a_node_would_refuse() -> None:
     headlines = import_program("headlines", "docs")
-    assert [headline for headline in (*headlines.COMPARED, *headlines.IN_README) if "unsigned" in headline.label] == []
+    assert [headline for headline in headlines.COMPARED if "unsigned" in headline.label] == []
 
 
 @pytest.mark.parametrize(("name", "people"), [("people-1k", 1_000), ("people-15k", 15_000)])

@@ -40,14 +40,17 @@ def test_readme_deploys_a_node_with_the_tested_commands_of_the_page_for_one_serv
     assert len(commands.splitlines()) <= 6
 
 
-def test_performance_figures_in_the_readme_match_the_benchmarks_page() -> None:
-    measured = "\n".join(page.read_text("utf-8") for page in (ROOT / "docs/benchmarks").glob("*.md"))
-    rows = re.findall(r"^\| \[.+\]\(docs/benchmarks/\w+\.md#([\w-]+)\) \|(.+)\|.+\|$", README, re.MULTILINE)
-    sections = {each.partition("\n")[0].lower().replace(" ", "-"): each for each in measured.split("\n## ")}
-    assert len(rows) == len(import_program("headlines", "docs").IN_README)
-    for anchor, figures in rows:
-        for number in re.findall(r"\d[\d.,]*\d|\d", figures):
-            assert re.search(rf"(?<![\d.]){re.escape(number)}(?![\d.])", sections[anchor]), (anchor, number)
+def test_readme_has_the_rates_of_the_benchmarks_page_and_each_beside_a_rival() -> None:
+    page = (ROOT / "docs/benchmarks.md").read_text("utf-8")
+    rows = re.findall(r"^(\| [^|]+ \| [\d,]+(?: †)? \| \w+: [\d,]+(?: †)? \| [\d.]+) \|$", README, re.MULTILINE)
+    assert len(rows) == 6
+    assert [row for row in rows if f"\n{row} (" not in page] == []
+
+
+def test_readme_names_as_losses_only_figures_in_which_palaver_is_behind() -> None:
+    headlines = import_program("headlines", "docs")
+    for loss in (headlines.LEAVE, headlines.CONNECT, headlines.REPLICATED_JOIN):
+        assert float(next(headlines.measurements(loss)).ratio) > 1, loss.title
 
 
 def prose(page: Path) -> str:

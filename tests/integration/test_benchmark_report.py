@@ -1,4 +1,4 @@
-"""`make bench` measures every headline figure beside its baseline, and writes a table and a chart that can be opened."""
+"""`make bench` measures the rates of the README and the costs beside baselines, and writes them as tables and charts."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ import subprocess
 import sys
 from contextlib import ExitStack
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 from matplotlib.image import imread
 
-from harness.go import GO
-from harness.host_network import needs_hosts
+from harness.go import GO, QUICK_BUILD
 from harness.readme import WITHOUT_BUILDS, commands, terminal
 from palaver.core import BroadcastReceived
 
@@ -47,13 +47,20 @@ FIGURES = (
 )
 
 
-def test_benchmark_report_has_every_headline_figure_in_its_table_and_its_chart(tmp_path: Path) -> None:
+@pytest.mark.skipif(GO is None, reason="needs Go")
+def test_benchmark_report_has_the_rates_of_the_readme_first_and_every_figure_in_a_chart(tmp_path: Path) -> None:
     (make_bench,) = commands("Run the benchmarks")
+    # With these flags, Go finds LiveKit's SDK in its cache, because other tests compile it.
+    go_flags = " ".join(f"'{flag}'" for flag in QUICK_BUILD)
+    arguments = f"--alone --all --quick --folder {tmp_path} --callers {CALLERS}"
     with terminal(tmp_path / "state") as shell:
-        output = shell.run(
-            f"{make_bench} {WITHOUT_BUILDS} ARGS='--all --quick --folder {tmp_path} --callers {CALLERS}'"
-        )
-    text = (tmp_path / "report.md").read_text("utf-8")
+        output = shell.run(f"""GOFLAGS="{go_flags}" {make_bench} {WITHOUT_BUILDS} ARGS='{arguments}'""")
+    rates, text = (tmp_path / "report.md").read_text("utf-8").split("## Costs beside plain baselines")
+    row = re.compile(r"^\| ([^|]+) \| [\d,.]*[1-9][\d,.]*(?: †)? \|", re.MULTILINE)
+    assert row.findall(rates) == row.findall((ROOT / "README.md").read_text("utf-8")) != [], output
+    assert output.index("broadcasts of 1 KiB to four") < output.index("part 1 of 7"), "the rates are printed first"
+    assert "(load.svg)" in rates
+    assert "Palaver" in ElementTree.parse(tmp_path / "load.svg").getroot().itertext()
     rows = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")][1:]
     assert [row[0].split()[0] for row in rows] == list(FIGURES), output
     for row in rows:
@@ -90,7 +97,6 @@ def test_call_benchmark_fills_a_call_by_every_protocol_and_measures_the_wait_of_
 
 
 @pytest.mark.release
-@needs_hosts()
 @pytest.mark.skipif(GO is None, reason="needs Go")
 @pytest.mark.timeout(1800)  # the first run compiles Centrifugo and LiveKit's SDK
 def test_server_benchmark_measures_every_part_beside_centrifugo_and_an_earlier_release() -> None:
@@ -100,7 +106,7 @@ def test_server_benchmark_measures_every_part_beside_centrifugo_and_an_earlier_r
     def baselines(what: str) -> list[str]:
         return re.findall(rf"^\| {what} \|[^|]+\| ([\w ]+): ", output, re.MULTILINE)
 
-    for what in ("CPU per join", "CPU per message", "CPU per leave", "memory per session", "messages a second"):
+    for what in ("CPU per join", "CPU per message", "CPU per leave", "memory per session"):
         assert baselines(f"{what}, rooms of (?:4|50)") == ["earlier release", "Centrifugo"] * 2, output
     livekit = ["LiveKit"] if shutil.which("livekit-server") else []
     for what in ("CPU per packet in calls of four", "eight people: worst time until all tracks"):
@@ -115,7 +121,8 @@ def test_server_benchmark_measures_every_part_beside_centrifugo_and_an_earlier_r
 def test_server_benchmark_fails_if_a_node_refuses_messages(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.syspath_prepend(PROGRAM.parent)
     from loaded_node import LoadedNode
-    from rival_servers import Side, WorkMissing, build_clients
+    from program import WorkMissing
+    from rival_servers import Side, build_clients
 
     with ExitStack() as stack:
         limits = ("--set=limits.requests_per_second=5", "--set=limits.request_burst=5")
@@ -140,10 +147,11 @@ def test_gossip_broadcast_benchmark_fails_unless_all_messages_arrive_once_and_in
 ) -> None:
     monkeypatch.syspath_prepend(PROGRAM.parent)
     from broadcast_members import MESSAGE_BYTES, Run, Tally, messages
+    from program import WorkMissing
 
     sent, reader = list(messages(3, MESSAGE_BYTES)), Tally()
     reader.count(BroadcastReceived("origin", False, sent[index]) for index in indexes)
-    with pytest.raises(RuntimeError, match="of 3 broadcasts"):
+    with pytest.raises(WorkMissing, match="of 3 broadcasts"):
         Run(len(sent), Tally(), [reader]).verified()
 
 

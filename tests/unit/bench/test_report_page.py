@@ -135,25 +135,6 @@ def test_headline_figures_in_the_docs_follow_the_table_that_a_benchmark_writes(
     assert {"8 µs against floor: 2 µs", "4.00", "0.25"} <= set(texts)
 
 
-def test_readme_names_faster_rivals_and_shows_the_figure_that_was_measured_beside_a_rival(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    lines = (
-        "# Benchmarks\n\n## Gateway\n\n<!-- gateway -->",
-        "`make bench-gateway`, 2026-01-01, commit 1234, EPYC (family 25, model 1), 2 cores",
-        "| relay | 6 µs | Palaver without TLS: 4 µs | 1.50 |",
-        "|  | 8 µs | Go: 32 µs | 0.25 (0.20 to 0.30) |",
-        "|  |  | C: 2 µs | 4.00 |",
-    )
-    (tmp_path / "benchmarks").mkdir()
-    (tmp_path / "benchmarks/signaling.md").write_text("\n".join(lines), "utf-8")
-    monkeypatch.setattr(headlines, "DOCS", tmp_path)
-    monkeypatch.setattr(headlines, "IN_README", [headlines.Headline("relay", "gateway", "relay")])
-    head, _, row = (line.split(" | ")[1:4] for line in headlines.readme_table().splitlines())
-    assert head == ["Palaver", "faster than Palaver", "slower than Palaver"]
-    assert row == ["8 µs", "C: 2 µs", "Go: 32 µs"]
-
-
 def test_every_headline_figure_is_on_the_benchmark_page_and_its_chart_is_up_to_date() -> None:
     """To fix: `make docs`."""
     for headline in headlines.COMPARED:
