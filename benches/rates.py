@@ -25,7 +25,7 @@ from rival_servers import Step, isolated_network
 from server_figures import PALAVER
 from server_turns import CALLERS_PER_SECOND, SET_UP_PAUSE_MS, Contenders, Turns, warm_up_rooms
 
-HEAD: Final = ("a second", PALAVER, "rival", "ratio")
+HEAD: Final = ("a second, encrypted", PALAVER, "rival", "ratio")
 PEERJS, ZENOH = "PeerJS", "Zenoh"
 SECURE_PEERJS: Final = "PeerJS server with TLS"
 """Name of the server in `gateway_rivals`."""
@@ -44,7 +44,7 @@ class Effort(NamedTuple):
     burst_ms: int = 1_000
     rooms: int = 170
     """Number of rooms that one turn fills."""
-    loads: tuple[float, ...] = (0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5)
+    loads: tuple[float, ...] = (0.2, 0.4, 0.6, 0.8, 1.0, 1.5, 2.0, 3.0)
     """Offered loads of the chart, as multiples of the node's rate of messages."""
     calls: int = 5
     broadcasts: int = 60_000
@@ -200,7 +200,7 @@ class RateRun:
             for name in turns.steps("join")
         }
         return [
-            rate_of_turns("messages to rooms of four", turns, "message"),
+            rate_of_turns("messages to rooms of four, with 512 in flight", turns, "message"),
             rate_of_turns("joins of rooms of four, with a TLS handshake", turns, "join"),
         ]
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import textwrap
 from collections.abc import Iterator
 from html import escape
 from math import ceil, floor, log2
@@ -96,17 +95,17 @@ def readme_figures() -> str:
     processor = re.sub(r"\(R\)|\(TM\)| Processor| \(family.*", "", origin.split(", ")[3]).replace("@", "at")
     killed, frozen = (next(measurements(pause)).figure.partition(" (")[0] for pause in (KILLED, FROZEN))
     leave, connect, replicated = (next(measurements(loss)).ratio for loss in (LEAVE, CONNECT, REPLICATED_JOIN))
-    sentences = (
-        f"The machine is a virtual {processor} with two cores, where a server has one core and its clients have the other, and"
-        f" [the five processes of the broadcasts](docs/benchmarks.md#rates) share both.",
-        f"When a node with 1,000 sessions is killed, [requests pause](docs/{section_of(KILLED)[0]}) for {killed} (p99), and for"
-        f" {frozen} when it freezes.",
-        f"[Palaver loses](docs/{section_of(LEAVE)[0]}) where a client leaves ({leave} times Centrifugo's CPU time), where a crowd"
-        f" connects ({connect} times LiveKit's delay), and on several cores: both rivals use them in one process, while Palaver's"
-        f" signaling needs workers, whose replicated joins cost {replicated} times as much.",
+    lines = (
+        f"The machine is a virtual {processor} with two cores: one for the server and one for its clients,",
+        "or both for [the processes of the broadcasts](docs/benchmarks.md#rates).",
+        f"In [another benchmark](docs/{section_of(KILLED)[0]}), the requests of 1,000 sessions pause for {killed} (p99)",
+        f"when their node is killed, and for {frozen} when the node with their rooms freezes.",
+        f"[Palaver loses](docs/{section_of(LEAVE)[0]}) when a client leaves ({leave} times Centrifugo's CPU time), when a crowd",
+        f"connects ({connect} times LiveKit's delay), and on several cores, which these two use in one process: Palaver's signaling needs",
+        f"workers, and a replicated join costs {replicated} times as much.",
     )
-    paragraph = textwrap.fill(" ".join(sentences), 140, break_long_words=False, break_on_hyphens=False)
-    return f"{rates}\n\n† Calculated from the server's CPU time, because the clients could not fill its core.\n\n{paragraph}"
+    footnote = "† Calculated from the server's CPU time, because the clients could not fill its core."
+    return "\n\n".join([rates, footnote, "\n".join(lines)])
 
 
 def chart() -> str:
