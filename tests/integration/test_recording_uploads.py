@@ -97,6 +97,25 @@ async def test_interrupted_upload_continues_after_its_confirmed_chunks(store: Ob
     assert store.read(key) == data
 
 
+# For SeaweedFS, unlike Amazon S3, s3:PutObject in a bucket's policy allows no multipart upload.
+@pytest.mark.parametrize(("size", "access_key"), [(10, WRITER_KEY), (CHUNK_BYTES + 1, ACCESS_KEY)])
+def test_upload_with_a_fallback_key_replaces_no_object_and_can_be_repeated(
+    store: ObjectStore, tmp_path: Path, size: int, access_key: str
+) -> None:
+    allowed = {"Effect": "Allow", "Principal": "*", "Action": ["s3:PutObject"], "Resource": f"arn:aws:s3:::{BUCKET}/*"}
+    store.client.put_bucket_policy(Bucket=BUCKET, Policy=json.dumps({"Version": "2012-10-17", "Statement": [allowed]}))
+    writer, key = S3Store(BUCKET, store.url, "", access_key, SECRET_KEY, force_path_style=True), f"{size}/daily.ogg"
+    for id, expected in (("a", key), ("b", f"{size}/b/room.ogg")):
+        (folder := tmp_path / id).mkdir()
+        (file := folder / "daily.ogg").write_bytes(id.encode() * size)
+        job = UploadJob(writer, str(folder), {str(file): key}, fallback_keys={str(file): f"{size}/{id}/room.ogg"})
+        result = run_job(job)
+        assert (result.error, [uploaded.key for uploaded in result.objects]) == ("", [expected])
+        assert (run_job(job), store.read(expected)[:1]) == (result, id.encode())
+    assert store.read(key)[:1] == b"a"
+    store.client.delete_bucket_policy(Bucket=BUCKET)
+
+
 async def test_restarted_node_uploads_a_recording_with_a_secret_from_a_file_and_deletes_its_files_only_then(
     store: ObjectStore, tmp_path: Path
 ) -> None:

@@ -44,7 +44,7 @@ class Uploads:
 
     def upload(self, name: str, store: S3Store | None = None) -> asyncio.Task[UploadResult]:
         report = self.reports.setdefault(name, []).append
-        return asyncio.create_task(self.scheduler.upload(store, Path(name), dict, report))
+        return asyncio.create_task(self.scheduler.upload(store, Path(name), lambda: ({}, {}), report))
 
     def probe(self, name: str, store: S3Store | None = None) -> asyncio.Task[UploadResult]:
         return asyncio.create_task(self.scheduler.probe(store, name, self.reports.setdefault(name, []).append))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+import zlib
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
@@ -19,6 +20,8 @@ from palaver.webhooks.callbacks import EVENT_CALLBACK
 if TYPE_CHECKING:
     from palaver.core.events import Member
     from palaver.node.parts import NodeParts
+    from palaver.recording.mixes import CurrentProblem
+    from palaver.recording.upload import UploadResult
 
 BUSY_SECONDS: Final = 0.1
 """Average delay of the event loop at which the processor core counts as overloaded, in seconds."""
@@ -286,12 +289,38 @@ def check_recording(node: NodeParts) -> Iterator[HealthIssue]:
             "recording.retention_seconds, or delete them with DELETE /v1/recordings/{id}"
         )
         yield HealthIssue("recording", "files of finished recordings pile up", advice, subject="files", may_wait=True)
-    if failure := node.recorders.mixes.uploads.configured_failure:
-        summary = "recordings cannot be uploaded to recording.s3_bucket"
-        yield HealthIssue("recording", summary, failure.error, subject="store", may_wait=not failure.is_refused)
-    for id, problem in node.recorders.mixes.problems():
-        # The summary is public, and so names no room and no participant.
-        yield HealthIssue("recording", "a recording has a problem", f"see {id}, where {problem}", subject=id)
+    mixes = node.recorders.mixes
+    yield from recording_issues(mixes.problems(), mixes.uploads.configured_failure)
+
+
+def recording_issues(
+    problems: Iterable[CurrentProblem], configured_failure: UploadResult | None
+) -> Iterator[HealthIssue]:
+    """Yield one issue for each failing store, and one for each recording with another problem.
+
+    A summary is public, and so names no room, participant or bucket.
+    """
+    by_store: dict[tuple[str, str] | None, list[CurrentProblem]] = {}
+    for problem in problems:
+        if problem.store_error:
+            store = problem.requested
+            by_store.setdefault(None if store is None else (store.endpoint, store.bucket), []).append(problem)
+        else:
+            advice = f"see {problem.id}, where {problem.message}"
+            yield HealthIssue("recording", "a recording has a problem", advice, subject=problem.id)
+    summary = "recordings cannot be uploaded to recording.s3_bucket"
+    if configured_failure and None not in by_store:
+        may_wait = not configured_failure.is_refused
+        yield HealthIssue("recording", summary, configured_failure.error, subject="store", may_wait=may_wait)
+    for address, waiting in by_store.items():
+        advice = f"{waiting[0].store_error} (waiting recordings: {len(waiting)}, such as {waiting[0].id})"
+        if address is None:
+            yield HealthIssue("recording", summary, advice, subject="store")
+        else:
+            subject = f"store {zlib.crc32(repr(address).encode()):08x}"  # an endpoint's URL may contain credentials
+            yield HealthIssue(
+                "recording", "recordings cannot be uploaded to a request's store", advice, subject=subject
+            )
 
 
 def check_tracing(node: NodeParts) -> Iterator[HealthIssue]:

@@ -40,7 +40,7 @@ from palaver.recording import part_folder, retention
 from palaver.recording.lifecycle import PartLife, Step, StepFailed, why_no_retry
 from palaver.recording.part_processor import PartProcessor, cause_of
 from palaver.recording.recording_result import final_status, reopened_status
-from palaver.recording.upload_scheduler import why_no_upload
+from palaver.recording.upload_scheduler import STORE_FAILS, UPLOAD_WAITS, why_no_upload
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -100,6 +100,17 @@ class PartReport(Struct):
     """Reason why a retry cannot repeat the part. Only `MixManager.inspect` sets this field and the next."""
     lacks_store: bool = False
     """Whether a store in the retry's request removes the obstacle."""
+
+
+class CurrentProblem(Struct, frozen=True):
+    """Problem of one recording, for the node's health report."""
+
+    id: str
+    message: str
+    store_error: str = ""
+    """Error of the recording's store, if the recording has no other problem."""
+    requested: S3Store | None = None
+    """Store that has the error. None stands for the store of the settings."""
 
 
 class _Recording(Struct, eq=False):
@@ -186,15 +197,19 @@ class MixManager:
         self._update()
         return [recording.mix for recording in self._recordings.values()]
 
-    def problems(self) -> Iterator[tuple[str, str]]:
-        """Yield the id and the problem of each recording that has one, or has failed recently."""
+    def problems(self) -> Iterator[CurrentProblem]:
+        """Yield the problem of each recording that has one, or has failed recently."""
         self._update()
         for id, recording in self._recordings.items():
             mix = recording.mix
-            if mix.problem:
-                yield id, mix.problem
+            if mix.problem.startswith((STORE_FAILS, UPLOAD_WAITS)):
+                room = recording.room
+                requested = self._processor.requested_stores.get(id) if room is None else room.recording.store
+                yield CurrentProblem(id, mix.problem, mix.problem.partition(": ")[2], requested)
+            elif mix.problem:
+                yield CurrentProblem(id, mix.problem)
             elif mix.state == "failed" and time.time() - mix.ended < FAILURE_REPORT_SECONDS:
-                yield id, mix.error
+                yield CurrentProblem(id, mix.error)
 
     def begin(self, mix: Mix) -> None:
         """Announce a recording that a room of this node has just requested."""
@@ -430,6 +445,8 @@ class MixManager:
                 life.fail(step, failed, time.monotonic(), self._settings.recording.upload_seconds)
             else:
                 life.succeed(step)
+            if life.part.state == "failed" and not life.problem:
+                life.mix.problem = ""  # without an event, which would say that the problem is over
             # The free space in brackets changes all the time, and is worth no event.
             if not life.mix.is_final and life.problem.partition(" (")[0] != life.mix.problem.partition(" (")[0]:
                 self._set_problem(life.mix, life.problem)

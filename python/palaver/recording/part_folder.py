@@ -27,6 +27,8 @@ RECEIPT_FILE: Final = ".mixed"
 """File in which a node's mixer names its result, because the node may stop before it stores the name. RELEASE deletes it."""
 INDEX_FILE: Final = "recording.json"
 SCENES_FILE: Final = "scenes.jsonl"
+MEDIA_SUFFIXES: Final = (".webm", ".mkv")
+FOLDER_GONE: Final = "the recording's folder has been removed"
 
 
 def part_id(folder: Path) -> str:
@@ -93,7 +95,13 @@ def read_index(folder: Path) -> dict[str, Any]:
 
 def media_files(folder: Path) -> list[Path]:
     """Return the files of the participants. After a crash, the index may lack the newest ones."""
-    return sorted(file for file in folder.glob("[!.]*") if file.suffix in (".webm", ".mkv"))
+    return sorted(file for file in folder.glob("[!.]*") if file.suffix in MEDIA_SUFFIXES)
+
+
+def absent_files(folder: Path) -> list[str]:
+    """Return the names of the files that the index lists and the folder lacks, or the name of an absent index."""
+    names = [INDEX_FILE, *(entry["file"] for entry in read_index(folder).get("files", ()))]
+    return [name for name in names if not (folder / name).exists()]
 
 
 def stored_part(folder: Path, mix: Mix) -> RecordingPart:

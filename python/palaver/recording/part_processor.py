@@ -21,20 +21,21 @@ import msgspec
 from msgspec.structs import replace
 
 from palaver.observe.child_processes import CHILDREN
-from palaver.protocol.mixes import RESERVED_BYTES, Mix, RecordingPart
+from palaver.protocol.mixes import RESERVED_BYTES, Mix, RecordingPart, default_file, format_of
 from palaver.protocol.object_store import S3Store
 from palaver.recording import part_folder
 from palaver.recording.lifecycle import Cause, StepFailed
 from palaver.recording.recording_result import MAX_MISSING, NEVER_BEGAN, part_spans
 from palaver.recording.upload import UploadJob, UploadResult
-from palaver.recording.upload_scheduler import UploadScheduler
+from palaver.recording.upload_scheduler import UPLOAD_WAITS, UploadScheduler
 from palaver.settings import LiveSettings
 
 MAX_MIXERS: Final = 2
 """Maximum number of mixer processes of a node. With two, a long recording does not hold up all short ones."""
 MAX_LINE_BYTES: Final = 16 << 20
 """Maximum length of a line that a mixer prints. The last line includes all messages about missing media."""
-
+FILE_GONE: Final = " has been removed from the recording's folder"
+STORE_UNKNOWN: Final = "the recording's store is no longer known; set recording.s3_bucket, and retry the recording"
 
 SHORTAGES: Final = (errno.ENOSPC, errno.EDQUOT, errno.ENOMEM, errno.EAGAIN, errno.EMFILE, errno.ENFILE)
 """Errors of the system that pass when other work ends, or when files are deleted."""
@@ -63,6 +64,8 @@ class PartProcessor:
         self._settings = settings
         self._mixers = asyncio.Semaphore(MAX_MIXERS)
         self.uploads = UploadScheduler(settings, run_uploader)
+        self.requested_stores: dict[str, S3Store | None] = {}
+        """Store of each unfinished upload, by recording id. None stands for the store of the settings."""
 
     async def repair(self, folder: Path) -> None:
         """Complete the files that a crashed recorder has left. Raise StepFailed or OSError."""
@@ -82,6 +85,7 @@ class PartProcessor:
             part.bytes = await asyncio.to_thread(lambda: sum(file.stat().st_size for file in files))
             part.path = str(folder)
         else:
+            await _note_absent_files(part, folder)
             raise StepFailed("the recording has no media", Cause.NO_MEDIA)
         # Recorders of release 0.3.0 store no spans.
         spans = index.get("spans") or [(part.first_media, part.first_media + part.seconds)]
@@ -125,36 +129,88 @@ class PartProcessor:
 
         def note(failure: UploadResult) -> None:
             part.objects = failure.objects
-            report(f"the upload has failed and will be repeated: {failure.error}")
+            report(UPLOAD_WAITS + failure.error)
 
         list_files = partial(self._object_keys, mix, part, folder, requested)
-        result = await self.uploads.upload(requested, folder, list_files, note)
+        self.requested_stores[mix.id] = requested
+        try:
+            result = await self.uploads.upload(requested, folder, list_files, note)
+        except _MixGone:  # as after a failed mix, the sources are uploaded, and a retry mixes again
+            part.path, part.bytes, part.error = "", 0, f"the mix {part.path} has been removed before its upload"
+            result = await self.uploads.upload(requested, folder, list_files, note)
+        finally:
+            self.requested_stores.pop(mix.id, None)
         part.objects = result.objects
-        if result.error:
-            raise StepFailed(f"the upload has failed, and the files stay at {part.path or folder}: {result.error}")
+        has_store = bool(requested or result.objects or self._settings.recording.s3_bucket)
+        if error := result.error or (STORE_UNKNOWN if mix.has_store and not has_store else ""):
+            raise StepFailed(f"the upload has failed, and the files stay at {part.path or folder}: {error}")
+        if mix.layout == "none" or (has_store and not requested):  # the sources belong to the result
+            await asyncio.to_thread(_raise_if_gone, folder)
+            await _note_absent_files(part, folder)
+        if mix.layout == "none" and not await asyncio.to_thread(_has_media, part, folder):
+            raise StepFailed("all media files have been removed from the recording's folder")
 
-    def _object_keys(self, mix: Mix, part: RecordingPart, folder: Path, requested: S3Store | None) -> dict[str, str]:
-        """Return the key for each file to upload, the mix first. The store of a request gets only the mix, if there is one."""
+    def _object_keys(
+        self, mix: Mix, part: RecordingPart, folder: Path, requested: S3Store | None
+    ) -> tuple[dict[str, str], dict[str, str]]:
+        """Return the key for each file to upload, the mix first, and the fallback keys. Raise StepFailed or _MixGone.
+
+        The store of a request gets only the mix, if there is one.
+        """
+        _raise_if_gone(folder)
         prefix = "" if requested else self._settings.recording.s3_prefix
         suffix = "" if part.number == 1 else f"-part{part.number}-{part.id}"  # a partition can repeat a number
-        keys = {}
+        own_prefix = f"{prefix}{mix.id}{suffix}/"
+        keys, fallback_keys = {}, {}
         if mix.layout != "none" and part.path:
+            if not Path(part.path).exists():
+                raise _MixGone
             stem, _, format = mix.object_key.rpartition(".")
             keys[part.path] = f"{prefix}{stem}{suffix}.{format}"
+            # An egress and a request with its own store choose the exact key, and a key with the recording's id is unique.
+            if not (requested or mix.key or stem.startswith(f"{mix.id}/")):
+                fallback_keys[part.path] = own_prefix + default_file(format_of(mix.file))
         if not (keys and requested):
             files = [
                 *part_folder.media_files(folder),
                 *folder.glob(part_folder.SCENES_FILE),
                 *folder.glob(part_folder.INDEX_FILE),
             ]
-            keys |= {str(file): f"{prefix}{mix.id}{suffix}/{file.name}" for file in files}
-        return keys
+            keys |= {str(file): own_prefix + file.name for file in files}
+        return keys, fallback_keys
+
+
+class _MixGone(Exception):
+    """Absence of the mixed file of a part that waits for its upload."""
+
+
+async def _note_absent_files(part: RecordingPart, folder: Path) -> None:
+    """Name in `part.missing` the files of the index that are neither in the folder nor in the store."""
+    uploaded = {Path(stored.key).name for stored in part.objects}
+    absent = [name for name in await asyncio.to_thread(part_folder.absent_files, folder) if name not in uploaded]
+    others = [
+        message for message in part.missing if not message.endswith(FILE_GONE)
+    ]  # a retry may find the files again
+    part.missing = [*(name + FILE_GONE for name in absent), *others][:MAX_MISSING]
+
+
+def _has_media(part: RecordingPart, folder: Path) -> bool:
+    is_uploaded = any(stored.key.endswith(part_folder.MEDIA_SUFFIXES) for stored in part.objects)
+    return is_uploaded or bool(part_folder.media_files(folder))
+
+
+def _raise_if_gone(folder: Path) -> None:
+    if not folder.exists():
+        raise StepFailed(part_folder.FOLDER_GONE)
 
 
 def _read_index(folder: Path) -> dict[str, Any]:
     try:
         return dict(json.loads((folder / part_folder.INDEX_FILE).read_bytes()))
     except FileNotFoundError:
+        _raise_if_gone(folder)
+        if part_folder.media_files(folder):
+            raise StepFailed(part_folder.INDEX_FILE + FILE_GONE) from None
         raise StepFailed(NEVER_BEGAN, Cause.NO_MEDIA) from None
 
 

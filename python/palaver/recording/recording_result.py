@@ -18,6 +18,7 @@ MAX_MISSING: Final = 20
 MAX_SPANS: Final = 100
 """Maximum number of recorded periods in the status of a part. The shortest further ones count as gaps."""
 NEVER_BEGAN: Final = "the recording was stopped before it began"
+CUT_OFF: Final = "the recording was cut off, because its node stopped or failed and no other node continued the room"
 
 
 def final_status(mix: Mix, now: float) -> Mix:
@@ -29,7 +30,7 @@ def final_status(mix: Mix, now: float) -> Mix:
     state: MixState = "failed" if error else "complete" if recorded else "aborted"
     if state == "aborted":
         error = parts[-1].error if parts else NEVER_BEGAN
-    interruption = [] if mix.stopped else ["the recording was cut off, because its room was lost with its node"]
+    interruption = [] if mix.stopped else [CUT_OFF]
     missing = dict.fromkeys([*interruption, *(message for part in parts for message in part.missing)])
     result = replace(mix, state=state, error=error, problem="", parts=parts, updated=now, ended=now)
     result.missing = [*missing][:MAX_MISSING]

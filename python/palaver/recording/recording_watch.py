@@ -14,7 +14,7 @@ from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
 from palaver.recording.part_folder import INDEX_FILE
 from palaver.recording.upload import UploadResult
-from palaver.recording.upload_scheduler import UploadScheduler
+from palaver.recording.upload_scheduler import STORE_FAILS, UploadScheduler
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -40,7 +40,7 @@ class _StoreProbe:
         self._note(await uploads.probe(requested, key, self._note))
 
     def _note(self, result: UploadResult) -> None:
-        self.problem = result.error and f"the recording continues, but cannot be uploaded now: {result.error}"
+        self.problem = result.error and STORE_FAILS + result.error
 
 
 class RecordingWatch:
@@ -97,6 +97,8 @@ class RecordingWatch:
     def _announce(self, room: Room, problem: str) -> None:
         recording = room.recording
         recording.set_problem(problem)
+        if not (problem or recording.requested_id or room.recorders):
+            return  # the recording has stopped, which says nothing about its store
         if problem:
             details = {"room": room.id, "recording": recording.requested_id, "why": problem}
             log.warning("a recording has a problem", extra=details)

@@ -30,6 +30,7 @@ from palaver.protocol.types import LIVEKIT_KIND
 from palaver.recording.file_repair import start_repair
 from palaver.recording.media_file import MediaFile
 from palaver.recording.media_watch import STALL_SECONDS, LiveTrack, MediaWatch
+from palaver.recording.part_folder import FOLDER_GONE
 from palaver.recording.recording_folder import LiveStream, RecordingFolder
 from palaver.recording.stream_recorder import StreamRecorder, packet_seconds
 from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer, reorder_buffer_of
@@ -451,7 +452,9 @@ class RoomRecorder:
             self._fail(error)
 
     def _fail(self, error: BaseException) -> None:
-        if isinstance(error, OSError):
+        if isinstance(error, FileNotFoundError):
+            error = RecordingError(FOLDER_GONE)
+        elif isinstance(error, OSError):
             error = RecordingError(f"the disk does not accept more data: {error.strerror or error}")
         if not self._end_reason.done():
             self._end_reason.set_exception(error)

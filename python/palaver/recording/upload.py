@@ -47,6 +47,9 @@ PROBE_SECONDS: Final = 5.0
 PROBE_SUFFIX: Final = "_palaver-probe"
 """End of a probe's key. The underscore keeps a store that expects the bucket in the path from creating a bucket."""
 
+CONDITION_STATUSES: Final = (409, 412, 501)
+"""HTTP statuses of a write with If-None-Match whose key is being written, or is taken, or whose store lacks the condition."""
+
 
 class UploadJob(Struct):
     store: S3Store
@@ -58,6 +61,8 @@ class UploadJob(Struct):
     """Whether the store is that of the settings, whose names the messages then use."""
     probe_key: str | None = None
     """Key for which the job only checks that the store would accept an object. None for an upload."""
+    fallback_keys: dict[str, str] = {}
+    """Key to use if the first key is taken, by the path of each file that must not replace an object."""
 
 
 class UploadResult(Struct):
@@ -77,6 +82,8 @@ class _FileProgress(Struct):
     etags: list[str] = []
     """Tags of the confirmed chunks. They are stored, because credentials that may only write cannot list them."""
     is_complete: bool = False
+    is_taken: bool = False
+    """Whether the store has rejected the condition that the key is free."""
 
 
 class Uploader:
@@ -89,8 +96,12 @@ class Uploader:
         with suppress(FileNotFoundError, msgspec.DecodeError):
             self._progress = msgspec.json.decode(self._path.read_bytes(), type=dict[str, _FileProgress])
 
-    def upload(self, path: Path, key: str) -> RecordedObject:
-        """Upload what the store lacks of a file. Raise OSError, or an exception of botocore."""
+    def upload(self, path: Path, key: str, fallback_key: str = "") -> RecordedObject:
+        """Upload what the store lacks of a file. Raise OSError, or an exception of botocore.
+
+        With `fallback_key`, no object under `key` is replaced. Credentials that may only write cannot tell whose object that
+        is, so a repetition after a lost response leaves a copy under each key.
+        """
         from botocore.exceptions import ClientError
 
         target = {"Bucket": self._store.bucket, "Key": key}
@@ -100,22 +111,31 @@ class Uploader:
             name = f"{url} {status.st_size} {status.st_mtime_ns}"  # a changed file or store starts anew
             progress = self._progress.setdefault(name, _FileProgress())
             try:
-                if not progress.is_complete:
-                    self._send(file.fileno(), status.st_size, target, progress)
+                if not (progress.is_complete or (fallback_key and progress.is_taken)):
+                    condition = {"IfNoneMatch": "*"} if fallback_key else {}
+                    self._send(file.fileno(), status.st_size, target, condition, progress)
                     progress.is_complete = True
             except ClientError as error:
-                if error.response["Error"].get("Code") in ("NoSuchUpload", "InvalidPart"):
+                code, http_status = _status_of(error)
+                if code in ("NoSuchUpload", "InvalidPart"):
                     del self._progress[name]  # the store has dropped the chunks
-                raise
+                if not (fallback_key and http_status in CONDITION_STATUSES):
+                    raise
+                progress.is_taken = True
+                if progress.upload_id:
+                    with suppress(ClientError):  # without this permission, the bucket's rules expire the chunks
+                        self._client.abort_multipart_upload(**target, UploadId=progress.upload_id)
             finally:
                 self._save()
-        return RecordedObject(key, url, status.st_size)
+        return RecordedObject(key, url, status.st_size) if progress.is_complete else self.upload(path, fallback_key)
 
-    def _send(self, descriptor: int, size: int, target: dict[str, str], progress: _FileProgress) -> None:
+    def _send(
+        self, descriptor: int, size: int, target: dict[str, str], condition: dict[str, str], progress: _FileProgress
+    ) -> None:
         client, headers = self._client, _headers(self._store, target["Key"])
         chunk_bytes = max(CHUNK_BYTES, math.ceil(size / MAX_CHUNKS))
         if size <= chunk_bytes:
-            client.put_object(**target, **headers, **_body(os.pread(descriptor, size, 0)))
+            client.put_object(**target, **headers, **condition, **_body(os.pread(descriptor, size, 0)))
             return
         progress.upload_id = progress.upload_id or client.create_multipart_upload(**target, **headers)["UploadId"]
         upload = target | {"UploadId": progress.upload_id}
@@ -125,7 +145,7 @@ class Uploader:
                 client.upload_part(**upload, PartNumber=len(progress.etags) + 1, **_body(chunk))["ETag"]
             )
         parts = [{"PartNumber": number, "ETag": etag} for number, etag in enumerate(progress.etags, 1)]
-        client.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+        client.complete_multipart_upload(**upload, **condition, MultipartUpload={"Parts": parts})
 
     def _save(self) -> None:
         with suppress(OSError):  # a full disk must not prevent the upload that would free it
@@ -170,7 +190,7 @@ def _probe(client: Any, store: S3Store, key: str) -> None:
         try:  # the credentials may allow only this key
             _write_nothing(client, store.bucket, key, _headers(store, key) | {"IfNoneMatch": "*"})
         except ClientError as second:
-            if _status_of(second)[1] not in (412, 501):  # the object exists, or the store lacks the condition
+            if _status_of(second)[1] not in CONDITION_STATUSES:
                 raise
 
 
@@ -207,7 +227,7 @@ def run_job(job: UploadJob, probe_seconds: float = PROBE_SECONDS) -> UploadResul
                 fcntl.flock(lock, fcntl.LOCK_EX)  # the uploader of a crashed node may still run
             uploader = Uploader(job, client)
             for path, key in job.files.items():
-                result.objects.append(uploader.upload(Path(path), key))
+                result.objects.append(uploader.upload(Path(path), key, job.fallback_keys.get(path, "")))
     except ClientError as error:
         code, status = _status_of(error)
         result.error = store_errors.explain_response(code, status, job.store, job.is_configured)

@@ -32,6 +32,10 @@ CONFIRMED_SECONDS: Final = 600.0
 """Time for which a successful upload or probe replaces further probes with the same credentials, in seconds."""
 MAX_STORES: Final = 1000
 """Maximum number of entries of each table, since requests choose buckets and credentials. The oldest entry is dropped."""
+STORE_FAILS: Final = "the recording continues, but cannot be uploaded now: "
+"""Start of the problem of a running recording whose store fails."""
+UPLOAD_WAITS: Final = "the upload has failed and will be repeated: "
+"""Start of the problem of a stopped recording whose upload waits."""
 
 T = TypeVar("T")
 
@@ -117,18 +121,19 @@ class UploadScheduler:
         self,
         requested: S3Store | None,
         folder: Path,
-        list_files: Callable[[], dict[str, str]],
+        list_files: Callable[[], tuple[dict[str, str], dict[str, str]]],
         report: Callable[[UploadResult], None],
     ) -> UploadResult:
         """Upload files to the store of a request, or else to that of the settings, if any. Raise OSError.
 
-        `list_files` returns the key of each file by its path, and runs in a thread. `report` gets each failure that will be
-        repeated. The result has an error after a refusal by a request's store, or after `recording.upload_seconds`.
+        `list_files` returns `files` and `fallback_keys` of the `UploadJob`. That function runs in a thread before each attempt,
+        and its exception ends the upload. `report` gets each failure that will be repeated. The result has an error after a
+        refusal by a request's store, or after `recording.upload_seconds`.
         """
 
         async def create_job(store: S3Store) -> UploadJob:
-            files = await asyncio.to_thread(list_files)
-            return UploadJob(store, str(folder), files, is_configured=requested is None)
+            files, fallback_keys = await asyncio.to_thread(list_files)
+            return UploadJob(store, str(folder), files, is_configured=requested is None, fallback_keys=fallback_keys)
 
         return await self._repeat(_Waiter(requested, is_probe=False), create_job, report)
 

@@ -217,3 +217,18 @@ def test_recorder_that_starts_slowly_is_not_reported_as_not_answering(stage: Sta
     assert problem_after(1, launched_at) == ""
     client.lose()
     assert problem_after(9, stage.now) == "the recording waits for a new recorder, which is starting"
+
+
+def test_stop_of_a_recording_does_not_announce_that_its_problem_is_over(
+    stage: Stage, alice: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sessions = stage.plane.sessions
+    stage.plane.recordings.start(room := sessions.rooms["room"])
+    watch = RecordingWatch(sessions, Mock())
+    monkeypatch.setattr(sessions, "observe", observe := Mock())
+    watch.check({room.recording.requested_id: "the node is busy"}, {})
+    room.recording.request("")
+    watch.check({}, {})
+    events = [call.args[0] for call in observe.call_args_list]
+    assert [bool(event.reason) for event in events if event.event == "recording_problem"] == [True]
+    assert room.recording.problem == ""
