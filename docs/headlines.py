@@ -101,8 +101,8 @@ def readme_figures() -> str:
         f"In [another benchmark](docs/{section_of(KILLED)[0]}), the requests of 1,000 sessions pause for {killed} (p99)",
         f"when their node is killed, and for {frozen} when the node with their rooms freezes.",
         f"[Palaver loses](docs/{section_of(LEAVE)[0]}) when a client leaves ({leave} times Centrifugo's CPU time), when a crowd",
-        f"connects ({connect} times LiveKit's delay), and on several cores, which these two use in one process: Palaver's signaling needs",
-        f"workers, and a replicated join costs {replicated} times as much.",
+        f"connects ({connect} times LiveKit's delay), and on several cores, which these two use in one process:",
+        f"Palaver's signaling needs workers, and a replicated join costs {replicated} times as much.",
     )
     footnote = "† Calculated from the server's CPU time, because the clients could not fill its core."
     return "\n\n".join([rates, footnote, "\n".join(lines)])
