@@ -15,6 +15,7 @@ from __future__ import annotations
 import os
 import resource
 import shutil
+import signal
 import sys
 import time
 from pathlib import Path
@@ -33,6 +34,7 @@ from palaver.bench.load_test import raise_file_limit
 REPORT: Final = ROOT / "target" / "bench"
 """Directory of the tables and the charts. Git ignores it."""
 CURVE: Final = "load.svg"
+QUICK_RUN: Final = "**This is a run with `--quick`**, whose figures mean nothing."
 DEBUG_BUILD: Final = "**This is a debug build**, whose figures mean nothing. `make bench` installs the optimized one."
 BUSY_SHARE: Final = 0.1
 """Share of the processors that other processes may use while a machine counts as quiet."""
@@ -90,7 +92,8 @@ def main() -> int:
     run.measure()
     disturbance = describe_disturbance(began, busy)
     origin = " ".join([describe_origin("bench"), *run.servers.versions])
-    notes = "\n\n".join(filter(None, [*run.notes(), disturbance, DEBUG_BUILD * has_debug_build()]))
+    warnings = [disturbance, QUICK_RUN * chosen.quick, DEBUG_BUILD * has_debug_build()]
+    notes = "\n\n".join(filter(None, [*run.notes(), *warnings]))
     section = Section("rates", origin, [rate.row() for rate in run.rates], notes, rates.HEAD)
     text = f"# Benchmark\n\n{origin}\n\n{published_table(section.rows, section.head)}\n\n{notes}\n"
     is_complete = run.is_complete and not disturbance
@@ -105,7 +108,9 @@ def main() -> int:
     if (chosen.baselines or chosen.all) and not run.was_interrupted:
         amount = (baselines.QUICK if chosen.quick else baselines.WorkAmount())._replace(has_all_figures=chosen.all)
         (folder / "report.md").write_text(text + measure_baselines(chosen.callers, amount, folder), "utf-8")
-    print(f"\nThe report with its charts is {folder / 'report.md'}")
+    print(f"\nThe report is {folder / 'report.md'}")
+    if run.was_interrupted:
+        return 128 + signal.SIGINT
     return 1 if run.failures or not run.rates else status
 
 

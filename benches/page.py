@@ -203,7 +203,11 @@ def options(about: str) -> argparse.ArgumentParser:
     """Return the parser of the options that `report` needs."""
     parser = argparse.ArgumentParser(description=about, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--write", action="store_true", help="write the figures to the manual")
-    parser.add_argument("--check-bars", action="store_true", help=f"exit with {BAR_MISSED} if a bar is missed")
+    parser.add_argument(
+        "--check-bars",
+        action="store_true",
+        help=f"exit with {BAR_MISSED} if a figure misses its limit against regressions",
+    )
     parser.add_argument("--quick", action="store_true", help="check that everything runs, with almost no measurements")
     return parser
 

@@ -23,6 +23,8 @@ from palaver.errors import PalaverError
 
 STOP_SECONDS: Final = 30.0
 """Time that a program has to stop its servers and to write what it has measured."""
+TOOLS: Final = {"go": "Go 1.26 or newer", "node": "Node.js", "cc": "a C compiler"}
+"""Names under which people find the tools that rivals need, by command."""
 INSTALL_SECONDS: Final = 600.0
 """Time that building or fetching one rival may take: a registry that does not answer must not hold up the others."""
 MIN_ARRIVED: Final = 0.95
@@ -120,7 +122,8 @@ def install(
             timeout=seconds,
         )
     except FileNotFoundError:
-        raise OSError(f"{command[0]} is not installed") from None
+        tool = TOOLS.get(str(command[0]), command[0])
+        raise OSError(f"{tool} is not installed, or not on the PATH") from None
     except subprocess.TimeoutExpired:
         raise OSError(f"{command[0]} took longer than {seconds:g} s") from None
     if done.returncode:

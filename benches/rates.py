@@ -25,7 +25,7 @@ from rival_servers import Step, isolated_network
 from server_figures import PALAVER
 from server_turns import CALLERS_PER_SECOND, SET_UP_PAUSE_MS, Contenders, Turns, warm_up_rooms
 
-HEAD: Final = ("a second, encrypted", PALAVER, "rival", "ratio")
+HEAD: Final = ("per second", PALAVER, "rival", "ratio")
 PEERJS, ZENOH = "PeerJS", "Zenoh"
 SECURE_PEERJS: Final = "PeerJS server with TLS"
 """Name of the server in `gateway_rivals`."""
@@ -176,7 +176,7 @@ class RateRun:
             {PEERJS: [pair.theirs for pair in found]} if has_rival else {}
         )
         samples = {name: [Sample(each.rate, each.rate * each.cost / 1e6) for each in bursts[name]] for name in bursts}
-        return [Rate("offers of 2 KB relayed to a peer", samples)]
+        return [Rate("offers of 2 KB relayed to a peer, with TLS", samples)]
 
     def _rooms(self) -> list[Rate]:
         effort, turns = self._effort, self.servers.with_rooms()
@@ -200,7 +200,7 @@ class RateRun:
             for name in turns.steps("join")
         }
         return [
-            rate_of_turns("messages to rooms of four, with 512 in flight", turns, "message"),
+            rate_of_turns("messages to rooms of four, with TLS and 512 in flight", turns, "message"),
             rate_of_turns("joins of rooms of four, with a TLS handshake", turns, "join"),
         ]
 
@@ -211,7 +211,7 @@ class RateRun:
                 join = ("join", effort.calls, ROOM_SIZE, CALLERS_PER_SECOND, SET_UP_PAUSE_MS)
                 turns.run(join=join, play=("play", 2 * effort.burst_ms), leave=("leave",))
         return [
-            rate_of_turns("people connected to video calls of four", turns, "join"),
+            rate_of_turns("set-ups of a person in a video call of four", turns, "join"),
             rate_of_turns("packets forwarded in video calls of four", turns, "play"),
         ]
 
@@ -228,4 +228,4 @@ class RateRun:
                 for name in list(clusters)[:: -1 if turn % 2 else 1]:
                     run = clusters[name].run(self._effort.broadcasts, size=BROADCAST_BYTES).verified()
                     samples[name].append(Sample(run.rate))
-        return [Rate("broadcasts of 1 KiB to four other processes", samples)]
+        return [Rate("broadcasts of 1 KiB to four other processes, encrypted", samples)]

@@ -37,7 +37,8 @@ KILLED = Headline("pause after a kill", "rooms", "owner and home killed: pause o
 FROZEN = Headline("pause after a freeze", "rooms", "owner frozen: pause of requests, p99")
 LEAVE = Headline("CPU of a leave from a room of four, with TLS", "servers", "CPU per leave, rooms of 4")
 CONNECT = Headline("time until a client is connected", "servers", "eight people: typical time to connect")
-REPLICATED_JOIN = Headline("CPU of a replicated join", "rooms", "replicated join")
+WORKER_JOIN = Headline("CPU of a join at four workers", "workers", "join of a new room at 4 workers, with replicas")
+MEDIA_BACK = Headline("time until calls are back", "overload-loss", "killed, with SFU connections")
 COMPARED: Final = (
     Headline("CPU of a join in a room of four, with TLS", "servers", "CPU per join, rooms of 4"),
     Headline("CPU of a message to a room of four, with TLS", "servers", "CPU per message, rooms of 4"),
@@ -94,15 +95,16 @@ def readme_figures() -> str:
     rates = re.sub(r" \([\d.]+ to [\d.]+\)", "", rates)
     processor = re.sub(r"\(R\)|\(TM\)| Processor| \(family.*", "", origin.split(", ")[3]).replace("@", "at")
     killed, frozen = (next(measurements(pause)).figure.partition(" (")[0] for pause in (KILLED, FROZEN))
-    leave, connect, replicated = (next(measurements(loss)).ratio for loss in (LEAVE, CONNECT, REPLICATED_JOIN))
+    leave, connect, workers = (next(measurements(loss)).ratio for loss in (LEAVE, CONNECT, WORKER_JOIN))
+    (back,) = re.findall(rf"^\| {MEDIA_BACK.label} \|.* ([\d.]+ s) \|$", section_of(MEDIA_BACK)[1], re.MULTILINE)
     lines = (
-        f"The machine is a virtual {processor} with two cores: one for the server and one for its clients,",
-        "or both for [the processes of the broadcasts](docs/benchmarks.md#rates).",
-        f"In [another benchmark](docs/{section_of(KILLED)[0]}), the requests of 1,000 sessions pause for {killed} (p99)",
-        f"when their node is killed, and for {frozen} when the node with their rooms freezes.",
-        f"[Palaver loses](docs/{section_of(LEAVE)[0]}) when a client leaves ({leave} times Centrifugo's CPU time), when a crowd",
-        f"connects ({connect} times LiveKit's delay), and on several cores, which these two use in one process:",
-        f"Palaver's signaling needs workers, and a replicated join costs {replicated} times as much.",
+        f"The machine is a virtual {processor} with two cores: one for a single server without replicas, and one for its",
+        "clients ([method](docs/benchmarks.md#rates)).",
+        f"In [benchmarks of failures](docs/benchmarks/failures.md), the requests of 1,000 sessions pause for {killed} (p99)",
+        f"after a kill and {frozen} after a freeze, and a loaded cluster needs {back} until every call has its media back.",
+        f"[Palaver loses](docs/{section_of(LEAVE)[0]}) when a client leaves ({leave} times Centrifugo's CPU time),",
+        f"in the typical time to connect ({connect} times LiveKit's), and on several cores, which both rivals use in one process:",
+        f"its signaling needs [workers](docs/{section_of(WORKER_JOIN)[0]}), where a join costs {workers} times as much.",
     )
     footnote = "† Calculated from the server's CPU time, because the clients could not fill its core."
     return "\n\n".join([rates, footnote, "\n".join(lines)])

@@ -173,7 +173,10 @@ sys.exit(run_target("bench-example", [sys.executable, "-c", {waits!r}], Duration
 
 @pytest.mark.parametrize(
     ("command", "reason"),
-    [(("no-such-compiler",), "no-such-compiler is not installed"), (("sh", "-c", "echo why >&2; exit 3"), "why")],
+    [
+        (("no-such-compiler",), "no-such-compiler is not installed, or not on the PATH"),
+        (("sh", "-c", "echo why >&2; exit 3"), "why"),
+    ],
 )
 def test_benchmark_skips_a_competitor_that_cannot_be_installed_and_gives_the_reason(
     command: tuple[str, ...], reason: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
