@@ -103,7 +103,7 @@ def readme_figures() -> str:
         f"In [benchmarks of failures](docs/benchmarks/failures.md), the requests of 1,000 sessions pause for {killed} (p99)",
         f"after a kill and {frozen} after a freeze, and a loaded cluster needs {back} until every call has its media back.",
         f"[Palaver loses](docs/{section_of(LEAVE)[0]}) when a client leaves ({leave} times Centrifugo's CPU time),",
-        f"in the typical time to connect ({connect} times LiveKit's), and on several cores, which both rivals use in one process:",
+        f"in the median time to connect ({connect} times LiveKit's), and on several cores, which each rival uses in one process:",
         f"its signaling needs [workers](docs/{section_of(WORKER_JOIN)[0]}), where a join costs {workers} times as much.",
     )
     footnote = "† Calculated from the server's CPU time, because the clients could not fill its core."
