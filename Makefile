@@ -89,7 +89,7 @@ NAMED_TESTS = $(filter tests tests/% ./tests/% benches benches/% $(CURDIR)/%,$(A
 # Each run writes the result and the duration of every test to target/reports.
 PYTEST_SUITE = $(BIN)/pytest --durations=10 --durations-min=10 --junit-xml=target/reports/$(@:.%=%).xml $(ARGS) --suite
 
-test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests, in about three minutes once built (ARGS=tests/… runs only those)
+test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests, in three to five minutes once built (ARGS=tests/… runs only those)
 	@$(if $(NAMED_TESTS),$(BIN)/pytest $(ARGS),$(MAKE) --no-print-directory --jobs 2 --keep-going .test-python .test-rust)
 
 .PHONY: .test-python .test-rust .test-simulations
@@ -161,7 +161,7 @@ bench: $(VENV)/.release ## measure the rates of the README beside rivals, in a f
 
 PAGE_BENCHES := servers gateway people rooms overload claims media small-calls recording turn networks regions calls livekit agents broadcasts cluster core node start
 
-bench-page: $(VENV)/.release ## measure all benchmarks of the manual and rewrite their tables, in about 110 minutes (needs root, ip, nft, go, node, chromium)
+bench-page: $(VENV)/.release ## measure all benchmarks of the manual and rewrite their tables, in about two hours (needs root, ip, nft, go, node, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going bench $(PAGE_BENCHES:%=bench-%) ARGS="--write"
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)

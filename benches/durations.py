@@ -25,7 +25,7 @@ class Duration(NamedTuple):
 
 
 DURATIONS: Final = {
-    "bench": Duration(5, 40),
+    "bench": Duration(6, 40),
     "bench-agents": Duration(3, 15),
     "bench-broadcasts": Duration(3, 12),
     "bench-calls": Duration(2, 30),

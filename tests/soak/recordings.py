@@ -60,6 +60,8 @@ UNREPORTED_SECONDS = 2.0
 """Time of a call that may be neither heard nor named as a gap, in seconds. A recorder subscribes only after it has joined."""
 FAULT_SECONDS = 12.0
 """Time for which the disk stays full, or the store stays down after the first failed upload, in seconds."""
+RECONNECT_SECONDS = 0.5
+"""Pause of a caller after a restart has ended its call, in seconds."""
 CALLS_PER_FAULT = 10
 PATIENCE_SECONDS = 5 * TIMEOUT_SECONDS
 """Longest wait for a node that is faulty or behind with its work, in seconds."""
@@ -187,6 +189,7 @@ class Soak:
                 if "restart" not in call.faults:
                     raise
                 self._report(f"the restart has ended {call.room}: {error!r}")
+                await asyncio.sleep(RECONNECT_SECONDS)
             finally:
                 del self._live[call.number]
 
