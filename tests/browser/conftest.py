@@ -1,9 +1,11 @@
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import subprocess
 from collections.abc import AsyncIterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from pathlib import Path
 
@@ -21,6 +23,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if Path(__file__).parent in item.path.parents and is_async_test(item):
             item.add_marker(pytest.mark.asyncio(loop_scope="package"), append=False)
+
+
+@pytest_asyncio.fixture(autouse=True, loop_scope="package")
+async def new_executor() -> None:
+    """Give each test new threads for `asyncio.to_thread`, because a thread stays in the network namespace in which it began."""
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor())
 
 
 @pytest_asyncio.fixture(scope="package", loop_scope="package")
