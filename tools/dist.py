@@ -89,7 +89,7 @@ def test_wheel_install(wheel: Path, out: Path) -> None:
     with TemporaryDirectory() as folder:
         venv.create(folder, with_pip=False, symlinks=True)
         python = Path(folder, "bin/python")
-        run(BIN / "python", "-m", "pip", "--python", python, "install", "--quiet", f"{wheel}[nats,otel]")
+        run(BIN / "python", "-m", "pip", "--python", python, "install", "--quiet", f"{wheel}[nats,otel,s3]")
         run(BIN / "pytest", "tests/test_wheel.py", PALAVER_PYTHON=str(python))
         listed = out / f"{STEM}.python.cdx.json"
         run(BIN / "cyclonedx-py", *PACKAGE_LIST, listed, python)

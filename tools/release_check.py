@@ -143,7 +143,7 @@ def check_installation(version: str, resolution: str) -> str:
         python = Path(folder, "bin/python")
         run(BIN / "uv", "venv", "--quiet", "--python", base, folder)
         # uv lowers only direct requirements, which the dependencies of a wheel are not.
-        direct = ("--requirements", "pyproject.toml", "--extra", "nats", "--extra", "otel")
+        direct = ("--requirements", "pyproject.toml", "--extra", "nats", "--extra", "otel", "--extra", "s3")
         run(BIN / "uv", "pip", "install", "--python", python, "--resolution", resolution, *direct, wheel)
         run(BIN / "pytest", "tests/test_wheel.py", PALAVER_PYTHON=str(python))
         return f"{run(python, '--version').strip()}, dependencies: {resolution}"

@@ -32,6 +32,9 @@ def earlier_python(release: str) -> Path:
         with tarfile.open(fileobj=BytesIO(_git("archive", commit))) as archive:
             archive.extractall(folder, filter="data")
         subprocess.run(("make", f"PYTHON={sys.executable}", "setup"), cwd=folder, check=True)
+        # `make setup` installs no extras, and the upgrade of recordings needs uploads.
+        pip = (folder / ".venv/bin/python", "-m", "pip", "install", "--quiet")
+        subprocess.run((*pip, "--constraint", ROOT / "tests/locks/tools.txt", "botocore"), check=True)
         (folder / "built").touch()
     return folder / ".venv/bin/python"
 

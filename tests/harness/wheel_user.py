@@ -71,7 +71,9 @@ async def broadcast(text: str) -> str:
 
 async def import_modules() -> list[str]:
     names = [module.name for module in pkgutil.walk_packages(palaver.__path__, "palaver.")]
-    return [importlib.import_module(name).__name__ for name in names if not name.endswith("__main__")]
+    # Only pytest imports the plugin, so the wheel does not depend on pytest.
+    skipped = ("__main__", ".pytest_plugin")
+    return [importlib.import_module(name).__name__ for name in names if not name.endswith(skipped)]
 
 
 if __name__ == "__main__":
