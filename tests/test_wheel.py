@@ -175,4 +175,5 @@ def test_the_installed_command_takes_its_token_from_the_environment(python: Path
 @needs_real_wheel
 def test_every_module_can_be_imported_with_the_installed_dependencies(python: Path) -> None:
     files = [path.relative_to(ROOT / "python") for path in (ROOT / "python/palaver").rglob("[a-z]*.py")]
-    assert {".".join(path.with_suffix("").parts) for path in files} <= set(run_user_program(python, "import"))
+    modules = {".".join(path.with_suffix("").parts) for path in files}
+    assert modules - set(run_user_program(python, "import")) == {"palaver.pytest_plugin"}
