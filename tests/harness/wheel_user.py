@@ -72,8 +72,10 @@ async def broadcast(text: str) -> str:
 async def import_modules() -> list[str]:
     names = [module.name for module in pkgutil.walk_packages(palaver.__path__, "palaver.")]
     # Only pytest imports the plugin, so the wheel does not depend on pytest.
-    skipped = ("__main__", ".pytest_plugin")
-    return [importlib.import_module(name).__name__ for name in names if not name.endswith(skipped)]
+    names = [name for name in names if not name.endswith(("__main__", ".pytest_plugin"))]
+    for name in names:
+        importlib.import_module(name)
+    return names
 
 
 if __name__ == "__main__":
