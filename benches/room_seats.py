@@ -139,7 +139,8 @@ class RoomClient:
             self._returning = asyncio.create_task(self._reconnect())
 
     def _handle_event(self, event: dict[str, Any]) -> None:
-        self._params["resume"]["lastSeq"] = event["params"]["seq"]
+        if "seq" in event["params"]:  # notifications about the connection are not events of the room
+            self._params["resume"]["lastSeq"] = event["params"]["seq"]
         if event["method"] == "producerAdded":
             id = event["params"]["id"]
             self.heard[id] += 1
