@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness.program_import import import_program
+from harness.program_import import ROOT, import_program
 
 PARENT = """
 import subprocess, sys
@@ -21,7 +21,8 @@ TICKS = 25
 """Half of what the child used, so that little else of the parent's is in doubt."""
 
 
-def test_benchmark_does_not_charge_cpu_time_of_a_reaped_child_process_to_its_parent() -> None:
+def test_benchmark_does_not_charge_cpu_time_of_a_reaped_child_process_to_its_parent(monkeypatch) -> None:
+    monkeypatch.syspath_prepend(ROOT / "benches")
     others = import_program("pairs", "benches").other_processes_ticks
     with subprocess.Popen((sys.executable, "-c", PARENT), stdin=-1, stdout=-1, text=True) as parent:
         assert parent.stdin and parent.stdout
