@@ -42,6 +42,8 @@ START_CALL = """(async () => {
     });
     call.start({ videos: "POLICY" });
 })()"""
+# Makes the browser offer all its video codecs, so that its offers are as large as the client plans and the node refuses one.
+ALL_CODECS = "delete RTCRtpTransceiver.prototype.setCodecPreferences"
 PUBLISH = """navigator.mediaDevices.getUserMedia({ video: true })
     .then((stream) => client.media.publish({ camera: stream.getTracks()[0] }))"""
 MISSING = """client.missing.map(({ peer, source, reason }) => [client.peers.get(peer)?.identity, source, reason])"""
@@ -77,7 +79,7 @@ class JavaScriptReceiver:
 
     @classmethod
     async def join(cls, meeting: Meeting, policy: str = "all", *, knows_limits: bool = True) -> JavaScriptReceiver:
-        page = await meeting.page(scripts=[KEPT])
+        page = await meeting.page(scripts=[KEPT] if knows_limits else [KEPT, ALL_CODECS])
         client = await meeting.client(f"js-{policy}", page)
         if not knows_limits:
             await client.evaluate("client.limits = {}")
@@ -204,10 +206,13 @@ async def test_beyond_a_limit_a_microphone_displaces_a_camera_until_there_is_roo
     receiver: Receiver = await client.join(meeting, knows_limits=knows_limits)
 
     async def check(numbers: Iterable[int], missing_cameras: int) -> None:
-        async def has_settled() -> bool:
-            return [track[1:] for track in await receiver.missing()] == [["camera", limit]] * missing_cameras
+        reported: list[list[str]] = []
 
-        await wait_until(has_settled, f"{missing_cameras} cameras are reported as missing")
+        async def has_settled() -> bool:
+            reported[:] = await receiver.missing()
+            return [track[1:] for track in reported] == [["camera", limit]] * missing_cameras
+
+        await wait_until(has_settled, lambda: f"{missing_cameras} cameras are reported as missing, not {reported}")
         unseen = {identity for identity, _, _ in await receiver.missing()}
         with speakers.speaking(numbers):
             await asyncio.gather(*map(receiver.hears, numbers))
