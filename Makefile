@@ -106,7 +106,7 @@ test-slow: $(VENV)/.tools ## run the other tests: simulations, real processes, n
 .PHONY: .test-packages .test-programs .test-alone .test-background .test-processes .test-browser
 .test-packages .test-programs:
 	PYTHONPATH=tests $(BIN)/python -m harness.prepare $(@:.test-%=%)
-.test-alone .test-background:
+.test-alone .test-release-alone .test-background:
 	$(PYTEST_SUITE) $(@:.test-%=%)
 .test-processes:
 	$(PYTEST_SUITE) slow --numprocesses 4 --dist loadfile --benchmark-disable tests benches --ignore=tests/browser
@@ -114,7 +114,11 @@ test-slow: $(VENV)/.tools ## run the other tests: simulations, real processes, n
 	$(PYTEST_SUITE) slow --numprocesses 2 --dist loadfile -p no:benchmark tests/browser
 
 test-release: $(VENV)/.tools ## run the further seeds and variants of tests, which CI leaves to release-check
-	$(PYTEST_SUITE) release --numprocesses 2 --dist loadfile --benchmark-disable tests benches
+	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-release-alone .test-release
+
+.PHONY: .test-release-alone .test-release
+.test-release: # xdist would start the files with one test last, although some of those tests take longest
+	$(PYTEST_SUITE) release --numprocesses 2 --dist loadfile --no-loadscope-reorder --benchmark-disable tests benches
 
 test-all: test ## run the quick tests, then the slow tests (ARGS=tests/… runs only those)
 	$(if $(NAMED_TESTS),,@$(MAKE) --no-print-directory test-slow)

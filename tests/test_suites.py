@@ -34,7 +34,15 @@ def run_pytest(project: Path, files: dict[str, str], *options: str) -> subproces
 
 @pytest.mark.parametrize(
     ("suite", "names"),
-    [("quick", "a"), ("slow", "bce"), ("newest", "d"), ("alone", "f"), ("release", "gh"), ("background", "i")],
+    [
+        ("quick", "a"),
+        ("slow", "bce"),
+        ("newest", "d"),
+        ("alone", "f"),
+        ("release", "g"),
+        ("release-alone", "h"),
+        ("background", "i"),
+    ],
 )
 def test_each_test_belongs_to_one_suite(suite: str, names: str, tmp_path: Path) -> None:
     files = {
@@ -49,7 +57,7 @@ def test_each_test_belongs_to_one_suite(suite: str, names: str, tmp_path: Path) 
     assert sorted(re.findall(r"::test_(\w) PASSED", output)) == [*names]
 
 
-@pytest.mark.parametrize("entry", [entry for entries in LISTED_SUITES.values() for entry in entries])
+@pytest.mark.parametrize("entry", sorted({entry for entries in LISTED_SUITES.values() for entry in entries}))
 def test_each_test_listed_in_a_suite_exists(entry: str) -> None:
     path, _, function = entry.partition("::")
     assert (ROOT / path).exists()

@@ -3,7 +3,8 @@
 | suite | target of make | tests |
 |---|---|---|
 | newest | `test-newest` | those with the marker `newest`, which use the newest releases of other programs |
-| release | `test-release` | those with the marker `release`, which repeat a behaviour with further seeds or variants |
+| release-alone | `test-release` | those in `ALONE` with the marker `release`, which run one at a time |
+| release | `test-release` | the others with the marker `release`, which repeat a behaviour with further seeds or variants |
 | quick | `test` | those in `QUICK` without the marker `slow`; they need no root, browser or network |
 | alone | `test-slow` | those in `ALONE`, which run one at a time |
 | background | `test-slow` | those in `BACKGROUND`, which CI runs in the idle time of the tests that run alone |
@@ -66,6 +67,7 @@ ALONE = (
     "tests/browser/test_meeting.py",
     "tests/browser/test_native_media.py",
     "tests/browser/test_network_conditions.py",
+    "tests/browser/test_receive_limits.py::test_every_client_hears_and_sees_a_meeting_of_100_with_default_settings",
     "tests/browser/test_regions.py",
     "tests/browser/test_rooms_span_nodes.py",
 )
@@ -89,7 +91,7 @@ BACKGROUND = (
 )
 """Folders and files whose slow tests need much processor time, but depend on no timer and on no scheduling priority."""
 
-LISTED_SUITES = {"quick": QUICK, "alone": ALONE, "background": BACKGROUND}
+LISTED_SUITES = {"quick": QUICK, "alone": ALONE, "release-alone": ALONE, "background": BACKGROUND}
 
 
 def is_listed(node_id: str, entries: tuple[str, ...]) -> bool:
@@ -98,9 +100,10 @@ def is_listed(node_id: str, entries: tuple[str, ...]) -> bool:
 
 
 def suite_of(item: pytest.Item) -> str:
-    for marker in ("newest", "release"):
-        if item.get_closest_marker(marker):
-            return marker
+    if item.get_closest_marker("newest"):
+        return "newest"
+    if item.get_closest_marker("release"):
+        return "release-alone" if is_listed(item.nodeid, ALONE) else "release"
     if is_listed(item.nodeid, QUICK) and not item.get_closest_marker("slow"):
         return "quick"
     return next((suite for suite in ("alone", "background") if is_listed(item.nodeid, LISTED_SUITES[suite])), "slow")
