@@ -33,22 +33,30 @@ def page_scripts() -> list[str]:
     return [KEPT, *(Path(path).read_text() for path in paths)]
 
 
-async def renegotiate_in_every_way(node: RunningNode, evaluate: Callable[[str, str], Awaitable[Any]]) -> None:
-    """Run the call. `evaluate` calls a JavaScript function with one argument, in a page that has the `page_scripts`."""
+class Call:
+    """Call in a page that has the `page_scripts`. `evaluate` calls a JavaScript function with one argument in that page."""
 
-    async def run(*command: object) -> Any:
+    def __init__(self, evaluate: Callable[[str, str], Awaitable[Any]]) -> None:
+        self._evaluate = evaluate
+
+    async def start(self, node: RunningNode) -> None:
+        """Let everybody join, and wait until Anna's microphone is heard."""
+        tokens = {identity: node.token(identity, ROOM) for identity in ("anna", "ben", "lena")}
+        await self.run("everybody", "join", node.url, livekit_url(node), ROOM, tokens)
+        await self.run("anna", "publish", "microphone")
+        await self.check("the first offers")
+
+    async def run(self, *command: object) -> Any:
         async with asyncio.timeout(TIMEOUT_SECONDS):
-            return await evaluate(RUN, json.dumps(command))
+            return await self._evaluate(RUN, json.dumps(command))
 
-    async def check(change: str) -> None:
-        missing = await run("everybody", "perceive", TIMEOUT_SECONDS * 1000 / 2)
+    async def check(self, change: str) -> None:
+        missing = await self.run("everybody", "perceive", TIMEOUT_SECONDS * 1000 / 2)
         assert missing == [], f"after {change}"
 
-    tokens = {identity: node.token(identity, ROOM) for identity in ("anna", "ben", "lena")}
-    await run("everybody", "join", node.url, livekit_url(node), ROOM, tokens)
-    await run("anna", "publish", "microphone")
-    await check("the first offers")
 
+async def renegotiate_in_every_way(call: Call) -> None:
+    run, check = call.run, call.check
     await run("anna", "publish", "camera")
     await run("lena", "publish", "microphone")
     await run("lena", "publish", "camera")
@@ -123,15 +131,37 @@ async def test_chromium_plays_all_tracks_after_each_kind_of_renegotiation(meetin
     page = await meeting.page()
     for script in page_scripts():
         await page.evaluate(f"() => {{ {script}\n}}")
-    await renegotiate_in_every_way(node, page.evaluate)
+    call = Call(page.evaluate)
+    await call.start(node)
+    await renegotiate_in_every_way(call)
+
+
+async def start_in_firefox(meeting: Meeting, profile: Path) -> Call:
+    node = await meeting.node(**NODE)
+    browser = await meeting.enter_context(firefox(profile))
+    page = await browser.open(node.http)
+    for script in page_scripts():
+        await browser.call(page, f"() => {{ {script}\n}}")
+    call = Call(lambda function, argument: browser.call(page, function, argument))
+    await call.start(node)
+    return call
 
 
 @needs_firefox
 @pytest.mark.release
 async def test_firefox_plays_all_tracks_after_each_kind_of_renegotiation(meeting: Meeting, tmp_path: Path) -> None:
-    node = await meeting.node(**NODE)
-    browser = await meeting.enter_context(firefox(tmp_path))
-    page = await browser.open(node.http)
-    for script in page_scripts():
-        await browser.call(page, f"() => {{ {script}\n}}")
-    await renegotiate_in_every_way(node, lambda function, argument: browser.call(page, function, argument))
+    await renegotiate_in_every_way(await start_in_firefox(meeting, tmp_path))
+
+
+@needs_firefox
+async def test_early_packets_of_a_new_track_interrupt_no_other_track_of_livekit_client_in_firefox(
+    meeting: Meeting, tmp_path: Path
+) -> None:
+    call = await start_in_firefox(meeting, tmp_path)
+    await call.run("lena", "delayAnswers", 300)
+    before = await call.run("lena", "packetsOf", "anna microphone", 100)
+    await call.run("ben", "publish", "microphone")
+    await call.run("lena", "receives", "ben microphone")
+    assert await call.run("lena", "packetsOf", "anna microphone", 0) >= before
+    await call.run("anna", "subscribe", "ben microphone")
+    await call.check("a late answer")

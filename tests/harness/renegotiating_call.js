@@ -180,6 +180,24 @@ globalThis.renegotiatingCall = (() => {
       sent.delete(`lena ${source}`);
       await this.room.localParticipant.unpublishTrack(this.room.localParticipant.getTrackPublication(LIVEKIT_SOURCES[source]).track);
     },
+    /** Apply each further answer late, as a busy device does, so that the packets of a new track overtake their answer. */
+    delayAnswers(ms) {
+      const { pc } = this.room.engine.pcManager.publisher;
+      const apply = pc.setRemoteDescription.bind(pc);
+      pc.setRemoteDescription = (answer) => new Promise((done) => setTimeout(done, ms)).then(() => apply(answer));
+    },
+    /** Wait until a track has received a number of packets, and return the number. Firefox counts anew after an interruption. */
+    async packetsOf(name, least) {
+      const [track] = elements.get(`lena: ${name}`).srcObject.getTracks();
+      const receiver = kept.flatMap((pc) => pc.getReceivers()).find((receiver) => receiver.track === track);
+      let packets = 0;
+      await until(async () => (packets = (await statsOf(receiver, "inbound-rtp"))[0]?.packetsReceived ?? 0) >= least);
+      return packets;
+    },
+    /** Resolve when a track has been subscribed to. */
+    receives(name) {
+      return until(() => elements.has(`lena: ${name}`));
+    },
     /** Resume the session, for which the SDK restarts ICE. */
     async restartIce() {
       const iceUser = () => iceUserOf(this.room.engine.pcManager.publisher.getRemoteDescription());

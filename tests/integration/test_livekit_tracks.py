@@ -204,6 +204,29 @@ async def test_livekit_client_on_a_device_with_a_known_broken_encoder_publishes_
         assert (await next_track(bob)).mime_type == "video/VP8"
 
 
+MAC = "(Macintosh; Intel Mac OS X 10_15_7) AppleWebKit/605.1.15 (KHTML, like Gecko)"
+
+
+@pytest.mark.parametrize(
+    ("user_agent", "excluded"),
+    [
+        ("(X11; Ubuntu; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0", ["H264"]),
+        ("(Android 15; Mobile; rv:140.0) Gecko/140.0 Firefox/140.0", ["H264"]),
+        ("(Windows NT 10.0; Win64; x64; rv:140.0) Gecko/20100101 Firefox/140.0", []),
+        (f"{MAC} Version/18.4 Safari/605.1.15", ["VP9", "AV1"]),
+        (f"{MAC} Version/18.3 Safari/605.1.15", ["AV1"]),
+        (f"{MAC} Chrome/140.0.0.0 Safari/537.36", []),
+        ("(Linux; Android 15; wv) AppleWebKit/537.36 (KHTML, like Gecko) Version/4.0 Chrome/140.0 Safari/537.36", []),
+    ],
+)
+async def test_browser_with_a_known_broken_encoder_is_recognized_by_its_user_agent(
+    node: RunningNode, user_agent: str, excluded: list[str]
+) -> None:
+    async with joined(node, node.token("ann", ROOM), "/rtc?sdk=js", user_agent=f"Mozilla/5.0 {user_agent}") as ann:
+        enabled = [codec.mime for codec in (await receive(ann, "join")).join.enabled_publish_codecs]
+        assert [codec for codec in ("VP8", "H264", "VP9", "AV1") if f"video/{codec}" not in enabled] == excluded
+
+
 async def test_livekit_track_is_published_if_its_sdp_offer_arrives_before_its_add_track_request(
     ann: Socket, bob: Socket
 ) -> None:

@@ -18,11 +18,11 @@ from harness.whip import endpoint_url
 
 @asynccontextmanager
 async def joined(
-    node: RunningNode | NodeProcess, token: str, path: str = "/rtc", *, autoping: bool = True
+    node: RunningNode | NodeProcess, token: str, path: str = "/rtc", *, autoping: bool = True, user_agent: str = ""
 ) -> AsyncIterator[ClientWebSocketResponse]:
     """Keep a WebSocket open during the block. The seat remains afterwards, as after a lost connection."""
     async with (
-        ClientSession() as http,
+        ClientSession(headers={"User-Agent": user_agent}) as http,
         http.ws_connect(endpoint_url(node, path), params={"access_token": token}, autoping=autoping) as socket,
     ):
         yield socket

@@ -19,6 +19,7 @@ from palaver.doors.client import ClientEventListener, RequestRefused, RequestRef
 from palaver.doors.entrance import Entrance, HttpEntrance, HttpError, SocketEntrance
 from palaver.doors.guard import AdmittedRequest, AdmittedUpgrade
 from palaver.doors.livekit.agent_worker import report_agent
+from palaver.doors.livekit.devices import add_browser
 from palaver.doors.livekit.parsing import parse_protobuf
 from palaver.doors.livekit.participant import LiveKitParticipant
 from palaver.doors.livekit.resume_state import MAX_ANNOUNCED, split_resume_state, strip_resume_state
@@ -152,6 +153,7 @@ def _join_request_of(request: AdmittedRequest) -> JoinRequest:
     """Return the join request of a client. Raise HttpError if it is invalid, or asks for more than the token allows."""
     join_request, fields = read_join_request(request.head.query)
     request.charge_items(fields)
+    add_browser(join_request.client_info, request.head.header("user-agent"))
     claims = request.claims
     sets_profile = not join_request.reconnect and (join_request.metadata or join_request.participant_attributes)
     if sets_profile and not may_update_itself(claims.grants, claims.role):

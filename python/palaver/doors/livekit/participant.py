@@ -20,7 +20,7 @@ from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.agent_seats import fetch_seat
 from palaver.doors.livekit.data_replay import DataReplay
 from palaver.doors.livekit.data_tracks import DataTracks
-from palaver.doors.livekit.device_codecs import broken_encoders
+from palaver.doors.livekit.devices import broken_encoders, is_firefox, needs_mid_extension
 from palaver.doors.livekit.ids import participant_sid, producer_of
 from palaver.doors.livekit.media_sections import (
     SubscribedTrack,
@@ -231,7 +231,7 @@ class LiveKitParticipant(ClientEventListener):
         """
         self._replay.allow(request)
         self._auto_subscribe_data = request.connection_settings.auto_subscribe_data_track
-        self._syncs_tracks = request.client_info.browser.lower() != "firefox"
+        self._syncs_tracks = not is_firefox(request.client_info)
         self._client_info = request.client_info
         if self._subscriber is not None:
             self._subscriber.is_pion = request.client_info.sdk == ClientInfo.GO
@@ -605,7 +605,7 @@ class LiveKitParticipant(ClientEventListener):
         offered = parse_sdp(offer.sdp)
         adapted = sort_layers(offered)
         if self._subscriber is None:
-            if self._client_info.sdk != ClientInfo.GO:  # Pion creates no unsignaled streams
+            if not needs_mid_extension(self._client_info):
                 adapted = hide_mid_extension(adapted)
             await self.subscriptions.wait()
         self._generation += 1
