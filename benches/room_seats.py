@@ -1,7 +1,8 @@
 """Light clients for benchmarks of rooms: a thousand fit into one process.
 
-Like palaver's SDKs, these clients keep their ticket, resume at their previous node or else at the next known one, and repeat
-requests that had no reply. Unlike the SDKs, they try one node at a time, and do not notice that their own node is frozen.
+Like palaver's SDKs, these clients keep their ticket and repeat requests that had no reply. They resume on the open socket after
+`socketReset`, and otherwise at their previous node or at the next known one. Unlike the SDKs, they try one node at a time, and do
+not notice that their own node is frozen.
 """
 
 from __future__ import annotations
@@ -118,6 +119,9 @@ class RoomClient:
 
     def on_message(self, message: bytes, binary: bool) -> None:
         said = msgspec.json.decode(message)
+        if said.get("method") == "socketReset":
+            self._on_reset()
+            return
         if "method" in said:
             self._handle_event(said)
             return
@@ -134,9 +138,19 @@ class RoomClient:
         if self._joining is not None and not self._joining.done():
             self._requests = {number: each for number, each in self._requests.items() if each[1] is not self._joining}
             self._joining.set_exception(error)
+        # The delay is random, because many clients may have lost the same node.
+        self._start_resume(random.uniform(0, FIRST_ATTEMPT_JITTER_SECONDS))
+
+    def _on_reset(self) -> None:
+        if self._is_in:
+            self._start_resume(0.0)
+        elif self._socket is not None:
+            self._socket.close()  # the node may have discarded the unanswered join
+
+    def _start_resume(self, delay_seconds: float) -> None:
         if self._is_in and not self._ended:
             self._is_in = False
-            self._returning = asyncio.create_task(self._reconnect())
+            self._returning = asyncio.create_task(self._resume(delay_seconds))
 
     def _handle_event(self, event: dict[str, Any]) -> None:
         if "seq" in event["params"]:  # notifications about the connection are not events of the room
@@ -147,9 +161,9 @@ class RoomClient:
             if id in self._awaited:
                 self._awaited.pop(id).set()
 
-    async def _reconnect(self) -> None:
-        """Reconnect and resume the session, after a random delay because many clients may have lost the same node."""
-        await asyncio.sleep(random.uniform(0, FIRST_ATTEMPT_JITTER_SECONDS))
+    async def _resume(self, delay_seconds: float) -> None:
+        """Resume the session, on a new socket if necessary. If a node refuses for good, all unanswered requests raise Refused."""
+        await asyncio.sleep(delay_seconds)
         while not self._is_in:
             try:
                 await self.connect()
@@ -158,6 +172,8 @@ class RoomClient:
                 continue
             except Refused as error:
                 if not error.wait:
+                    for _, answer in self._requests.values():
+                        answer.set_exception(error)
                     raise
                 await asyncio.sleep(error.wait)
         for message, _ in list(self._requests.values()):
