@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import os
+import sys
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -16,7 +19,8 @@ from harness.browser import KEPT, BrowserClient
 from harness.large_meeting import IS_HEARD, PLAYS, SCROLL_TO, VISIBLE, Speakers, StillCamera, announce_tracks, wait_for
 from harness.media import LOOPBACK, Reports, Sink
 from harness.meeting_page import ROOM, Meeting
-from harness.waiting import wait_until
+from harness.node import RunningNode
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.client.bot import Bot
 from palaver.client.events import Event
@@ -242,15 +246,15 @@ async def test_beyond_a_limit_a_microphone_displaces_a_camera_until_there_is_roo
 
 
 @asynccontextmanager
-async def recording(meeting: Meeting, folder: Path) -> AsyncIterator[tuple[Client, Reports]]:
-    """Record the room during the block. Yield the recorder's client and its reports."""
+async def recording(meeting: Meeting, folder: Path) -> AsyncIterator[Reports]:
+    """Record the room during the block, and yield the recorder's reports."""
     node, reports = await meeting.node(), Reports()
     token = node.token("recorder", room=ROOM, recorder=True, hidden=True)
     async with connect(node.url, token, decode=False, addresses=LOOPBACK) as client:
         recorder = RoomRecorder(client, folder, report=reports)
         task = asyncio.create_task(recorder.run(ROOM))
         try:
-            yield client, reports
+            yield reports
         finally:
             recorder.stop()
             await task
@@ -265,7 +269,7 @@ async def test_the_meeting_page_the_bot_and_a_recording_name_the_tracks_that_the
     anna = await meeting.join("anna", canPublish=False)
     await expect(anna.tile("p0").locator(".line")).to_have_text("no picture: the call is too large")
     await expect(anna.tile("p1").locator(".line")).to_have_text("no sound: the call is too large")
-    async with recording(meeting, tmp_path) as (_, reports):
+    async with recording(meeting, tmp_path) as reports:
         await wait_until(lambda: reports.count("problem") == 3)
     lacking = "p0's camera", "p1's camera", "p1's microphone"
     assert sorted(read_index(tmp_path).missing) == [
@@ -353,23 +357,32 @@ async def test_every_client_hears_and_sees_a_meeting_of_100_with_default_setting
     bot.stop()
     await running
 
-    async with recording(meeting, tmp_path) as (client, reports):
-        await wait_until(lambda: reports.count("file") == PEOPLE, "each camera has a file")
-        for group in GROUPS:
-            with speakers.speaking(group):
-                await wait_until(lambda group=group: all(audio_packets(client, number) > 10 for number in group))
+    await record_everybody(node, speakers, tmp_path)
     assert read_index(tmp_path).missing == []
-    for number in range(PEOPLE):  # only now, because decoding would stall the recorder
+    for number in range(PEOPLE):
         with av.open(str(tmp_path / f"p{number}.webm")) as file:
             frames = list(file.decode(audio=0, video=0))
         assert any(isinstance(frame, av.VideoFrame) for frame in frames), number
         assert any(abs(frame.to_ndarray()).max() > 0.03 for frame in frames if isinstance(frame, av.AudioFrame)), number
 
 
-def audio_packets(client: Client, number: int) -> int:
-    """Return the number of packets that a client has received from a participant's microphone."""
-    for subscription in client.media.subscriptions.values():
-        producer, section = subscription.producer, subscription._fanout
-        if section and producer.kind == "audio" and client.room.peers[producer.peer].identity == f"p{number}":
-            return section.frames
-    return 0
+async def record_everybody(node: RunningNode, speakers: Speakers, folder: Path) -> None:
+    """Run `palaver record` while each group speaks in turn. On the event loop of all the publishers, a recorder loses packets."""
+    command = "record", "--room", ROOM, "--to", str(folder), "--url", node.url, "--address", *LOOPBACK, "--json"
+    process = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-m", "palaver", *command),
+        env=os.environ | {"PALAVER_TOKEN": node.token("recorder", room=ROOM, recorder=True, hidden=True)},
+        stdout=asyncio.subprocess.PIPE,
+    )
+    try:
+        files = 0
+        with speakers.speaking([0]):  # a recorder reports all microphones as missing if none of them sends
+            async with asyncio.timeout(TIMEOUT_SECONDS):
+                while files < PEOPLE:
+                    files += json.loads(await process.stdout.readline())["event"] == "file"
+        for group in GROUPS:
+            await speakers.speak(group, packets=50)
+    finally:
+        process.terminate()
+        await process.communicate()
+    assert process.returncode == 0

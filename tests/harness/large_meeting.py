@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from fractions import Fraction
 from functools import cache
@@ -16,7 +16,7 @@ from playwright.async_api import Page
 
 from harness.meeting_page import ROOM, Meeting
 from harness.node import RunningNode
-from harness.waiting import TIMEOUT_SECONDS
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client
 
 FRAMES_PER_SECOND = 2
@@ -109,6 +109,7 @@ class Voice(MediaStreamTrack):
     def __init__(self) -> None:
         super().__init__()
         self.speaks = asyncio.Event()
+        self.packets = 0
         self._start, self._sent = asyncio.get_running_loop().time(), 0
 
     async def recv(self) -> av.Packet[Any]:
@@ -118,6 +119,7 @@ class Voice(MediaStreamTrack):
             self._sent = max(self._sent, int((now() - self._start) * OPUS_RATE / OPUS_SAMPLES))
         self._sent += 1
         await asyncio.sleep(self._start + self._sent * OPUS_SAMPLES / OPUS_RATE - now())
+        self.packets += 1
         packet = av.Packet(_tone_packet())
         packet.pts, packet.time_base = self._sent * OPUS_SAMPLES, Fraction(1, OPUS_RATE)
         return packet
@@ -144,6 +146,12 @@ class Speakers:
         yield
         for voice in voices:
             voice.speaks.clear()
+
+    async def speak(self, numbers: Collection[int], packets: int) -> None:
+        """Let these participants speak until each one has sent a number of further packets."""
+        goals = {self._voices[number]: self._voices[number].packets + packets for number in numbers}
+        with self.speaking(numbers):
+            await wait_until(lambda: all(voice.packets >= goal for voice, goal in goals.items()), "the audio is sent")
 
 
 async def announce_tracks(client: Client) -> None:
