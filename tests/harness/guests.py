@@ -90,7 +90,12 @@ _PATHS = """async () => {
 _STATE = """() => ({
     page: document.body.innerText.slice(0, 600),
     connections: kept.filter(({ signalingState }) => signalingState !== "closed")
-        .map((pc) => [pc.connectionState, pc.remoteDescription?.sdp.match(/^a=candidate.*/gm)]),
+        .map((pc) => ({
+            states: [pc.signalingState, pc.iceGatheringState, pc.connectionState],
+            servers: pc.getConfiguration().iceServers.map(({ urls }) => urls),
+            local: pc.localDescription?.sdp.match(/^a=candidate.*/gm),
+            remote: pc.remoteDescription?.sdp.match(/^a=candidate.*/gm),
+        })),
 })"""
 AUDIBLE_ENERGY = 1e-4
 """Energy that counts as a sound. A beep of Chromium's synthetic microphone has more than ten times as much."""

@@ -56,6 +56,7 @@ ALONE = (
     "tests/browser/test_production_page.py",
     "tests/browser/test_turn_failover.py",
     # Media in real time: these tests count lost frames, measure gaps, or depend on a bandwidth estimate.
+    "tests/integration/test_client_congestion.py",
     "tests/integration/test_media_across_nodes.py",
     "tests/integration/test_recorder_after_drain.py",
     "tests/integration/test_recording_restart.py",
@@ -70,6 +71,7 @@ ALONE = (
     "tests/browser/test_receive_limits.py::test_every_client_hears_and_sees_a_meeting_of_100_with_default_settings",
     "tests/browser/test_regions.py",
     "tests/browser/test_rooms_span_nodes.py",
+    "tests/browser/test_turn_long_call.py",
 )
 """Files and test functions that fail by chance if other tests take the processor from them."""
 
