@@ -64,21 +64,22 @@ async def test_eight_cameras_have_their_full_frame_rate_within_twenty_seconds_af
                 publisher = await stack.enter_async_context(connect(url, node.token(f"camera{number}")))
                 await publisher.join("garden", call="node")
                 cameras.append(await publisher.publish(EncodedCamera()))
-        with network.inside(VIEWER):
-            viewer = await stack.enter_async_context(connect(url, node.token("viewer"), decode=False))
-            await viewer.join("garden")
-            received = [0] * len(cameras)
+        # Congestion can make the client reconnect, and its new sockets must be on the same host.
+        stack.enter_context(network.inside(VIEWER))
+        viewer = await stack.enter_async_context(connect(url, node.token("viewer"), decode=False))
+        await viewer.join("garden")
+        received = [0] * len(cameras)
 
-            async def count_frames(number):
-                await wait_for_producer(viewer, cameras[number].id)
-                subscription = await viewer.subscribe(cameras[number].id)
-                while True:
-                    await subscription.track.recv()
-                    received[number] += 1
+        async def count_frames(number):
+            await wait_for_producer(viewer, cameras[number].id)
+            subscription = await viewer.subscribe(cameras[number].id)
+            while True:
+                await subscription.track.recv()
+                received[number] += 1
 
-            for number in range(len(cameras)):
-                stack.callback(asyncio.create_task(count_frames(number)).cancel)
-            await wait_until(lambda: all(received), "frames of all cameras")
+        for number in range(len(cameras)):
+            stack.callback(asyncio.create_task(count_frames(number)).cancel)
+        await wait_until(lambda: all(received), "frames of all cameras")
 
         async def count_complete_cameras(seconds):
             """Return how many cameras arrive at their full frame rate while the first one sends `seconds` of video."""
