@@ -8,11 +8,13 @@ from urllib.parse import urlsplit
 
 import pytest
 import trustme
+from msgspec import to_builtins
 
 from harness.cluster import open_room_at, process_cluster, wait_until_clients_know_all_nodes
 from harness.host_cluster import host_cluster
 from harness.host_network import needs_hosts
 from harness.media import LOOPBACK, Sink
+from harness.node import running_node
 from harness.operator import ADMIN_SETTINGS, metrics
 from harness.process import serving_process
 from harness.tls import certificate, trusting
@@ -170,3 +172,17 @@ async def test_workers_share_the_ports_and_relay_to_each_other_and_to_the_first_
             relay = [IceServer([at_second], second["username"], second["credential"])]
             monkeypatch.setattr("palaver.client.transport.choose_ice_servers", lambda *_: relay)
             await listen(ann, ben)
+
+
+async def test_node_accepts_the_credentials_of_another_node_as_soon_as_it_has_that_nodes_status(monkeypatch):
+    """The periodic update is switched off, because a client can allocate before the next one."""
+    monkeypatch.setattr("palaver.node.turn.TurnDriver.tick", lambda _: None)
+    turn = {"enabled": True, "port": 0}
+    async with running_node(cluster={"enabled": True}, turn=turn) as older:
+        cluster = {"enabled": True, "seeds": (older.node.cluster.address,)}
+        async with running_node(cluster=cluster, node={"name": "newer"}, turn=turn) as newer:
+            await wait_until(
+                lambda: sum(status.turn is not None for status in newer.node.rooms.statuses().values()) == 2
+            )
+            (issued,), (own,) = (each.node._parts.turn.own_ice_servers("127.0.0.1", "ann") for each in (older, newer))
+            assert await can_allocate(to_builtins(issued), url_of(to_builtins(own), UDP))

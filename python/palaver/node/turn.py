@@ -50,9 +50,10 @@ class TurnDriver:
             self._update()
 
     def join_cluster(self) -> None:
-        """Receive the revocations of other nodes. Must be called in the turn in which the rooms' router starts."""
+        """Receive the keys and revocations of other nodes. Must be called in the turn in which the rooms' router starts."""
         assert self._rooms is not None, "only a node in a cluster has a router"
         self._rooms.router.on_turn_revocations = self._add_revocations
+        self._rooms.router.on_status_change = self._accept_keys
         self._node.plane.streams.turn_server = self._find_ice_server
         self._update()
 
@@ -68,6 +69,11 @@ class TurnDriver:
     def _add_revocations(self, revocations: list[wire.TurnRevocation]) -> None:
         if not self._is_closed:
             self._require_service().add_revocations(revocations)
+
+    def _accept_keys(self) -> None:
+        """Accept the members' keys without waiting for a tick, because a client may already have credentials of a member."""
+        if self._service is not None and self._rooms is not None and not self._is_closed:
+            self._service.add_keys(self._rooms.statuses().values())
 
     def _require_service(self) -> TurnService:
         if self._service is None:

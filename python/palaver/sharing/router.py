@@ -111,6 +111,8 @@ class RoomRouter:
         """Received parts of messages that are too long for a link, by sender."""
 
         self.on_turn_revocations: Callable[[list[wire.TurnRevocation]], None] = lambda revocations: None
+        self.on_status_change: Callable[[], None] = lambda: None
+        """Called after the members or their statuses have changed, before the next message of a member is handled."""
 
         links = self.links = IndirectLinks(links, later, clock)
         self.replicas = ReplicaStore(links, lambda: plane.sessions.settings.limits, clock)
@@ -216,6 +218,7 @@ class RoomRouter:
     def _membership_changed(
         self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool
     ) -> None:
+        self.on_status_change()
         self.rooms.set_members(members, weights, is_settled)
         if is_settled and self._buffered is not None:
             self._soon(self._resume_after_stall)

@@ -224,6 +224,17 @@ class TurnService:
 
     # --- cluster ---
 
+    def add_keys(self, statuses: Iterable[NodeStatus]) -> None:
+        """Accept credentials that are signed with the keys in these statuses, and sign with the oldest known key."""
+        key = self._credentials.key
+        for status in statuses:
+            if status.turn is not None:
+                self._credentials.add_key(status.turn.key)
+        self._is_saved &= key == self._credentials.key
+        if self.server is not None:
+            assert self._credentials.key is not None, "a server starts with a key"
+            self.server.set_keys(self._credentials.accepted, key_id(self._credentials.key))
+
     def update(
         self, members: Sequence[ClusterNode], engine: Sequence[str], public: Sequence[str], *, is_draining: bool
     ) -> None:
@@ -233,17 +244,12 @@ class TurnService:
         if newcomers and (revocations := self._credentials.list_revocations(time.time())):
             for member in newcomers:
                 self._send(member, TurnRevocations(revocations))
-        key = self._credentials.key
-        for node in members:
-            if node.status.turn is not None:
-                self._credentials.add_key(node.status.turn.key)
-        self._is_saved &= key == self._credentials.key
+        self.add_keys(member.status for member in members)
         if (server := self.server) is None:
             return
         assert self._credentials.key is not None, "a server starts with a key"
         self.is_drained &= is_draining
         server.configure(self._live.tree, is_accepting=not self.is_drained)
-        server.set_keys(self._credentials.accepted, key_id(self._credentials.key))
         server.set_routes(*self._find_routes(engine))
         self._update_udp(public)
         urls = (*self._udp[0], *tls_urls(self._live.tree, self._gateway.address[1]))
