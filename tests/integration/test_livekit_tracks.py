@@ -28,6 +28,8 @@ from harness.node import RunningNode, running_node
 from harness.offers import CODECS, media, offer
 from harness.silent_publishers import silent_publishers
 from harness.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.doors.livekit import subscriptions
+from palaver.doors.livekit.devices import START_BITRATE
 from palaver.doors.livekit.ids import participant_sid, producer_of
 from palaver.rooms.room import Room
 
@@ -160,6 +162,43 @@ async def test_no_video_packet_reaches_a_stream_of_libwebrtc_before_the_sdp_that
         await max.receives("lena", "video")
         await wait_until(lambda: max.run("search_debug_log", "webrtc_video_engine.cc"), "libwebrtc's log arrives")
         assert not await max.run("search_debug_log", "Creating default receive stream")
+
+
+@pytest.mark.parametrize("sends_offer", [True, False], ids=["until the offer", "until the time limit"])
+async def test_received_video_pauses_while_the_python_sdk_prepares_the_offer_for_its_first_video(
+    node: RunningNode, sends_offer: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The SDK changes the codecs of all video sections in that offer, so libwebrtc recreates the streams of received videos."""
+    if sends_offer:
+        monkeypatch.setattr(subscriptions, "MAX_HOLD_SECONDS", 10 * TIMEOUT_SECONDS)
+    async with balancer(livekit_url(node)) as proxy, python_client() as lena, python_client() as max:
+        await asyncio.gather(join(lena, node, "lena"), join(max, node, "max", url=proxy.url))
+        await lena.run("publish")
+        await max.receives("lena", "video", "audio")
+        room = room_of(node)
+        consumers = room.participants[room.peer_of["max"]].consumers.values()
+
+        def paused_kinds() -> list[str]:
+            return [consumer.source.kind for consumer in consumers if consumer.paused]
+
+        await max.run("record_debug_log")
+        proxy.hold_from(b"camera")
+        await max.run("begin", "simulcast")
+        await wait_until(lambda: proxy.is_holding, "the response to add_track is delayed")
+        assert paused_kinds() == ["video"]
+        if sends_offer:
+            proxy.release()
+            await lena.receives("max", "video")
+        await wait_until(lambda: not paused_kinds(), "the video resumes")
+        await max.receives("lena", "video")
+        if sends_offer:
+            await wait_until(
+                lambda: max.run("search_debug_log", f"Applying {START_BITRATE}"), "the SDK changes its offer"
+            )
+            proxy.hold_from(b"color")
+            await max.run("begin", "show", [255, 0, 0])
+            await wait_until(lambda: proxy.is_holding, "the response for the second video is delayed")
+            assert not paused_kinds()
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,8 @@ LAST_SAFARI_WITH_VP9: Final = (18, 3)
 """Last version of Safari that LiveKit's server lets publish VP9."""
 MAX_USER_AGENT_CHARS: Final = 512
 """Number of characters of a User-Agent header that are examined. The headers of browsers are much shorter."""
+START_BITRATE: Final = "x-google-start-bitrate"
+"""Codec parameter in an SDP that sets libwebrtc's initial bandwidth estimate."""
 
 _DESKTOP_SAFARI: Final = re.compile(r"\(Macintosh;.* Version/([0-9.]+) Safari/")
 
@@ -38,6 +40,14 @@ def needs_mid_extension(client: ClientInfo) -> bool:
     another track. That track is interrupted, and the new track can stay silent for good.
     """
     return client.sdk == ClientInfo.GO or is_firefox(client)
+
+
+def munges_receiving_sections(client: ClientInfo) -> bool:
+    """Return whether a client adds `START_BITRATE` to all video sections of its offer when it starts to publish a video.
+
+    The Rust SDK and the SDKs that are built on it do so, and libwebrtc then recreates the stream of each received video.
+    """
+    return client.sdk in (ClientInfo.RUST, ClientInfo.PYTHON, ClientInfo.NODE, ClientInfo.CPP, ClientInfo.UNITY)
 
 
 def broken_encoders(client: ClientInfo) -> frozenset[str]:

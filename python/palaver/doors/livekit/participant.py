@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 from livekit.protocol import rtc
-from livekit.protocol.models import ClientInfo, Codec, DisconnectReason, ParticipantInfo, ServerInfo
+from livekit.protocol.models import ClientInfo, Codec, DisconnectReason, ParticipantInfo, ServerInfo, TrackType
 from livekit.protocol.rtc import LeaveRequest, RequestResponse, SignalResponse
 
 from palaver.doors.client import ClientEventListener, RequestRefused, RequestRefusedAsBusy
@@ -20,7 +20,13 @@ from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.agent_seats import fetch_seat
 from palaver.doors.livekit.data_replay import DataReplay
 from palaver.doors.livekit.data_tracks import DataTracks
-from palaver.doors.livekit.devices import broken_encoders, is_firefox, needs_mid_extension
+from palaver.doors.livekit.devices import (
+    START_BITRATE,
+    broken_encoders,
+    is_firefox,
+    munges_receiving_sections,
+    needs_mid_extension,
+)
 from palaver.doors.livekit.ids import participant_sid, producer_of
 from palaver.doors.livekit.media_sections import (
     SubscribedTrack,
@@ -165,6 +171,8 @@ class LiveKitParticipant(ClientEventListener):
         """Resume state last sent to the client inside a refreshed token, so that a new token is only sent after a change."""
         self._generation = 0
         """Counter of the client's SDP offers, sent as `generation` in `sdpOffer` so that the node can reject outdated offers."""
+        self._has_start_bitrate = False
+        """Whether the client's last SDP offer had the codec parameter `START_BITRATE`."""
         self._is_active = False
         """Whether the client has been told that it is active, which follows the connection of its first transport."""
         self._has_moved = False
@@ -184,7 +192,7 @@ class LiveKitParticipant(ClientEventListener):
         self._handlers: dict[str, Callable[[Any], Awaitable[None]]] = {
             "offer": self._accept_offer,
             "answer": self._accept_answer,
-            "add_track": lambda request: self.publications.add_track(request),
+            "add_track": self._add_track,
             "update_audio_track": lambda request: self.publications.update_audio_track(request),
             "update_video_track": lambda request: self.publications.update_video_track(request),
             "mute": lambda request: self.publications.mute(request),
@@ -596,6 +604,19 @@ class LiveKitParticipant(ClientEventListener):
 
     # --- publishing ---
 
+    async def _add_track(self, request: rtc.AddTrackRequest) -> None:
+        """Announce a track. If the offer with that track will recreate the streams of received videos, pause those first."""
+        is_first_video = request.type == TrackType.VIDEO and not self._has_start_bitrate
+        if is_first_video and self._subscriber is None and munges_receiving_sections(self._client_info):
+            await self.subscriptions.hold_videos()
+        await self.publications.add_track(request)
+        self._release_videos()
+
+    def _release_videos(self) -> None:
+        """Resume the received videos that `_add_track` has paused, unless the offer that they wait for is still to come."""
+        if self._has_start_bitrate or not self.publications.awaits_video:
+            self.subscriptions.release_videos()
+
     async def _change_permission(self, permission: rtc.SubscriptionPermission) -> None:
         await self.publications.change_permission(permission)
         await self.data_tracks.apply_permission()
@@ -626,6 +647,8 @@ class LiveKitParticipant(ClientEventListener):
         self._socket.send(SignalResponse(answer=description))
         if self._sent_resume_state is not None and self._sent_resume_state.announced:
             self.refresh_token()
+        self._has_start_bitrate = START_BITRATE in offer.sdp
+        self._release_videos()
         self._continue_negotiation()
 
     def _count_sdp(self, received: str, forwarded: str) -> None:

@@ -132,6 +132,11 @@ class Publications:
         announced = [(id, request.SerializeToString()) for id, request in self._announced.values()]
         return fit_into_token(announced[::-1])[::-1]
 
+    @property
+    def awaits_video(self) -> bool:
+        """Whether the client has announced a video that no offer has contained yet."""
+        return any(announced.kind == "video" for announced in self._announced.values())
+
     def restore(self, state: ResumeState) -> None:
         """Restore the subscription permission and the announced but unpublished tracks of a resuming client."""
         # The last token may not have reached the client, so the allow-lists of published tracks count, too.

@@ -43,6 +43,8 @@ MAX_WAITING: Final = 64
 """Maximum number of consumers that wait for a media section. The engine forwards nothing while it reads new sections."""
 RETRY_SECONDS: Final = 1.0
 """Delay before a refused request to resume consumers is repeated, in seconds."""
+MAX_HOLD_SECONDS: Final = 3.0
+"""Time after which held videos resume although the client has not sent the expected offer, in seconds."""
 
 
 @dataclass(eq=False)
@@ -85,7 +87,9 @@ class Subscriptions:
         self._unapplied: set[str] = set()
         """Producers whose preferences in `_is_paused` and `_layers` have not been applied to their consumer yet."""
         self._unstarted: set[str] = set()
-        """Producers whose consumer stays paused until its track is negotiated."""
+        """Producers whose consumer stays paused until its track is negotiated, or until the end of `_hold`."""
+        self._hold: asyncio.TimerHandle | None = None
+        """Timer that ends the pause of all videos, or None if videos are not held."""
         self._is_flowing: dict[str, bool] = {}
         """Stream state of each video as last reported to the client: False if the client's bandwidth is too low for the video."""
         self._resumed: set[str] = set()
@@ -117,8 +121,28 @@ class Subscriptions:
         if not (task := self._task or self.update()).done():
             await asyncio.wait([task])
 
+    async def hold_videos(self) -> None:
+        """Pause all videos while the client applies an SDP of its own: until `release_videos`, or for `MAX_HOLD_SECONDS`."""
+        if self._hold is not None:
+            self._hold.cancel()
+        self._hold = asyncio.get_running_loop().call_later(MAX_HOLD_SECONDS, self.release_videos)
+        if self._held_producers():
+            await asyncio.wait([self.update()])
+
+    def release_videos(self) -> None:
+        if self._hold is not None:
+            self._hold.cancel()
+            self._hold = None
+            self.update()
+
+    def _held_producers(self) -> set[str]:
+        if self._hold is None:
+            return set()
+        tracks = self.view.tracks
+        return {id for id in self.sections.assigned if id in tracks and tracks[id].kind == "video"}
+
     def close(self) -> None:
-        for pending in (self._task, self._retry):
+        for pending in (self._task, self._retry, self._hold):
             if pending is not None:
                 pending.cancel()
 
@@ -266,17 +290,22 @@ class Subscriptions:
             missing = [id for id in selected if id not in assigned and id not in refused]
             if missing and self.capacity.is_measured:
                 missing = missing[: max(0, MAX_WAITING - sum(mid is None for mid in assigned.values()))]
+            held = self._held_producers()
+            negotiated = set(filter(self.sections.is_negotiated, self._unstarted - held))
             if surplus := [id for id in assigned if id not in selected]:
                 for id in surplus:
                     self.sections.release(id)
                     self._is_flowing.pop(id, None)
                 await self.client.try_call("closeConsumer", ConsumerIdsParams(ids=surplus), ChangedFlagResult)
+            elif running := sorted(held - self._unstarted):
+                self._unstarted.update(running)
+                await self.client.try_call("pauseConsumer", ConsumerIdsParams(ids=running), ChangedFlagResult)
             elif missing:
                 refused |= await self._create_consumers(missing[:MAX_CONSUMERS_PER_REQUEST])
             elif changed := self._unapplied & assigned.keys():
                 self._unapplied -= changed
                 await self._apply_preferences(sorted(changed))
-            elif (negotiated := set(filter(self.sections.is_negotiated, self._unstarted))) and negotiated != attempted:
+            elif negotiated and negotiated != attempted:
                 attempted = negotiated  # one closed consumer fails the whole request, which is then repeated without it
                 await self._resume(sorted(negotiated))
             else:
