@@ -3,7 +3,7 @@
 python tools/release.py           # prints the version, or fails if two files disagree
 python tools/release.py 0.4.0     # after 0.3.0 is out: sets the version, dates 0.3.0 in the changelog, and adds a heading
 
-Before setting the version, the program stores the public interface and the state files of 0.3.0 in tests/compat. The tests check
+Before setting the version, the program adds the public names and the state files of 0.3.0 to tests/compat. The tests check
 all later releases for compatibility with these files. This step needs the Python of `make tools`, and half a minute.
 """
 
@@ -61,14 +61,13 @@ def begin(version: str, previous_date: str, root: Path = ROOT) -> None:
     changelog.write_text(HEADING.sub(rf"## {version} {UNRELEASED}\n\n\g<0>", dated, count=1))
 
 
-def note() -> None:
-    """Store the public interface and the state files of this release in tests/compat."""
+def store_release() -> None:
+    """Add the public names of this release to the list in tests/compat, and store a state directory beside the earlier ones."""
     folder = ROOT / "tests/compat"
-    number = 1 + max(int(each.name.removeprefix("surface-")) for each in folder.glob("surface-*"))
+    number = 1 + max(int(state.name.removeprefix("state-")) for state in folder.glob("state-*"))
     environ = os.environ | {"PYTHONPATH": str(ROOT / "tests")}
-    for script, kept in (("surface.py", "surface"), ("write_state.py", "state")):
-        command = [sys.executable, folder / script, folder / f"{kept}-{number}"]
-        subprocess.run(command, env=environ, stdout=subprocess.DEVNULL, check=True)
+    for arguments in ([folder / "surface.py"], [folder / "write_state.py", folder / f"state-{number}"]):
+        subprocess.run([sys.executable, *arguments], env=environ, stdout=subprocess.DEVNULL, check=True)
 
 
 def main() -> None:
@@ -78,7 +77,7 @@ def main() -> None:
         if version in HEADING.findall((ROOT / CHANGELOG).read_text()):
             sys.exit(f"palaver: {CHANGELOG} already has {version}")
         date = subprocess.check_output(["git", "log", "-1", "--format=%cs"], cwd=ROOT, text=True).strip()
-        note()
+        store_release()
         begin(version, date)
     said = versions()
     if len(set(said.values())) > 1:

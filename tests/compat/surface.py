@@ -1,16 +1,10 @@
-"""What a program can rely on, as lines of text.
+"""The names that a program can rely on, as lines of text.
 
-`python tests/compat/surface.py FOLDER` writes them for the palaver that it imports. `surface-1/` beside this file has those of
-the first release, `surface-2/` those of the second, and so on; test_surface.py holds today's product to all of them.
-`surface-1/python.txt` has every module of its release, which did not say yet what programs may build on.
+`names/` beside this file has the lines of all releases, in one sorted file for each function in `WRITERS`. test_surface.py checks
+today's product against these files. `python tests/compat/surface.py` adds the lines of the palaver that it imports, and
+tools/release.py runs that command after each release.
 
-| folder | commit | version |
-|---|---|---|
-| `surface-1/` | 4f86923 | 0.1.0 |
-| `surface-2/` | 596ca38 | 0.1.0 |
-| `additions-2/`, only lines that `surface-2/` lacks | ab7d816 | 0.2.0 |
-| `surface-3/` | f638f1e6 | 0.2.0 |
-| `surface-4/` | 94be713f | 0.3.0 |
+The first release did not say which modules are public, so `names/` also has names of internal modules.
 """
 
 from __future__ import annotations
@@ -24,7 +18,7 @@ import re
 import subprocess
 import sys
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -35,6 +29,8 @@ import typer
 import palaver
 
 Schema = dict[str, Any]
+
+NAMES = Path(__file__).with_name("names")
 
 PACKAGES = ("app", "client", "cluster", "core", "errors", "server", "settings", "worker")
 """Those of palaver that programs import."""
@@ -58,6 +54,21 @@ def exports() -> Iterator[str]:
                 path = f"{module.name}.{name}"
                 # test_founding_signaling.py calls the few members of these classes that are promised.
                 yield from [path] if package == "signaling" else _described(path, value)
+
+
+def imports() -> Iterator[str]:
+    """Yield the classes and public functions that a package for programs imports from other packages without exporting them.
+
+    A program can import these names all the same, such as the base class of the package's errors. Only the import is promised.
+    """
+    exported_names = {f"palaver.{package}": exported(package) for package in (*PACKAGES, *NODE_PACKAGES)}
+    functions = [value for names in exported_names.values() for value in names.values() if inspect.isroutine(value)]
+    for package, names in exported_names.items():
+        for name, value in vars(sys.modules[package]).items():
+            if name not in names and not name.startswith("_") and (inspect.isclass(value) or value in functions):
+                home = f"{value.__module__}."
+                if home.startswith("palaver.") and not home.startswith(f"{package}."):
+                    yield f"{package}.{name}"
 
 
 def exported(package: str) -> dict[str, Any]:
@@ -315,7 +326,7 @@ def _declared(types: Path) -> Iterator[str]:
 
 
 WRITERS: dict[str, Callable[[], Iterator[str]]] = {
-    each.__name__: each for each in (python, exports, commands, settings, protocol, node, browser, npm)
+    each.__name__: each for each in (python, exports, imports, commands, settings, protocol, node, browser, npm)
 }
 
 
@@ -323,12 +334,25 @@ INNER = re.compile(r"(GET /)?(demo|console|palaver-(?!(?:element|media)\.))[\w-]
 """Files that a node serves for the pages and modules of its own release."""
 
 
-def main(folder: Path) -> None:
-    folder.mkdir(parents=True, exist_ok=True)
-    for name, write in WRITERS.items():
-        lines = [each for each in dict.fromkeys(write()) if not INNER.match(each)]
-        (folder / f"{name}.txt").write_text("\n".join(lines) + "\n", "utf-8")
+def released(kind: str) -> list[str]:
+    """Return the lines of one kind from all releases."""
+    return (NAMES / f"{kind}.txt").read_text("utf-8").splitlines()
+
+
+def merge(stored: Iterable[str], current: Iterable[str]) -> list[str]:
+    """Return the stored lines with those of a new release.
+
+    A line with "needs" is a demand on programs. Once a release drops a demand, later releases must not make it again.
+    """
+    promises = {line for line in stored if " needs " not in line}
+    return sorted(promises | {line for line in current if not INNER.match(line)})
+
+
+def main() -> None:
+    merged = {kind: merge(released(kind), write()) for kind, write in WRITERS.items()}
+    for kind, lines in merged.items():
+        (NAMES / f"{kind}.txt").write_text("\n".join(lines) + "\n", "utf-8")
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    main()

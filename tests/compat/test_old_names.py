@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import importlib
-
-import pytest
+from collections.abc import Callable, Iterable
 
 from palaver import core
 from palaver.moved import MOVED, RENAMED
@@ -35,13 +34,30 @@ def test_loop_lag_records_a_tick_by_its_earlier_name() -> None:
     assert LoopLag(0.1).ticked(0.6) == LoopLag(0.1).record_tick(0.6) > 0
 
 
-@pytest.mark.parametrize("old", MOVED)
-def test_a_module_is_the_same_by_its_old_name(old: str) -> None:
-    assert importlib.import_module(old) is importlib.import_module(MOVED[old])
+def check_all(check: Callable[[str], None], names: Iterable[str]) -> None:
+    """Check each name, and fail with the errors of all names that do not pass."""
+    errors = []
+    for name in names:
+        try:
+            check(name)
+        except (AssertionError, AttributeError, ImportError) as error:
+            errors.append(f"{name}: {error!r}")
+    assert not errors, "\n".join(errors)
 
 
-@pytest.mark.parametrize(("module", "old"), [(module, old) for module, names in RENAMED.items() for old in names])
-def test_what_has_another_name_today_answers_to_the_old_one(module: str, old: str) -> None:
-    found = importlib.import_module(module)
-    where, _, name = RENAMED[module][old].rpartition(".")
-    assert getattr(found, old) is getattr(importlib.import_module(where) if where else found, name)
+def test_moved_modules_are_importable_under_their_old_names() -> None:
+    def check(old: str) -> None:
+        module = importlib.import_module(old)
+        assert module is importlib.import_module(MOVED[old])
+        assert module.__name__ == module.__spec__.name == MOVED[old]
+
+    check_all(check, MOVED)
+
+
+def test_renamed_objects_are_importable_under_their_old_names() -> None:
+    def check(path: str) -> None:
+        module, _, old = path.rpartition(".")
+        home, _, new = RENAMED[module][old].rpartition(".")
+        assert getattr(importlib.import_module(module), old) is getattr(importlib.import_module(home or module), new)
+
+    check_all(check, (f"{module}.{old}" for module, names in RENAMED.items() for old in names))

@@ -1,22 +1,18 @@
 """What worked with a release works today: names, arguments, commands, settings, the protocol, routes, metrics, the npm package.
 
-`surface-N/` is what surface.py wrote for the Nth release. More may be there today; nothing may be missing, and nothing more may
+`names/` has what surface.py wrote for all releases. More may be there today; nothing may be missing, and nothing more may
 be needed. docs/building-on.md promises this.
 """
 
 from __future__ import annotations
 
 import ast
-import re
 from collections.abc import Iterable
-from functools import cache
-from pathlib import Path
 
 import pytest
 
-from compat.surface import PACKAGES, WRITERS, found
-
-RELEASED = sorted(Path(__file__).parent.glob("surface-*/*.txt"))
+import palaver.errors
+from compat import surface
 
 
 def accepts(today: str, released: str) -> bool:
@@ -55,7 +51,7 @@ def broken(today: Iterable[str], released: Iterable[str]) -> list[str]:
     known = {line.rpartition(" needs ")[0] for line in before if " needs " in line} | set(before)
     for line in sorted(lines - set(before)):
         owner, needs, _ = line.rpartition(" needs ")
-        if needs and any(one == owner or one.startswith(f"{owner} ") for one in known):
+        if needs and any(one == owner or one.startswith((f"{owner} ", f"{owner}: ")) for one in known):
             problems.append(f"new: {line}")
     return problems
 
@@ -92,62 +88,26 @@ def is_gone(line: str) -> bool:
     return any(".".join(parts[:length]) in GONE for length in range(1, len(parts) + 1))
 
 
-def promised(line: str) -> str:
-    """Modules that are not for programs can be imported, with what they hold. What that takes, and has, may change."""
-    if not line.startswith("palaver.") or line.split(".")[1] in PACKAGES:
-        return line
-    return re.sub(r"^([a-z_.]+[.][A-Z]\w*|[^(]+).*", r"\1", line)
-
-
-LOST_EXPORTS = frozenset(
-    line
-    for line in Path(__file__).with_name("lost-exports.txt").read_text("utf-8").splitlines()
-    if not line.startswith("#")
-)
-"""Arguments and members that a node's internal classes had lost before `exports.txt` was checked."""
-
-
-@cache
-def offered(part: str) -> list[str]:
-    """Today."""
-    return list(WRITERS[part]())
-
-
-def current_lines(part: str, released: Iterable[str]) -> list[str]:
-    """Return today's lines of a part. Python names are looked up one by one, because former names are not listed."""
-    return [found(line) or "" for line in released] if part in ("python", "exports") else offered(part)
-
-
-def released_lines(file: Path) -> list[str]:
-    """Return the lines of a release's file that must still hold."""
-    lines = file.read_text("utf-8").splitlines()
-    if file.stem == "exports":
-        return [line for line in lines if line not in LOST_EXPORTS and not is_gone(line)]
-    return list(dict.fromkeys(map(promised, lines)))
-
-
-@pytest.mark.parametrize("file", RELEASED, ids=lambda file: f"{file.parent.name}-{file.stem}")
-def test_what_a_release_offered_is_there(file: Path) -> None:
-    released = released_lines(file)
+@pytest.mark.parametrize("kind", surface.WRITERS)
+def test_names_of_all_releases_are_still_offered(kind: str) -> None:
+    released = [line for line in surface.released(kind) if not is_gone(line)]
     assert len(released) > 40
-    today = current_lines(file.stem, released)
-    assert [line for line in broken(today, released) if not is_gone(line)] == []
+    if kind in ("python", "exports", "imports"):  # no package lists its former names, so each is looked up
+        today = [surface.found(line) or "" for line in released]
+    else:
+        today = list(surface.WRITERS[kind]())
+    problems = broken(today, released)
+    assert not problems, "\n".join(problems)
 
 
-def test_lost_exports_excuse_nothing_that_release_0_2_0_had() -> None:
-    released = Path(__file__).with_name("surface-3").joinpath("exports.txt").read_text("utf-8").splitlines()
-    assert len(broken(released, LOST_EXPORTS)) == len(LOST_EXPORTS)
+def test_a_class_that_a_public_package_only_imports_is_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("palaver.server.StartError", palaver.errors.StartError, raising=False)
+    assert "palaver.server.StartError" in surface.imports()
 
 
-def test_classes_and_functions_of_the_second_release_can_be_imported() -> None:
-    """names-2.txt has those of all modules, of which most are not for programs: they stay while what they name exists."""
-    names = Path(__file__).with_name("names-2.txt").read_text("utf-8").splitlines()
-    assert len(names) > 1000
-    assert [name for name in names if found(name) is None and not is_gone(name)] == []
-
-
-def test_every_release_has_all_parts() -> None:
-    assert {file.stem for file in RELEASED if file.parent.name != "surface-1"} == WRITERS.keys()
+def test_a_new_release_keeps_all_promises_and_only_its_own_demands() -> None:
+    merged = surface.merge(["m.old", "join needs room", "join needs token"], ["m.new", "join needs room"])
+    assert merged == ["join needs room", "m.new", "m.old"]
 
 
 @pytest.mark.parametrize(
