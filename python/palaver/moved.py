@@ -296,6 +296,7 @@ sdp.description: rtc.description MAX_CANDIDATES=palaver.sdp.bundle.MAX_CANDIDATE
 sdp.offer: rtc.offer NothingUsable=NoUsableMedia
 sdp.simulcast: rtc.simulcast
 sdp.text: rtc.sdp_text MediaText=ParsedMediaSection SdpText=ParsedSdp
+server: Proxy=palaver.net.outgoing.Proxy RequestFailed=palaver.net.outgoing.RequestFailed
 server.signature: webhooks.signature
 settings.addresses: settings.broken settings.ice_urls settings.origins Broken=InvalidSetting
     is_entry=is_origin_entry nearest_ice_url=suggest_ice_url normal_origin=normalize_origin

@@ -11,6 +11,7 @@ Secrets are those of `[auth.keys]` by key id; a final line break is ignored. In 
 
 from typing import TYPE_CHECKING
 
+from palaver.errors import PalaverError
 from palaver.lazy_imports import lazy_getattr
 from palaver.server.errors import AdminError, AdminUnreachable, BadSignature, PartialListWarning, TokenWarning
 from palaver.server.tokens import LEEWAY_SECONDS, make_token, read_question, read_token, read_webhook, sign_webhook
@@ -55,6 +56,7 @@ __all__ = [
     "BadSignature",
     "JoinAuthorizationRequest",
     "JoinAuthorizationResponse",
+    "PalaverError",
     "PartialListWarning",
     "ParticipantView",
     "RoomView",
