@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import shutil
 import socket
@@ -16,7 +17,7 @@ from harness.cluster import ClusterNode, process_cluster
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
-from harness.waiting import TIMEOUT_SECONDS
+from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.cli.app import build_app
 from palaver.ledger import SqliteLedger
 
@@ -41,13 +42,24 @@ def palaver(*arguments: str) -> str:
     return result.stdout
 
 
+def try_bind(udp: socket.socket, address: tuple[str, int]) -> bool:
+    """Bind a socket, and return whether the port was free. A state fixes the port, which another test may hold for a while."""
+    try:
+        udp.bind(address)
+    except OSError as error:
+        if error.errno != errno.EADDRINUSE:
+            raise
+        return False
+    return True
+
+
 def test_a_node_comes_back_as_who_it_was(written: Any, tmp_path: Path) -> None:
     expected = written["node"]
     (tmp_path / "a").mkdir()
     (tmp_path / "node").rename(tmp_path / "a" / "state")
     host, _, port = expected["other"].rpartition(":")
     with process_cluster(tmp_path) as cluster, socket.socket(type=socket.SOCK_DGRAM) as other:
-        other.bind((host, int(port)))
+        poll_until(lambda: try_bind(other, (host, int(port))))
         other.settimeout(TIMEOUT_SECONDS)
         node = cluster.start("a")
         assert other.recv(2048), "it looks for the member that it knew, however long ago"
