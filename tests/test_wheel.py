@@ -111,6 +111,12 @@ def test_the_wheel_installs_the_systemd_unit_for_one_server(python: Path) -> Non
     assert (python.parents[1] / "share/palaver/palaver@.service").read_text() == ONE_SERVER_UNIT.read_text()
 
 
+@pytest.mark.parametrize("name", ["LICENSE", "THIRD-PARTY-NOTICES.txt"])
+def test_the_wheel_installs_its_licence_files(python: Path, name: str) -> None:
+    (installed,) = python.parents[1].glob(f"lib/python*/site-packages/palaver_rtc-*.dist-info/licenses/{name}")
+    assert installed.read_bytes() == (ROOT / name).read_bytes()
+
+
 def run_installed(python: Path, *arguments: str, **variables: str) -> str:
     """Run the Python that has the wheel, outside the source tree, and return its output."""
     done = subprocess.run(

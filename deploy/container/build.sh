@@ -7,10 +7,10 @@ wheel=$(realpath "$1")
 shift
 folder=$(mktemp -d)
 trap 'rm -r "$folder"' EXIT
-# Leaves out documentation and translations, like the image debian:bookworm-slim.
+# Leaves out documentation and translations but keeps the copyright files, like the image debian:bookworm-slim.
 mmdebstrap --variant=minbase --include=usr-is-merged --hook-dir=/usr/share/mmdebstrap/hooks/merged-usr \
     --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
-    bookworm "$folder/base.tar"
+    --dpkgopt='path-include=/usr/share/doc/*/copyright' bookworm "$folder/base.tar"
 container=$(buildah from scratch)
 buildah add --quiet "$container" "$folder/base.tar" /
 buildah commit --quiet --rm "$container" localhost/debian:bookworm
