@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock lint format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -129,6 +129,9 @@ test-newest: $(VENV)/.tools newest ## run the tests of proxies, NATS, coturn and
 lock: ## update the lock files of the tests' Python and npm packages
 	$(PYTHON) tools/lock.py
 
+notices: ## update THIRD-PARTY-NOTICES.txt, the licences of the linked crates, after a change of Cargo.lock
+	$(PYTHON) tools/notices.py
+
 lint: $(VENV)/.tools ## run the linters, type checkers and format checks
 	@$(MAKE) --no-print-directory --jobs 2 --keep-going --output-sync .lint-python .lint-rust
 
@@ -147,6 +150,23 @@ CLIPPY := PYO3_NO_PYTHON=1 cargo clippy -q --features pyo3/extension-module
 	cargo fmt --all --check
 	$(CLIPPY) --workspace --all-targets --test simulations --features palaver-bindings/media -- -D warnings
 	$(CLIPPY) --package palaver-bindings --no-default-features -- -D warnings
+
+# The tools have their own folder, so that no other target waits for them. Each check fails if it cannot reach its database.
+AUDIT := target/audit
+
+audit: ## check the locked crates, Python packages and npm packages for security advisories (needs the network and npm)
+	@$(MAKE) --no-print-directory --keep-going .audit-crates .audit-python .audit-npm
+
+.PHONY: .audit-crates .audit-python .audit-npm
+.audit-crates:
+	cargo install --quiet --locked --root $(AUDIT) --version '>=0.22.1, <0.24' cargo-audit
+	$(AUDIT)/bin/cargo-audit audit
+.audit-python: # without --strict, pip-audit skips the packages that it cannot look up
+	$(PYTHON) -m venv $(AUDIT)/python
+	$(AUDIT)/python/bin/pip install --quiet 'pip-audit>=2.10,<3'
+	$(AUDIT)/python/bin/pip-audit --strict --disable-pip --no-deps --requirement tests/locks/tools.txt
+.audit-npm: # an npm that is configured as offline would report no advisories
+	npm audit --no-offline --package-lock-only --include=dev --prefix clients/js
 
 cluster: $(VENV)/.node ## start a cluster on this machine and show its members (NODES=5)
 	@$(BIN)/palaver cluster try --nodes $(or $(NODES),5)

@@ -1,4 +1,4 @@
-"""The dependencies in pyproject.toml, and the installer behind `make setup`."""
+"""The dependencies with their licence notices, the installer behind `make setup`, and the workflow for GitHub."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ROOT = Path(__file__).parent.parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 NEEDED, EXTRAS = PROJECT["dependencies"], PROJECT["optional-dependencies"]
 EXTRA = [*EXTRAS["otel"], *EXTRAS["nats"], *EXTRAS["s3"]]
-install = import_program("install")
+install, notices = import_program("install"), import_program("notices")
 distributions_by_module = cache(packages_distributions)  # reads the file lists of all packages
 
 
@@ -162,6 +162,21 @@ def test_versions_of_third_party_crates_stand_only_in_the_workspace() -> None:
                 assert isinstance(source, dict) and "version" not in source, f"{member} has a version of {name}"
                 used |= {name} if source.get("workspace") else set()
     assert used == set(workspace["dependencies"])
+
+
+def test_licence_notices_are_those_of_the_locked_crates() -> None:
+    is_current = notices.NOTICES.read_text("utf-8") == notices.render(notices.linked_crates())
+    assert is_current, "run `make notices`"
+
+
+def test_a_linked_crate_without_a_licence_text_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(notices.MissingNotice, match="unlicensed"):
+        notices.render([notices.Crate("unlicensed", "1.0.0", "MIT OR Apache-2.0", "", tmp_path)])
+
+
+@pytest.mark.skipif(shutil.which("actionlint") is None, reason="needs actionlint")
+def test_the_github_workflow_passes_actionlint() -> None:
+    subprocess.run(["actionlint", ".github/workflows/ci.yml"], cwd=ROOT, check=True)
 
 
 def linked_crates(crate: Path) -> set[str]:
