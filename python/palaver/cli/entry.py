@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import gc
 import signal
 import sys
 from collections.abc import Sequence
+from typing import Final
 
 from palaver.cli.stop_signals import process_stop
+
+YOUNG_OBJECTS: Final = 10_000
+"""Number of new objects before a garbage collection. With Python's default of 700, imports take a fifth longer."""
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run the command line and exit with 0 (success), 1 (failure), or 2 (invalid arguments or settings)."""
     command_line = sys.argv[1:] if arguments is None else arguments
+    if arguments is None:  # a program that passes arguments has its own settings
+        gc.set_threshold(YOUNG_OBJECTS)
     if command_line and command_line[0] in ("dev", "serve"):
         process_stop.install_handlers()  # a process with id 1 ignores these signals without a handler
         process_stop.ends_process = True
