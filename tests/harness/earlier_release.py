@@ -10,12 +10,12 @@ from io import BytesIO
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 = "f638f1e6", "94be713f", "6966b8de"
+RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5 = "f638f1e6", "94be713f", "6966b8de", "94d276f2"
 
 
 def chosen_release() -> str:
-    """Return the commit from which the upgrade tests start: the environment variable `FROM`, or release 0.4."""
-    return os.environ.get("FROM") or RELEASE_0_4
+    """Return the commit from which the upgrade tests start: the environment variable `FROM`, or release 0.5."""
+    return os.environ.get("FROM") or RELEASE_0_5
 
 
 def is_refused(release: str) -> bool:
