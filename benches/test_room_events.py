@@ -6,6 +6,7 @@ import pytest
 from bench_room import BenchRoom
 from pytest_benchmark.fixture import BenchmarkFixture
 
+from harness.suites import for_release
 from palaver.protocol.events import PeerSuspended
 from palaver.rooms.room import Room as RoomState
 
@@ -28,7 +29,7 @@ def test_append_an_event_to_the_room_log(benchmark: BenchmarkFixture) -> None:
     assert room.log.seq > before
 
 
-@pytest.mark.parametrize("size", [10, 100, 1000])
+@pytest.mark.parametrize("size", [10, 100, *for_release(1000)])
 def test_broadcast_an_event_to_all_participants(benchmark: BenchmarkFixture, size: int) -> None:
     room = BenchRoom(size)
     told = state(room)
@@ -42,6 +43,7 @@ def test_broadcast_an_event_to_all_participants(benchmark: BenchmarkFixture, siz
     assert room.sinks[0].sent > before
 
 
+@pytest.mark.release
 def test_send_an_event_to_one_of_a_thousand_participants(benchmark: BenchmarkFixture) -> None:
     room = BenchRoom(1000)
     told, peer = state(room), room.peers[500]

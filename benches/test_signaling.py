@@ -13,6 +13,8 @@ import pytest
 from bench_room import CANDIDATE, SDP, BenchRoom, CountingConnection
 from pytest_benchmark.fixture import BenchmarkFixture
 
+from harness.suites import for_release
+
 
 @pytest.fixture(params=[False, True], ids=["json", "msgpack"])
 def pair(request: pytest.FixtureRequest) -> BenchRoom:
@@ -94,7 +96,7 @@ def test_leave_a_room_of_10(benchmark: BenchmarkFixture) -> None:
     assert len(room.stage.plane.sessions.sessions) == 9
 
 
-@pytest.mark.parametrize("size", [10, 100, 1000])
+@pytest.mark.parametrize("size", [10, 100, *for_release(1000)])
 def test_broadcast_a_producer_pause_to_a_room(benchmark: BenchmarkFixture, size: int) -> None:
     """Measure one pauseProducer with the notifications to all others."""
     room = BenchRoom(size)

@@ -11,6 +11,8 @@ from harness.program_import import import_program
 from palaver.bench.scenario import HeartbeatStage, JoinsStage, RelayStage, TrickleStage, load_preset
 from palaver.settings import ClusterSettings, GatewaySettings
 
+pytestmark = pytest.mark.quick
+
 DOCS = Path(__file__).parent.parent / "docs"
 capacity = import_program("capacity", "docs")
 

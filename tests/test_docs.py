@@ -27,6 +27,8 @@ from palaver.protocol.errors import REASONS
 from palaver.settings import LimitSettings, LiveSettings, Settings, read
 from palaver.settings.describe import all_settings
 
+pytestmark = pytest.mark.quick
+
 ROOT = Path(__file__).parent.parent
 PAGES = [
     *(ROOT / f"{name}.md" for name in ("README", "CONTRIBUTING", "SECURITY")),

@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.untimed
+
 ROOT = Path(__file__).parent.parent
 SOURCES = [each.relative_to(ROOT / "python") for each in (ROOT / "python/palaver").rglob("*.py")]
 

@@ -18,6 +18,8 @@ import pytest
 
 from harness.program_import import import_program
 
+pytestmark = pytest.mark.untimed
+
 ROOT = Path(__file__).parent.parent
 CARGO = """#!/bin/sh
 [ "$1" = --version ] && exec echo cargo 1.999

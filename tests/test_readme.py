@@ -17,6 +17,8 @@ import pytest
 from harness.manual import code_blocks
 from harness.program_import import import_program
 
+pytestmark = pytest.mark.quick
+
 ROOT = Path(__file__).parent.parent
 README = (ROOT / "README.md").read_text()
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md")), ROOT / "examples/README.md"]

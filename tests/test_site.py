@@ -10,9 +10,13 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from compat.surface import NODE_PACKAGES, PACKAGES, exported
 from harness.program_import import import_program
 from palaver import core
+
+pytestmark = pytest.mark.untimed
 
 ROOT = Path(__file__).parent.parent
 

@@ -1,8 +1,9 @@
-"""The division of tests into suites, the failure of unexpected skips, and the lock files."""
+"""The division of tests into suites, their processes and repetitions, the failure of unexpected skips, and the lock files."""
 
 from __future__ import annotations
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -13,29 +14,38 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from harness.fork_server import ForkedProcess
+from harness.operator import ask
+from harness.process import serving_process
 from harness.program_import import import_program
 from harness.skips import EXPECTED_SKIPS
-from harness.suites import LISTED_SUITES
+from harness.uses import TIMERS
+from harness.wait_monitor import Sample, longest_waits
+from palaver.settings import ClusterSettings
+
+pytestmark = pytest.mark.untimed
 
 ROOT = Path(__file__).parent.parent
 lock = import_program("lock")
+needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
 
 def run_pytest(project: Path, files: dict[str, str], *options: str) -> subprocess.CompletedProcess[str]:
-    """Run pytest with both plugins in a project with these files."""
+    """Run pytest with the plugins of the harness in a project with these files."""
     for name, text in files.items():
         (project / name).parent.mkdir(parents=True, exist_ok=True)
-        (project / name).write_text(f"import pytest\n{text}")
+        (project / name).write_text(f"import os, pytest\n{text}")
     (project / "pytest.ini").write_text(f"[pytest]\npythonpath = {ROOT / 'tests'}\nmarkers = slow\n  newest\n  release")
-    plugins = ("--disable-plugin-autoload", "-p", "harness.suites", "-p", "harness.skips")
+    plugins = ("--disable-plugin-autoload", "-p", "pytest_timeout", "-p", "harness.suites", "-p", "harness.skips")
     command = [sys.executable, "-m", "pytest", "-v", *plugins, *options]
-    return subprocess.run(command, cwd=project, capture_output=True, text=True)
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+    return subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True)
 
 
 @pytest.mark.parametrize(
     ("suite", "names"),
     [
-        ("quick", "a"),
+        ("quick", "aj"),
         ("slow", "bce"),
         ("newest", "d"),
         ("alone", "f"),
@@ -48,20 +58,111 @@ def test_each_test_belongs_to_one_suite(suite: str, names: str, tmp_path: Path) 
     files = {
         "tests/unit/test_one.py": "def test_a(): pass\n@pytest.mark.slow\ndef test_b(): pass",
         "tests/unit/test_two.py": "@pytest.mark.release\ndef test_g(): pass",
-        "tests/integration/test_cluster_hosts.py": "def test_f(): pass\n@pytest.mark.release\ndef test_h(): pass",
-        "tests/integration/test_agents.py": "def test_c(): pass\n@pytest.mark.newest\ndef test_d(): pass",
-        "tests/test_site.py": "def test_i(): pass",
+        "tests/test_b.py": "pytestmark = pytest.mark.shaped_link\ndef test_f(): pass\n@pytest.mark.release\ndef test_h(): pass",
+        "tests/test_agents.py": "def test_c(): pass\n@pytest.mark.newest\ndef test_d(): pass",
+        "tests/test_site.py": "@pytest.mark.untimed\ndef test_i(): pass\n@pytest.mark.quick\ndef test_j(): pass",
         "tests/unity/test_other.py": "def test_e(): pass",
     }
     output = run_pytest(tmp_path, files, "--suite", suite).stdout
     assert sorted(re.findall(r"::test_(\w) PASSED", output)) == [*names]
 
 
-@pytest.mark.parametrize("entry", sorted({entry for entries in LISTED_SUITES.values() for entry in entries}))
-def test_each_test_listed_in_a_suite_exists(entry: str) -> None:
-    path, _, function = entry.partition("::")
-    assert (ROOT / path).exists()
-    assert not function or f"def {function}(" in (ROOT / path).read_text()
+def test_launcher_refuses_a_short_link_timeout_to_a_test_that_does_not_run_alone(tmp_path: Path) -> None:
+    assert TIMERS["default_timeouts"] == ClusterSettings().link_timeout_seconds
+    for launch in (
+        serving_process(tmp_path, tolerates_stalls=False),
+        serving_process(tmp_path, "", "--workers=2", "--set=cluster.link_timeout_seconds=3"),
+    ):
+        with pytest.raises(RuntimeError, match=r"needs @pytest\.mark\.default_timeouts"), launch:
+            pass
+
+
+@needs_linux
+def test_each_file_with_hosts_has_a_process_of_its_own_whose_crash_fails_one_test(tmp_path: Path) -> None:
+    record = "def test_{}(): print('process', os.getpid())\n".format
+    hosts = "pytestmark = pytest.mark.hosts\n"
+    files = {
+        "test_1.py": record("a"),
+        "test_2.py": hosts + record("b") + record("c") + "def test_crash(): os._exit(7)\n" + record("d"),
+        "test_3.py": hosts + record("e"),
+        "test_4.py": record("f"),
+    }
+    output = run_pytest(tmp_path, files, "-rP").stdout
+    a, b, c, d, e, f = re.findall(r"^process (\d+)", output, re.MULTILINE)
+    assert (a, b, len({a, b, d, e})) == (f, c, 4)
+    assert "the process of this file ended with 7" in output and "1 failed, 6 passed" in output
+
+
+STARVING_TESTS = """
+import subprocess, time
+from pathlib import Path
+
+def count_run(name):
+    with open(name, "a") as runs:
+        runs.write("x")
+        return runs.tell()
+
+def starve_a_child():
+    pin = lambda: os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
+    children = [subprocess.Popen(["sh", "-c", "while :; do :; done"], preexec_fn=pin) for _ in range(8)]
+    while int(Path(f"/proc/{children[0].pid}/schedstat").read_text().split()[1]) < 1.2e9:
+        time.sleep(0.05)
+    for child in children:
+        child.kill()
+        child.wait()
+
+@pytest.fixture(scope="module")
+def shared():
+    count_run("fixtures")
+
+@pytest.mark.measured_gaps(seconds=0.2)
+def test_starved_once(shared):
+    if count_run("once") == 1:
+        starve_a_child()
+        assert False, "a gap"
+
+@pytest.mark.measured_gaps(seconds=0.2)
+def test_always_starved():
+    count_run("always")
+    starve_a_child()
+    assert False
+
+def test_race():
+    assert count_run("race") > 1
+"""
+
+
+@needs_linux
+@pytest.mark.parametrize("marker", ["slow", "hosts"])
+def test_failed_test_is_repeated_once_only_if_a_wait_for_a_processor_exceeded_its_timer(
+    marker: str, tmp_path: Path
+) -> None:
+    output = run_pytest(tmp_path, {"test_a.py": f"pytestmark = pytest.mark.{marker}{STARVING_TESTS}"}).stdout
+    runs = {name: len((tmp_path / name).read_text()) for name in ("fixtures", "once", "always", "race")}
+    assert runs == {"fixtures": 2, "once": 2, "always": 2, "race": 1}
+    repetitions = re.findall(r"^REPEATED test_a.py::(\w+) ([a-z ]+): ", output, re.MULTILINE)
+    assert repetitions == [("test_starved_once", "passed"), ("test_always_starved", "failed again")]
+    assert "failed with: AssertionError: a gap" in output and "not starved: the timer under test" in output
+    assert "2 failed, 1 passed" in output
+
+
+def test_waits_for_a_processor_add_up_only_while_a_thread_hardly_runs() -> None:
+    waits = {"busy": [0.25] * 10, "stalled": [0.5, 0.5, 0.25, 0.5]}
+    samples = [
+        Sample(name, len(name), index / 2, (index + 1) / 2, seconds)
+        for name, series in waits.items()
+        for index, seconds in enumerate(series)
+    ]
+    assert longest_waits(samples) == {"busy": 0.25, "stalled": 1.25}
+
+
+@needs_linux
+def test_node_is_forked_unless_its_environment_needs_a_real_start(tmp_path: Path) -> None:
+    for variables, kind in ({"PALAVER_NODE__NAME": "one"}, ForkedProcess), ({"TZ": "Asia/Tokyo"}, subprocess.Popen):
+        with serving_process(tmp_path, **variables) as node:
+            assert isinstance(node.process, kind)
+            assert ask(node.http, "/readyz").status == 200
+            node.stop()
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,9 @@ import pytest_asyncio
 from playwright.async_api import Browser
 from pytest_asyncio import is_async_test
 
-from harness.browser import chromium, chromium_path
+from harness.browser import Launch, chromium, chromium_path, headless_shell_path
 from harness.meeting_page import Meeting
+from harness.suites import suite_of
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -32,11 +33,26 @@ async def new_executor() -> None:
 
 
 @pytest_asyncio.fixture(scope="package", loop_scope="package")
-async def browser() -> AsyncIterator[Browser]:
+async def launch_once() -> AsyncIterator[Launch]:
+    """Provide a function that returns the running browser of a program, and starts it at the first call."""
     if chromium_path() is None:
         pytest.skip("needs Chromium: apt-get install chromium")
-    async with chromium() as browser:
-        yield browser
+    browsers: dict[str | None, Browser] = {}
+    async with AsyncExitStack() as stack:
+
+        async def launch(path: str | None) -> Browser:
+            if path not in browsers:
+                browsers[path] = await stack.enter_async_context(chromium(path))
+            return browsers[path]
+
+        yield launch
+
+
+@pytest_asyncio.fixture(loop_scope="package")
+async def browser(request: pytest.FixtureRequest, launch_once: Launch) -> Browser:
+    """Provide Chromium: its cheaper headless shell in the suite `slow`, unless the test has the marker `full_chromium`."""
+    is_full = suite_of(request.node) != "slow" or request.node.get_closest_marker("full_chromium")
+    return await launch_once(None if is_full else headless_shell_path())
 
 
 @pytest_asyncio.fixture(loop_scope="package")

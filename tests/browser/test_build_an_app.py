@@ -150,6 +150,7 @@ async def test_the_waiting_room_example_admits_a_guest(meeting: Meeting, calls: 
     await expect(host.get_by_text("is waiting")).to_have_count(0)
 
 
+@pytest.mark.release
 async def test_the_custom_layout_example_shows_names_and_mute_state(
     meeting: Meeting, calls: Calls, tmp_path: Path
 ) -> None:

@@ -8,11 +8,10 @@ from typing import Any, Literal
 
 import pytest
 import pytest_asyncio
-from playwright.async_api import Browser, expect
+from playwright.async_api import expect
 
-from harness.browser import Participant
-from harness.meeting_page import MODES, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
-from harness.suites import for_release
+from harness.browser import Launch, Participant, headless_shell_path
+from harness.meeting_page import MODES, NODE_MODE_IN_CI, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
 
 Pair = tuple[Meeting, Participant, Participant]
 """Anna and ben, who see each other."""
@@ -42,6 +41,7 @@ NO_EXTRAS = """{
 """All that a call can do without."""
 
 
+@pytest.mark.release
 async def test_three_participants_joining_in_turn_all_see_each_other(meeting: Meeting) -> None:
     people: list[Participant] = []
     for name in ("anna", "ben", "cleo"):
@@ -94,7 +94,7 @@ async def test_meeting_page_shows_html_in_a_participant_name_as_text(meeting: Me
     assert anna.problems == []
 
 
-@pytest.mark.parametrize("mode", ["node", *for_release("p2p")])
+@NODE_MODE_IN_CI
 async def test_a_participant_without_devices_still_receives_media(meeting: Meeting, mode: str) -> None:
     anna = await meeting.join("anna", mode, scripts=[NO_DEVICES])
     ben = await meeting.join("ben", mode)
@@ -105,7 +105,7 @@ async def test_a_participant_without_devices_still_receives_media(meeting: Meeti
     await ben.wait_for_tile("anna", camera="off", microphone="off")
 
 
-@pytest.mark.parametrize("mode", ["node", *for_release("p2p")])
+@NODE_MODE_IN_CI
 async def test_a_guest_whose_browser_rejects_optional_features_is_seen_and_heard(
     meeting: Meeting, mode: Literal["node", "p2p"]
 ) -> None:
@@ -145,7 +145,7 @@ async def test_meeting_page_publishes_only_the_media_sources_that_the_token_allo
     await ben.wait_for_video("anna")
 
 
-@pytest.mark.parametrize("mode", ["node", *for_release("p2p")])
+@NODE_MODE_IN_CI
 async def test_a_camera_that_was_denied_can_be_turned_on_later(meeting: Meeting, mode: str) -> None:
     anna = await meeting.join("anna", mode, scripts=[FIRST_DENIED])
     ben = await meeting.join("ben", mode)
@@ -213,10 +213,10 @@ async def test_meeting_page_served_from_an_ipv6_address_joins_a_room(meeting: Me
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="package", params=["node", "p2p"])
-async def pair(request: pytest.FixtureRequest, browser: Browser) -> AsyncIterator[Pair]:
+async def pair(request: pytest.FixtureRequest, launch_once: Launch) -> AsyncIterator[Pair]:
     """Two in a call for several tests, each of which leaves it as it was."""
     async with AsyncExitStack() as stack:
-        meeting = Meeting(browser, stack)
+        meeting = Meeting(await launch_once(headless_shell_path()), stack)
         yield meeting, *await meeting.two_participants(request.param)
 
 

@@ -137,6 +137,7 @@ async def test_meeting_page_shows_an_error_if_the_room_is_locked(meeting: Meetin
     await problem(await meeting.join("anna"), "The room is locked.")
 
 
+@pytest.mark.full_chromium
 async def test_only_allowed_origins_embed_the_page_and_missing_iframe_permissions_are_explained(
     browser: Browser,
 ) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from playwright.async_api import expect
 
 from harness.browser import WebSocketProxy
-from harness.meeting_page import MODES, SILENT, Meeting, join_url, wait_for_mutual_video
+from harness.meeting_page import MODES, NODE_MODE_IN_CI, SILENT, Meeting, join_url, wait_for_mutual_video
 from harness.node import running_node
 from palaver.signaling.ports import Direction, MediaUnavailable, SdpWithConsumerMids, SfuTransportId
 
@@ -42,7 +42,7 @@ async def test_a_failed_peer_connection_is_renegotiated(meeting: Meeting, mode: 
     assert ben.problems == []
 
 
-@MODES
+@NODE_MODE_IN_CI
 async def test_the_session_resumes_and_video_continues_after_a_lost_socket(meeting: Meeting, mode: str) -> None:
     wire = WebSocketProxy()
     anna, ben = await meeting.two_participants(mode, wire=wire)
@@ -89,7 +89,7 @@ async def test_an_offer_is_retried_when_the_media_node_is_busy(meeting: Meeting)
     await wait_for_mutual_video(anna, ben)
 
 
-@MODES
+@NODE_MODE_IN_CI
 async def test_participants_rejoin_after_a_server_restart(meeting: Meeting, mode: str) -> None:
     async with running_node(demo=True) as node:
         anna, ben = [await meeting.open(join_url(node, each, mode), each) for each in ("anna", "ben")]

@@ -20,6 +20,7 @@ from harness.host_network import HostNetwork, needs_hosts
 from harness.manual import code_blocks
 from harness.meeting_page import ROOM, Meeting
 from harness.node import RunningNode
+from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS
 from harness.web_app import serve_application
 from harness.whip import WHIP_ENABLED, endpoint_url
@@ -110,7 +111,9 @@ async def watch_twice(meeting: Meeting, command: list[str], folder: Path) -> Non
             encoder.kill()
 
 
-@pytest.mark.parametrize("more_options", ["", "-g 9999 -sc_threshold 0"], ids=["as shown", "with a single key frame"])
+@pytest.mark.parametrize(
+    "more_options", ["", *for_release("-g 9999 -sc_threshold 0")], ids=["as shown", "with a single key frame"]
+)
 async def test_a_late_joining_browser_plays_audio_and_video_published_by_ffmpeg(
     ffmpeg: Path, folder: Path, isolated_meeting: Meeting, more_options: str
 ) -> None:

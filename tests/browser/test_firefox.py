@@ -44,6 +44,7 @@ SEES = """async (other) => {
 }"""
 
 
+@pytest.mark.release
 async def test_ports_that_the_configuration_treats_as_blocked_by_browsers_match_those_of_firefox(
     browser: Firefox,
 ) -> None:

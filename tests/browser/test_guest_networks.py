@@ -24,7 +24,7 @@ from harness.public_server import HOST, KINDS, LIVEKIT, PEER_TO_PEER, SFU, Publi
 from harness.raw_client import connected_client
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 
-pytestmark = [*needs_one_server(), needs_guests()]
+pytestmark = [*needs_one_server(), needs_guests(), pytest.mark.shaped_link]
 
 
 class Case(NamedTuple):

@@ -20,6 +20,7 @@ ROUND_TRIP_MS = 300
 pytestmark = [
     needs_hosts(),
     pytest.mark.skipif(shaped_link.missing_requirement() is not None, reason="no shaped links"),
+    pytest.mark.shaped_link,
 ]
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from playwright.async_api import Page, expect
 
 from harness.browser import KEPT
@@ -21,6 +22,8 @@ from harness.meeting_page import ROOM, Meeting
 from harness.node import RunningNode
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.rtc.patterns import TestTone
+
+pytestmark = pytest.mark.measured_gaps
 
 PEOPLE = 130
 FIRST, SPEAKER, LAST = 0, 70, PEOPLE - 1

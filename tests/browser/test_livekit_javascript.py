@@ -31,6 +31,7 @@ REPEATED = (
     "mute and removal by a moderator",
     "permission to receive tracks",
     "active speakers",
+    "tracks that come and go",
     "data, RPC, text streams and files",
     "`MoveParticipant`",
     "`UpdateSubscriptions`",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.async_api import expect
 
 from harness.browser import WebSocketProxy
@@ -20,6 +21,7 @@ HEARS_ONESELF = """async () => {
 }"""
 
 
+@pytest.mark.full_chromium
 async def test_device_choices_of_the_lobby_preview_apply_to_the_call(meeting: Meeting) -> None:
     anna = await meeting.join("anna", "p2p", auto=False)
     page = anna.page

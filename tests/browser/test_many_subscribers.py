@@ -10,6 +10,8 @@ import pytest
 
 from harness.browser import chromium_path
 
+pytestmark = pytest.mark.measured_gaps
+
 BENCHMARK = Path(__file__).parents[2] / "benches" / "compare_media.py"
 
 

@@ -14,6 +14,7 @@ from harness.manual import code_blocks
 from harness.media import LOOPBACK, Reports
 from harness.meeting_page import ROOM, Meeting
 from harness.mp4 import Mp4
+from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_app import serve_application
 from harness.whip import WHIP_ENABLED, endpoint_url
@@ -268,7 +269,7 @@ async def bytes_per_frame(client: BrowserClient, height: int) -> float:
         return float(await client.evaluate(BYTES_PER_FRAME.replace("HEIGHT", str(height))))
 
 
-@pytest.mark.parametrize("codec", ["VP9", "AV1"])
+@pytest.mark.parametrize("codec", ["VP9", *for_release("AV1")])
 async def test_each_viewer_of_an_svc_video_receives_the_layers_that_it_needs(meeting: Meeting, codec: str) -> None:
     anna, ben = await two_connections(meeting, "native")
     carl = await meeting.client("carl")
@@ -316,7 +317,7 @@ async def test_meeting_page_and_documented_player_show_av1_with_spatial_layers_a
         )
 
 
-@pytest.mark.parametrize("codec", ["VP9", "AV1"])
+@pytest.mark.parametrize("codec", [*for_release("VP9"), "AV1"])
 async def test_video_with_spatial_layers_is_recorded_at_full_size_and_mixed_into_a_composite(
     meeting: Meeting, tmp_path: Path, codec: str
 ) -> None:

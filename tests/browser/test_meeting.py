@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.async_api import expect
 
 from harness.browser import WebSocketProxy
@@ -13,9 +14,10 @@ LIVENESS = {"gateway": {"ping_ms": 2000}, "rooms": {"grace_ms": 15_000}}
 """Who is away for 20 s has lost the seat: the node waits for 2.5 pings, and then for the grace period."""
 
 
+@pytest.mark.default_timeouts(seconds=5)
 async def test_a_peer_to_peer_meeting_of_three_survives_a_network_outage_of_one_participant(meeting: Meeting) -> None:
     await meeting.node(**LIVENESS)
-    maud = await meeting.join("maud", "p2p", role="moderator")
+    maud = await meeting.join("maud", "p2p", role="moderator", canPublish=False)
     anna = await meeting.join("anna", "p2p")
     ben = await meeting.join("ben", "p2p")
     everybody = maud, anna, ben

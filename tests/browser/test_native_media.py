@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+import pytest
 from playwright.async_api import Browser, expect
 
 from harness.browser import KEPT, Participant, WebSocketProxy, participant
 from harness.limited_udp_proxy import limited_udp_proxy
-from harness.meeting_page import MODES, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
+from harness.meeting_page import NODE_MODE_IN_CI, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
 from harness.node import RunningNode
 from harness.restored_audio import wait_for_restored_audio
 from harness.still_screen import STILL_SCREEN, wait_until_sharp
@@ -95,6 +96,7 @@ async def join_in_720p(meeting: Meeting, identity: str) -> Participant:
     return person
 
 
+@pytest.mark.measured_gaps
 async def test_the_received_layer_follows_the_tile_size_and_stays_decodable(meeting: Meeting) -> None:
     """`make bench-media` counts the freezes at changes of layer."""
     await meeting.node(media={"engine": "native"})
@@ -109,6 +111,7 @@ async def test_the_received_layer_follows_the_tile_size_and_stays_decodable(meet
     assert (anna.problems, ben.problems) == ([], [])
 
 
+@pytest.mark.release
 async def test_video_keeps_playing_in_the_picture_in_picture_window(meeting: Meeting) -> None:
     await meeting.node(media={"engine": "native"})
     anna, _ = await meeting.two_participants(scripts=[SILENT])
@@ -119,6 +122,7 @@ async def test_video_keeps_playing_in_the_picture_in_picture_window(meeting: Mee
         await small.evaluate(_GOES_ON, ["ben", 40])  # longer than a picture that nobody sees is sent
 
 
+@pytest.mark.measured_gaps
 async def test_a_late_joiner_receives_a_static_screen_share_in_high_resolution(
     browser: Browser, meeting: Meeting
 ) -> None:
@@ -133,6 +137,7 @@ async def test_a_late_joiner_receives_a_static_screen_share_in_high_resolution(
         await wait_until_sharp(cleo, "anna")
 
 
+@pytest.mark.shaped_link
 async def test_low_bandwidth_selects_a_low_layer_until_the_bandwidth_recovers(meeting: Meeting) -> None:
     node = await meeting.node(media={"engine": "native"})
     line = await meeting.enter_context(limited_udp_proxy(port_of(node)))
@@ -141,14 +146,14 @@ async def test_low_bandwidth_selects_a_low_layer_until_the_bandwidth_recovers(me
     await wait_for_mutual_video(anna, ben)
     await ben.page.set_viewport_size({"width": 1280, "height": 900})
     await gets(ben, "anna", 1280)
-    line.rate = 100_000
+    line.limit_bandwidth(100_000)
     await gets(ben, "anna", 320)
     await expect(ben.tile("anna").locator(".line")).to_have_text("weak line")
     line.rate = 1e9
     await gets(ben, "anna", 1280)
 
 
-@MODES
+@NODE_MODE_IN_CI
 async def test_browser_audio_is_sent_with_red_redundancy(meeting: Meeting, mode: str) -> None:
     anna, ben = await meeting.two_participants(mode, scripts=[KEPT])
     for each in (anna, ben):

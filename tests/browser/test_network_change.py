@@ -11,13 +11,14 @@ import pytest_asyncio
 
 from harness import shaped_call
 from harness.browser import SMALL_CAMERA
-from harness.meeting_page import MODES
+from harness.meeting_page import NODE_MODE_IN_CI
 from harness.shaped_call import SENDER, VIEWER, ShapedCall, video
 from harness.waiting import TIMEOUT_SECONDS
 
-pytestmark = pytest.mark.skipif(
-    shaped_call.missing_requirement() is not None, reason=str(shaped_call.missing_requirement())
-)
+pytestmark = [
+    pytest.mark.skipif(shaped_call.missing_requirement() is not None, reason=str(shaped_call.missing_requirement())),
+    pytest.mark.hosts,
+]
 
 # Resolves after three seconds' worth of frames, which is more than a jitter buffer holds. Returns whether one of the page's
 # connections has failed or has been replaced meanwhile.
@@ -38,7 +39,7 @@ async def call(tmp_path: Path) -> AsyncIterator[ShapedCall]:
         yield call
 
 
-@MODES
+@NODE_MODE_IN_CI
 async def test_media_recover_after_a_network_change_before_the_connection_fails(call: ShapedCall, mode: str) -> None:
     """Browsers give a dead connection up after 15 s. `make bench-networks` measures how soon media are really back."""
     ada = await call.join(SENDER, "ada", camera=SMALL_CAMERA, mode=mode, fps=10)

@@ -20,7 +20,12 @@ from harness.shaped_call import (
     wait_until_lower,
 )
 
-pytestmark = pytest.mark.skipif(missing_requirement() is not None, reason=str(missing_requirement()))
+pytestmark = [
+    pytest.mark.skipif(missing_requirement() is not None, reason=str(missing_requirement())),
+    pytest.mark.hosts,
+    pytest.mark.shaped_link,
+    pytest.mark.measured_gaps,
+]
 
 
 @pytest.mark.release

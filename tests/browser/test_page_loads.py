@@ -21,6 +21,7 @@ FIRST_FILES: Final = {"/", "/icon.svg", "/starting.js", "/demo-bundle.js", "/dem
 """Paths of the HTML and of the files that it names, which a browser requests all at once."""
 
 
+@pytest.mark.shaped_link
 @needs_hosts()
 @pytest.mark.skipif(shaped_link.missing_requirement() is not None, reason="links cannot be shaped here")
 @pytest.mark.skipif(chromium_path() is None, reason="needs Chromium")

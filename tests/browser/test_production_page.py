@@ -31,6 +31,7 @@ pytestmark = [
     needs_hosts(),
     needs_machines(),
     pytest.mark.skipif(chromium_path() is None, reason="needs Chromium: apt-get install chromium"),
+    pytest.mark.default_timeouts,
 ]
 
 PAGE = "docs/production.md"

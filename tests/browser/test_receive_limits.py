@@ -311,6 +311,7 @@ async def plays_everybody(page: Page, speakers: Speakers) -> None:
     await page.close()
 
 
+@pytest.mark.measured_gaps
 @pytest.mark.release
 @pytest.mark.timeout(1200)
 async def test_every_client_hears_and_sees_a_meeting_of_100_with_default_settings(

@@ -8,12 +8,16 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from harness.browser import KEPT, Participant, join_link
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.meeting_page import ROOM, Meeting, wait_for_mutual_video
 from harness.shaped_call import CAMERA_LINES, video, wait_until_higher, wait_until_lower
 from harness.video_measurements import NATIVE, joined_client
 from harness.waiting import poll_until
+
+pytestmark = pytest.mark.measured_gaps
 
 REGIONS = {"paris": "europe", "dublin": "europe", "ohio": "america"}
 FLAGS = (*NATIVE, "--set", "http.demo=true", "--set", "gateway.origins=http://127.0.0.1:*")

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from harness.browser import BrowserClient, Participant, join_link
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
 from harness.meeting_page import ROOM, Meeting, wait_for_mutual_video
@@ -39,6 +41,7 @@ async def says(person: Participant, *lines: str) -> set[str]:
     return said
 
 
+@pytest.mark.measured_gaps
 async def test_a_call_survives_killed_nodes_and_only_their_own_clients_reconnect(
     meeting: Meeting, tmp_path: Path
 ) -> None:

@@ -7,7 +7,7 @@ import asyncio
 from playwright.async_api import expect
 
 from harness.browser import KEPT
-from harness.meeting_page import MODES, ROOM, SILENT, Meeting
+from harness.meeting_page import NODE_MODE_IN_CI, ROOM, SILENT, Meeting
 from harness.raw_client import joined_client
 from harness.waiting import TIMEOUT_SECONDS
 
@@ -132,7 +132,7 @@ async def test_no_screen_share_encoding_has_a_frame_rate_limit(meeting: Meeting)
     assert await anna.page.evaluate(_RATE_LIMITS) == [None, None, None]
 
 
-@MODES
+@NODE_MODE_IN_CI
 async def test_screen_share_audio_is_stereo(meeting: Meeting, mode: str) -> None:
     anna = await meeting.join("anna", mode, scripts=[STEREO])
     ben = await meeting.join("ben", mode)

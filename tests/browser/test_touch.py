@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from typing import Any
 
+import pytest
 import pytest_asyncio
 from playwright.async_api import CDPSession
 
@@ -78,6 +79,7 @@ async def test_the_first_tap_starts_playback_and_hides_the_autoplay_notice(meeti
     await anna.until(f"!{MESSAGE}")
 
 
+@pytest.mark.release
 async def test_the_first_tap_unmutes_the_tiles_of_the_call_element(meeting: Meeting) -> None:
     ben = await meeting.join("ben")
     await ben.wait_until_connected(1)

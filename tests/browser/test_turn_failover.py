@@ -17,7 +17,7 @@ from harness.suites import for_release
 from harness.tls import certificate
 from harness.waiting import poll_until
 
-pytestmark = needs_guests()
+pytestmark = [needs_guests(), pytest.mark.default_timeouts, pytest.mark.shaped_link]
 
 NAMES = {1: "one.example.org", 2: "two.example.org"}
 """Name of each node by host."""

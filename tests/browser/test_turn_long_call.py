@@ -18,7 +18,7 @@ from harness.guests import TURN_TLS, TURN_UDP, Guest, needs_guests, wait_for_mut
 from harness.one_server import needs_one_server
 from harness.public_server import PEER_TO_PEER, SFU, public_server
 
-pytestmark = [*needs_one_server(), needs_guests(), pytest.mark.release]
+pytestmark = [*needs_one_server(), needs_guests(), pytest.mark.release, pytest.mark.shaped_link]
 
 CALL_SECONDS = 60 * float(os.environ.get("TEST_CALL_MINUTES", "15"))
 """Duration of the calls. Permissions of TURN expire after 5 minutes, and allocations and channels after 10 (RFC 8656)."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.async_api import expect
 
 from harness.browser import WebSocketProxy
@@ -92,6 +93,7 @@ async def test_meeting_page_language_follows_the_browser_and_can_be_changed_in_t
     assert anna.problems == []
 
 
+@pytest.mark.full_chromium
 async def test_video_tiles_move_to_a_picture_in_picture_window_and_back(meeting: Meeting) -> None:
     anna, ben = await meeting.two_participants("p2p")
     async with anna.page.context.expect_page() as opened:

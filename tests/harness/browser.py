@@ -11,7 +11,7 @@ import json
 import os
 import re
 import shutil
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Any, cast
 from urllib.parse import urlencode
 
@@ -108,8 +108,17 @@ _IS_FROZEN = f"""async ([identity, clock]) => {{
 }}"""
 
 
+Launch = Callable[[str | None], Awaitable[Browser]]
+"""Type of the fixture `launch_once`. The argument is the path of a browser, or None for Chromium."""
+
+
 def chromium_path() -> str | None:
     return shutil.which("chromium")
+
+
+def headless_shell_path() -> str | None:
+    """Return Chromium's build without browser windows. It has the same engine and WebRTC, and opens a page at half the cost."""
+    return shutil.which("chromium-headless-shell")
 
 
 @contextlib.asynccontextmanager

@@ -18,7 +18,7 @@ from typing import Any
 
 from harness.command import clean_environ
 from harness.operator import ask
-from harness.process import NodeProcess, dev_command
+from harness.process import TOLERATES_STALLS, NodeProcess, dev_command
 from palaver.cli.native_build import ENGINE
 from palaver.server import make_token
 
@@ -82,7 +82,9 @@ class FreshClone:
         cargo.chmod(0o755)
         self._commands = root / "bin/cargo.commands"
         os.mkfifo(self._commands)
-        self._environment = clean_environ(PATH=f"{cargo.parent}:{os.environ['PATH']}", PYTHONPATH="")
+        self._environment = clean_environ(
+            PATH=f"{cargo.parent}:{os.environ['PATH']}", PYTHONPATH="", **TOLERATES_STALLS
+        )
 
     def tell_cargo(self, line: str) -> None:
         """Make the running build print a line, or end with "finish" or "fail". Only works while a node runs."""

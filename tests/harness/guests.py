@@ -23,7 +23,7 @@ from harness import host_network, shaped_link
 from harness.browser import HEADLESS_FLAGS, KEPT, SMALL_CAMERA, chromium_path
 from harness.firefox import firefox
 from harness.guest_networks import Device, Internet, Network
-from harness.host_network import HostNetwork
+from harness.host_network import HostNetwork, needs_hosts
 from harness.livekit.client import HERE as LIVEKIT_PROJECT
 from harness.npm import installed
 from harness.waiting import TIMEOUT_SECONDS, wait_until
@@ -110,7 +110,7 @@ def missing_requirement() -> str | None:
 
 def needs_guests() -> pytest.MarkDecorator:
     problem = missing_requirement()
-    return pytest.mark.skipif(problem is not None, reason=f"no guests: {problem}")
+    return needs_hosts() if problem is None else pytest.mark.skip(reason=f"no guests: {problem}")
 
 
 class PageControls(NamedTuple):

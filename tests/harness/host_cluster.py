@@ -46,6 +46,8 @@ class HostCluster:
         """Interpreter by host, for nodes of another release."""
         self.variables: dict[str, str] = {}
         """Additional environment variables of all nodes."""
+        self.tolerates_stalls = False
+        """Whether nodes get a long link timeout. Only silence reveals a failed network, so the default is off."""
         self.nodes: dict[int, HostNode] = {}
 
     def start_all(self, hosts: Sequence[int]) -> None:
@@ -82,7 +84,7 @@ class HostCluster:
                 *self.flags.get(host, ()),
                 before=self.network.command(host),
                 python=self.pythons.get(host, sys.executable),
-                tolerates_stalls=False,  # only silence reveals a failed network
+                tolerates_stalls=self.tolerates_stalls,
                 **self.variables,
             )
         )

@@ -7,7 +7,6 @@ root, `ip` (iproute2) and `nft` (nftables).
 
 from __future__ import annotations
 
-import ctypes
 import json
 import os
 import shutil
@@ -16,20 +15,18 @@ import subprocess
 from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from functools import cache
 from itertools import permutations
-from pathlib import Path
 
 import pytest
 
+from harness.namespaces import NAMED_NAMESPACES, OWN_NAMESPACE, enter_namespace
 from harness.shaped_link import ShapedLink
+from harness.uses import require
 from harness.waiting import TIMEOUT_SECONDS
 
-NETNS = Path("/var/run/netns")
-CLONE_NEWNET = 0x40000000
-"""Constant from linux/sched.h. os.setns needs Python 3.12."""
-_libc = ctypes.CDLL(None, use_errno=True)
 
-
+@cache
 def missing_requirement() -> str | None:
     """Return why this machine cannot create hosts, or None if it can."""
     if missing := [tool for tool in ("ip", "nft") if shutil.which(tool) is None]:
@@ -49,8 +46,9 @@ def missing_requirement() -> str | None:
 
 
 def needs_hosts() -> pytest.MarkDecorator:
+    """Return the marker that gives a test's file a process of its own, or that skips the test on a machine without hosts."""
     problem = missing_requirement()
-    return pytest.mark.skipif(problem is not None, reason=f"no hosts: {problem}")
+    return pytest.mark.hosts if problem is None else pytest.mark.skip(reason=f"no hosts: {problem}")
 
 
 class HostNetwork:
@@ -281,19 +279,15 @@ def _ip(*arguments: str) -> None:
 @contextmanager
 def _in_namespace(namespace: str) -> Iterator[None]:
     """Create new sockets of this thread in the namespace. Existing sockets and other threads are not affected."""
-    home = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
-    there = os.open(NETNS / namespace, os.O_RDONLY)
+    require("hosts")
+    home = os.open(OWN_NAMESPACE, os.O_RDONLY)
+    there = os.open(NAMED_NAMESPACES / namespace, os.O_RDONLY)
     try:
-        _enter_namespace(there)
+        enter_namespace(there)
         try:
             yield
         finally:
-            _enter_namespace(home)
+            enter_namespace(home)
     finally:
         os.close(there)
         os.close(home)
-
-
-def _enter_namespace(descriptor: int) -> None:
-    if _libc.setns(descriptor, CLONE_NEWNET):
-        raise OSError(ctypes.get_errno(), "setns")

@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import cast
 
+from harness.uses import require
+
 Address = tuple[str, int]
 QUEUE_SECONDS = 0.3
 """Longest queueing delay in seconds, as in a household router. Further packets are dropped."""
@@ -35,6 +37,10 @@ class LimitedUdpProxy(asyncio.DatagramProtocol):
         self._backs: dict[Address, asyncio.Task[asyncio.DatagramTransport]] = {}
         """Socket towards the node by browser address."""
         self._free_at = 0.0
+
+    def limit_bandwidth(self, bits_per_second: float) -> None:
+        require("shaped_link")
+        self.rate = bits_per_second
 
     @property
     def script(self) -> str:

@@ -21,9 +21,10 @@ needs_nats = pytest.mark.skipif(
 NATS_LINK_TIMEOUT_SECONDS = 3
 """Link timeout of test clusters over NATS, where nothing else reveals a killed node."""
 
-also_over_nats = pytest.mark.parametrize("transport", ["gossip", pytest.param("nats", marks=needs_nats)], indirect=True)
+OVER_NATS = [needs_nats, pytest.mark.default_timeouts(seconds=NATS_LINK_TIMEOUT_SECONDS)]
+also_over_nats = pytest.mark.parametrize("transport", ["gossip", pytest.param("nats", marks=OVER_NATS)], indirect=True)
 also_over_nats_for_release = pytest.mark.parametrize(
-    "transport", ["gossip", pytest.param("nats", marks=[needs_nats, pytest.mark.release])], indirect=True
+    "transport", ["gossip", pytest.param("nats", marks=[*OVER_NATS, pytest.mark.release])], indirect=True
 )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -15,12 +16,17 @@ from pathlib import Path
 from typing import Any, Self
 
 from harness.command import clean_environ
+from harness.forked_nodes import fork_node
 from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
+from harness.uses import require
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.protocol.types import Role
 from palaver.signaling.tokens import mint
 
 DEBUG_BUILD = "this node runs a debug build"
+LINK_TIMEOUT_VARIABLE = "PALAVER_CLUSTER__LINK_TIMEOUT_SECONDS"
+TOLERATES_STALLS = {LINK_TIMEOUT_VARIABLE: str(LONG_LINK_TIMEOUT_SECONDS)}
+"""Environment of the nodes of tests that run in parallel."""
 
 
 class NodeProcess:
@@ -40,16 +46,20 @@ class NodeProcess:
 
         The log goes to the file `log`. Without a file, the log is kept in memory, and its end is printed after the block.
         The process runs on `cores` only. After the block, the process has `stop_seconds` to exit on SIGTERM before it is killed.
-        Raises ChildProcessError if the node does not start.
+        A test's node is forked where possible (`harness.forked_nodes`). Raises ChildProcessError if the node does not start.
         """
         self._name = name
         self._log = log
         self._stop_seconds = stop_seconds
         self._lines: list[str] = []
+        environment = clean_environ() if environment is None else environment
+        if _has_short_link_timeout(command, environment):
+            require("default_timeouts")
         with ExitStack() as files:
-            self.process = subprocess.Popen(
+            forked = fork_node(command, environment) if log is None and cores is None else None
+            self.process = forked or subprocess.Popen(
                 command,
-                env=clean_environ() if environment is None else environment,
+                env=environment,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE if log is None else files.enter_context(log.open("wb")),
                 text=True,
@@ -79,7 +89,7 @@ class NodeProcess:
             if stream is not None:
                 stream.close()
         if self._log is None:  # pytest shows this output if the test fails
-            print(f"--- end of the log of {self._name}:\n", *self._lines[-60:], sep="")
+            print(f"--- end of the log of {self._name} (pid {self.process.pid}):\n", *self._lines[-60:], sep="")
 
     def read_line(self) -> str:
         """Return the next line of stdout. Raise ChildProcessError if the process ends, or is killed after the timeout."""
@@ -136,6 +146,15 @@ class NodeProcess:
         return code, "".join(self._lines)
 
 
+def _has_short_link_timeout(command: Sequence[str | Path], environment: Mapping[str, str]) -> bool:
+    """Return whether a command starts a node with links to other processes, which a busy machine could make time out."""
+    line = " ".join(map(str, command))
+    if not re.search(r"--join|--workers|cluster\.(enabled=true|nats=)|gateway\.workers=", line):
+        return False
+    flags = re.findall(r"cluster\.link_timeout_seconds=([\d.]+)", line)
+    return float(flags[-1] if flags else environment.get(LINK_TIMEOUT_VARIABLE, 0)) < LONG_LINK_TIMEOUT_SECONDS
+
+
 def write_settings(directory: Path, more: str = "") -> Path:
     """Write a settings file for a node without media, with the test key."""
     config = directory / "palaver.toml"
@@ -158,11 +177,13 @@ def serving_process(
     """Run `palaver serve` during the block. `more` is TOML for its settings file, and `flags` are additional flags.
 
     `before` is a prefix that becomes the process, such as `ip netns exec …`. `python` may belong to another release.
-    A test of silent nodes needs the default link timeout, and turns `tolerates_stalls` off. `variables` are added to the
-    environment.
+    A test of silent nodes needs the default link timeout: it turns `tolerates_stalls` off, and has the marker
+    `default_timeouts`. `variables` are added to the environment.
     """
+    if not tolerates_stalls:
+        require("default_timeouts")
     if tolerates_stalls and python == sys.executable:  # earlier releases lack the setting
-        variables = {"PALAVER_CLUSTER__LINK_TIMEOUT_SECONDS": str(LONG_LINK_TIMEOUT_SECONDS), **variables}
+        variables = TOLERATES_STALLS | variables
     command = [
         *before,
         *(python, "-m", "palaver.cli", "serve", "--config", write_settings(directory, more), "--json"),
@@ -181,7 +202,7 @@ def dev_command(directory: Path, *flags: str, python: Path | str = sys.executabl
 @contextmanager
 def dev_node(directory: Path, *flags: str) -> Iterator[dict[str, Any]]:
     """Run `palaver dev` during the block, and yield its JSON output."""
-    with NodeProcess(dev_command(directory, *flags)) as node:
+    with NodeProcess(dev_command(directory, *flags), environment=clean_environ(**TOLERATES_STALLS)) as node:
         yield node.where
         node.process.terminate()
         node.ended()

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from harness.command import clean_environ
 from harness.manual import ROOT, code_blocks
+from harness.process import TOLERATES_STALLS
 
 FREE_PORTS = {f"PALAVER_{group}__PORT": "0" for group in ("GATEWAY", "HTTP", "CLUSTER", "MEDIA")}
 WITHOUT_BUILDS = (
@@ -74,10 +75,11 @@ def terminal(state: Path, folder: Path = ROOT) -> Iterator[Terminal]:
         (folder / ".venv").symlink_to(sys.prefix)
     outer = ("MAKE", "MFLAGS", "ARGS", "PYTEST_")  # variables of the make and the pytest that run this test
     environ = {name: value for name, value in clean_environ().items() if not name.startswith(outer)}
+    own = {"PALAVER_MEDIA__ADDRESSES": "127.0.0.1", "PALAVER_STATE_DIR": str(state)}
     with subprocess.Popen(
         ["bash", "-e"],
         cwd=folder,
-        env=environ | FREE_PORTS | {"PALAVER_MEDIA__ADDRESSES": "127.0.0.1", "PALAVER_STATE_DIR": str(state)},
+        env=environ | FREE_PORTS | TOLERATES_STALLS | own,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

@@ -18,6 +18,7 @@ from harness import host_network, shaped_link
 from harness.browser import KEPT, Participant, chromium, chromium_path, join_link, participant
 from harness.host_network import HostNetwork
 from harness.process import NodeProcess, serving_process
+from harness.uses import require
 from harness.waiting import TIMEOUT_SECONDS
 
 NODE, SENDER, VIEWER = 1, 2, 3
@@ -195,5 +196,6 @@ async def _resized(viewer: Participant, selector: str, least: int, most: int) ->
 
 async def record_frames(viewer: Participant, selector: str, seconds: float) -> Frames:
     """Record the frames of a video for some seconds."""
+    require("measured_gaps")
     begin, end, shown = await viewer.page.evaluate(_FRAMES, [selector, seconds])
     return Frames(begin / 1000, end / 1000, [(at / 1000, height) for at, height in shown])

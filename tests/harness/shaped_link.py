@@ -12,6 +12,7 @@ from functools import cache
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
 
+from harness.uses import require
 from harness.waiting import TIMEOUT_SECONDS
 
 SOURCE = Path(__file__).with_name("network_shaper.c")
@@ -65,6 +66,7 @@ class ShapedLink:
 
         With `burst_ms`, frames are lost in bursts of that mean length, at times that depend only on `seed`.
         """
+        require("shaped_link")
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.write(f"{end} {loss} {delay_ms} {kbit} {queue_ms} {burst_ms} {seed}\n")

@@ -13,6 +13,7 @@ from aiortc.mediastreams import MediaStreamError
 from harness.cluster import ClusterNode
 from harness.media import LOOPBACK, Sink
 from harness.media_room import subscribe_and_wait, wait_for_producer
+from harness.uses import require
 from palaver.client import Client, connect, subscription
 from palaver.rtc import fanout
 from palaver.rtc.patterns import TestPicture, read_number
@@ -54,6 +55,7 @@ class NumberedSink(Sink):
 
     async def missing_frames(self, count: int = 60) -> list[int]:
         """Wait for `count` more frames, and return the numbers that were skipped among them."""
+        require("measured_gaps")
         latest = len(self._numbers) - 1
         await self.wait_for_frames(count)
         numbers = self._numbers[latest:]
@@ -86,6 +88,7 @@ async def send_numbered_video(sender: Client, receiver: Client) -> NumberedSink:
 
 async def longest_freeze(sink: Sink, frames: int = 60) -> float:
     """Return the longest time between two of the next frames, in seconds."""
+    require("measured_gaps")
     longest, before = 0.0, time.monotonic()
     for _ in range(frames):
         await sink.wait_for_frames(1)
@@ -96,6 +99,7 @@ async def longest_freeze(sink: Sink, frames: int = 60) -> float:
 
 async def lost_packets(receiver: Client) -> int:
     """Return the number of lost packets on the client's first receiving connection, according to their sequence numbers."""
+    require("measured_gaps")
     stats = await receiver.media._recv[0].pc.getStats()
     return sum(each.packetsLost for each in stats.values() if each.type == "inbound-rtp")
 

@@ -75,6 +75,7 @@ async def test_agent_of_a_killed_worker_is_replaced_with_the_same_peer_id_and_sa
             print(f"the room was without an agent for {pause:.2f} s")
 
 
+@pytest.mark.quick
 async def test_documented_word_counting_agent_keeps_its_count_after_its_worker_exits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

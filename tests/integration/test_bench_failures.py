@@ -83,6 +83,7 @@ async def test_load_generator_does_not_report_the_process_metrics_of_a_proxy_as_
     assert misnamed.notes[-1].endswith("which is not a Palaver node")
 
 
+@pytest.mark.real_start
 def test_load_generator_reports_that_the_node_was_killed_even_if_its_process_is_a_zombie(tmp_path: Path) -> None:
     with serving_process(tmp_path) as node:
 

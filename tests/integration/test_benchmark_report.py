@@ -15,6 +15,7 @@ from matplotlib.image import imread
 
 from harness.go import GO, QUICK_BUILD
 from harness.readme import WITHOUT_BUILDS, commands, terminal
+from harness.suites import for_release
 from palaver.core import BroadcastReceived
 
 ROOT = Path(__file__).parents[2]
@@ -48,19 +49,24 @@ FIGURES = (
 
 
 @pytest.mark.skipif(GO is None, reason="needs Go")
-def test_benchmark_report_has_the_rates_of_the_readme_first_and_every_figure_in_a_chart(tmp_path: Path) -> None:
+@pytest.mark.parametrize("option", ["", *for_release("--all")], ids=["rates", "all"])
+def test_benchmark_report_has_the_rates_of_the_readme_first_and_every_figure_in_a_chart(
+    option: str, tmp_path: Path
+) -> None:
     (make_bench,) = commands("Run the benchmarks")
     # With these flags, Go finds LiveKit's SDK in its cache, because other tests compile it.
     go_flags = " ".join(f"'{flag}'" for flag in QUICK_BUILD)
-    arguments = f"--alone --all --quick --folder {tmp_path} --callers {CALLERS}"
+    arguments = f"--alone {option} --quick --folder {tmp_path} --callers {CALLERS}"
     with terminal(tmp_path / "state") as shell:
         output = shell.run(f"""GOFLAGS="{go_flags}" {make_bench} {WITHOUT_BUILDS} ARGS='{arguments}'""")
-    rates, text = (tmp_path / "report.md").read_text("utf-8").split("## Costs beside plain baselines")
+    rates, _, text = (tmp_path / "report.md").read_text("utf-8").partition("## Costs beside plain baselines")
     row = re.compile(r"^\| ([^|]+) \| [\d,.]*[1-9][\d,.]*(?: †)? \|", re.MULTILINE)
     assert row.findall(rates) == row.findall((ROOT / "README.md").read_text("utf-8")) != [], output
-    assert output.index("broadcasts of 1 KiB to four") < output.index("part 1 of 7"), "the rates are printed first"
     assert "(load.svg)" in rates
     assert "Palaver" in ElementTree.parse(tmp_path / "load.svg").getroot().itertext()
+    if not option:
+        return
+    assert output.index("broadcasts of 1 KiB to four") < output.index("part 1 of 7"), "the rates are printed first"
     rows = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")][1:]
     assert [row[0].split()[0] for row in rows] == list(FIGURES), output
     for row in rows:

@@ -14,6 +14,8 @@ import trustme
 from harness.command import run
 from harness.tls import certificate
 
+pytestmark = pytest.mark.untimed
+
 
 def checked(folder: Path, text: str, *flags: str, **variables: str) -> subprocess.CompletedProcess[str]:
     """What `palaver check-config` says of a palaver.toml with this text."""

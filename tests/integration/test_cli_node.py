@@ -23,6 +23,8 @@ from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER, PLAYER, ask
 from unit.gateway.raw_websocket import knock, request
 
+pytestmark = pytest.mark.real_start
+
 Start = Callable[..., subprocess.Popen[str]]
 DEV = ("dev", "--port", "0", "--http-port", "0", "--json")
 SECRET = "0123456789abcdef0123456789abcdef"

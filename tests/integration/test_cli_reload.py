@@ -22,6 +22,8 @@ from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.signaling.tokens import mint
 from unit.gateway.raw_websocket import knock, request
 
+pytestmark = pytest.mark.real_start
+
 OLD, NEW = "the old secret, of more than 32 bytes", "the new secret, of more than 32 bytes"
 
 

@@ -13,6 +13,8 @@ import pytest
 from harness.command import run
 from palaver.settings import dev_keys
 
+pytestmark = pytest.mark.untimed
+
 SECRET = "0123456789abcdef0123456789abcdef"
 
 

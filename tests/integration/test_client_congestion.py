@@ -20,6 +20,7 @@ from palaver.client import connect
 pytestmark = [
     needs_hosts(),
     pytest.mark.skipif(shaped_link.missing_requirement() is not None, reason="no shaped links"),
+    pytest.mark.shaped_link,
 ]
 NODE, PUBLISHER, VIEWER = 1, 2, 3
 GATEWAY_PORT = 7880

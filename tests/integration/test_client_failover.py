@@ -12,6 +12,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import pytest
 from aiohttp import ClientSession
 
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
@@ -22,6 +23,8 @@ from harness.nats import also_over_nats_for_release
 from harness.npm import node_command
 from harness.waiting import poll_until, wait_until
 from palaver.client import connect
+
+pytestmark = pytest.mark.default_timeouts
 
 
 class Uplink:

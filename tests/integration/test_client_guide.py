@@ -18,6 +18,8 @@ from harness.node import RunningNode, running_node
 from harness.waiting import wait_until
 from palaver.client import Client, TestTone, connect
 
+pytestmark = pytest.mark.quick
+
 PAGE = "docs/python-client.md"
 
 

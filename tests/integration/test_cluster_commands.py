@@ -23,6 +23,7 @@ from harness.command import clean_environ, palaver
 from harness.operator import ADMIN_TOKEN
 from harness.process import dev_node
 from harness.raw_client import joined_client
+from harness.suites import for_release
 from harness.unreachable_addresses import UNUSED_ADDRESS
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.server import AsyncAdmin, PartialListWarning
@@ -165,7 +166,7 @@ def test_file_with_the_local_admin_connection_details_is_owner_only_and_removed_
         assert not note.exists()
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+@pytest.mark.parametrize("number", [signal.SIGTERM, *for_release(signal.SIGHUP)])
 def test_terminated_trial_cluster_removes_its_temporary_files(tmp_path: Path, number: int) -> None:
     process = subprocess.Popen(
         [sys.executable, "-m", "palaver.cli", "cluster", "try", "--nodes", "2"],

@@ -24,7 +24,7 @@ from harness.waiting import poll_until
 
 HOSTS = int(os.environ.get("HOSTS", "20"))
 FAILED = DEAF, HARD_OF_HEARING = 4, 5
-pytestmark = [pytest.mark.timeout(600), needs_hosts()]
+pytestmark = [pytest.mark.timeout(600), needs_hosts(), pytest.mark.default_timeouts]
 
 
 @pytest.fixture(scope="module")

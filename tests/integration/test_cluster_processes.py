@@ -55,6 +55,7 @@ def eight(whole: ProcessCluster) -> ProcessCluster:
     return whole
 
 
+@pytest.mark.default_timeouts
 def test_ban_at_one_node_applies_at_all_nodes(eight: ProcessCluster) -> None:
     ban = eight.nodes["c"].post("/v1/bans", {"identity": "mallory"})["ban"]
     poll_until(lambda: all(node.get("/v1/bans")["bans"] == [ban] for node in eight.alive))
@@ -71,6 +72,7 @@ async def join(node: ClusterNode, identity: str, room: str) -> None:
         await client.join(room)
 
 
+@pytest.mark.default_timeouts
 def test_killed_nodes_become_unreachable_then_dead_and_rejoin_with_or_without_their_stored_state(
     eight: ProcessCluster,
 ) -> None:
@@ -94,6 +96,7 @@ def test_killed_nodes_become_unreachable_then_dead_and_rejoin_with_or_without_th
     assert all((without.node_id, "dead") in node.member_statuses() for node in others)
 
 
+@pytest.mark.default_timeouts
 def test_node_stalled_for_five_seconds_is_not_declared_dead_and_suspects_no_healthy_member(
     eight: ProcessCluster,
 ) -> None:
@@ -116,6 +119,7 @@ def test_node_stalled_for_five_seconds_is_not_declared_dead_and_suspects_no_heal
     assert [node.view()["incarnation"] for node in others] == incarnations, "nobody had to refute anything"
 
 
+@pytest.mark.default_timeouts
 def test_rolling_cluster_restart_causes_no_false_failure_detections(eight: ProcessCluster) -> None:
     since = MembershipLog(eight.alive)
     for name in "bc":
@@ -167,12 +171,14 @@ def test_node_that_leaves_the_cluster_keeps_serving(tmp_path: Path) -> None:
         assert leaver.post("/v1/cluster/leave") == {"acknowledged": 0}
 
 
+@pytest.mark.default_timeouts
 def test_force_leave_does_not_mark_a_reachable_cluster_member_as_dead(eight: ProcessCluster) -> None:
     node, other = eight.nodes["a"], eight.nodes["d"]
     assert node.post(f"/v1/cluster/members/{other.node_id}/force-leave")["status"] == "alive"
     assert alive_members(node) == {*"abcdefgh"}
 
 
+@pytest.mark.default_timeouts
 @pytest.mark.release
 def test_force_leave_marks_an_unreachable_member_as_dead(tmp_path: Path) -> None:
     """More than half are stopped: deaths are held, and that one is dead is the operator's word."""

@@ -14,7 +14,7 @@ import trustme
 
 from harness.command import clean_environ, palaver
 from harness.pebble import DOMAIN
-from harness.process import NodeProcess
+from harness.process import TOLERATES_STALLS, NodeProcess
 from harness.settings import SECRET
 from harness.tls import certificate, trusting
 from harness.waiting import wait_until
@@ -32,7 +32,7 @@ async def test_workers_admit_only_guests_of_the_printed_command_and_tokens_of_th
     command = [sys.executable, "-m", "palaver", "serve", "--json", "--domain", DOMAIN, "--state-dir", state]
     command += ["--workers", "2", "--host", "127.0.0.1", "--port", "0", "--http-port", "0"]
     command += [f"--set={name}={value}" for name, value in values.items()]
-    with NodeProcess(command, log=log, stop_seconds=10) as node:
+    with NodeProcess(command, environment=clean_environ(**TOLERATES_STALLS), log=log, stop_seconds=10) as node:
         (invite,) = await wait_until(lambda: re.findall(r"to invite a guest, .*?: (.+)", log.read_text()))
         link = await asyncio.to_thread(subprocess.check_output, shlex.split(invite), env=clean_environ(), text=True)
         code = link.strip().partition("#")[2]

@@ -21,6 +21,7 @@ from harness.waiting import TIMEOUT_SECONDS, wait_until
 pytestmark = [
     needs_hosts(),
     pytest.mark.timeout(1200),  # the first run installs the SDKs
+    pytest.mark.default_timeouts,
 ]
 needs_chromium = pytest.mark.skipif(chromium_path() is None, reason="needs Chromium: apt-get install chromium")
 

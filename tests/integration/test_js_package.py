@@ -27,6 +27,8 @@ from harness.npm import (
 from harness.suites import for_release
 from palaver.client import connect
 
+pytestmark = pytest.mark.untimed
+
 ROOT = CLIENT.parents[1]
 COMMONJS = ROOT / "tests/harness/commonjs"
 """A project in CommonJS, with the tools that such projects have."""
@@ -154,6 +156,7 @@ def test_browser_bundle_is_smaller_than_28_kb() -> None:
     assert 10_000 < size < 28_000
 
 
+@pytest.mark.quick
 @needs_websocket
 async def test_nodejs_example_joins_a_call(tmp_path: Path) -> None:
     (program,) = code_blocks("docs/browser-client.md", "js", "In Node")

@@ -50,6 +50,7 @@ async def wait_for_sound(sink: Sink) -> None:
     await wait_until(lambda: np.max(sink.last.to_ndarray()) > 1_000, "a tone is heard")
 
 
+@pytest.mark.measured_gaps
 @without_congestion
 @without_ice_timeout
 async def test_call_across_three_media_nodes_survives_the_loss_of_the_room_owner_and_one_media_node(
@@ -107,6 +108,7 @@ async def check_livekit_call(sender: LiveKitClient, name: str, receiver: LiveKit
     await receiver.until(lambda state: [name, "file", digest] in state["messages"], "has the file")
 
 
+@pytest.mark.measured_gaps
 @pytest.mark.release
 async def test_livekit_clients_at_two_nodes_continue_after_one_media_node_was_killed(tmp_path: Path) -> None:
     async with (
@@ -147,6 +149,7 @@ async def wait_for_stream(*players: Player) -> None:
         await wait_for_sound(watching.audio)
 
 
+@pytest.mark.measured_gaps
 @without_congestion
 async def test_whep_players_survive_the_loss_of_an_unrelated_node_and_of_the_node_of_the_whip_encoder(
     tmp_path: Path,
@@ -188,6 +191,7 @@ async def test_whep_players_survive_the_loss_of_an_unrelated_node_and_of_the_nod
             assert await media_nodes(a) == {"viewer-a": "a", "stage": "c", "viewer-c": "c"}
 
 
+@pytest.mark.measured_gaps
 async def test_recording_includes_tracks_from_other_media_nodes_and_survives_the_loss_of_one(tmp_path: Path) -> None:
     folder = tmp_path / "calls"
 
@@ -233,6 +237,7 @@ async def test_recording_includes_tracks_from_other_media_nodes_and_survives_the
         assert loud_times[0] < after_kill[0] < after_kill[15] < loud_times[-1]
 
 
+@pytest.mark.default_timeouts
 @needs_hosts()
 @without_ice_timeout
 async def test_call_falls_back_to_one_media_node_if_a_firewall_blocks_media_between_nodes(tmp_path: Path) -> None:

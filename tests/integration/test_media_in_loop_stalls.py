@@ -20,7 +20,7 @@ from harness.waiting import wait_until
 from palaver.client import Client
 from palaver.rtc.patterns import TestTone
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.default_timeouts]
 
 FRAMES_PER_SECOND = 50
 

@@ -18,6 +18,8 @@ from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import connect
 
+pytestmark = pytest.mark.quick
+
 
 async def test_livekit_migration_example_opens_a_room(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     (program,) = code_blocks("docs/coming-from-livekit.md", "python")

@@ -162,6 +162,7 @@ async def names_both(node: NodeProcess) -> None:
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.default_timeouts
 async def test_documented_nats_cluster_keeps_sessions_when_a_node_is_killed(tmp_path: Path) -> None:
     directories = [tmp_path / name for name in ("one", "two")]
     keys = [IdentityStore(each / "state/cluster").keys().public_key.hex() for each in directories]

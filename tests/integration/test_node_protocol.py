@@ -99,6 +99,7 @@ def learn(shown: Any, real: Any, words: dict[str, Any]) -> None:
         words[str(shown)] = real
 
 
+@pytest.mark.quick
 async def test_example_message_exchange_in_the_protocol_docs_matches_a_real_node() -> None:
     call, back = re.findall(r"^```\n(→.*?)^```", GUIDE, re.DOTALL | re.MULTILINE)
     async with running_node() as node, clients(node, "alice", "bob", "alice again") as (alice, bob, again):
@@ -141,6 +142,7 @@ def assert_contains(real: Any, shown: Any, placeholders: dict[str, str]) -> None
         assert (type(real), real) == (type(shown), shown)
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("heading", EXCHANGES)
 async def test_abridged_exchange_in_the_client_guide_matches_a_real_node(heading: str) -> None:
     names = ("alice", "bob", "carol")

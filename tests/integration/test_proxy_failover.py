@@ -114,6 +114,7 @@ async def retry_if_refused(attempt: Callable[[], Awaitable[T]], what: str) -> T:
         raise AssertionError(f"{what} did not reach a healthy node") from None
 
 
+@pytest.mark.default_timeouts
 async def test_new_connections_reach_the_healthy_node_while_another_is_frozen(
     site: ProxiedCluster, tmp_path: Path
 ) -> None:
@@ -164,6 +165,7 @@ async def test_new_connections_reach_the_healthy_node_while_another_is_frozen(
                             clients.create_task(enter(url, f"{name}-{enter.__name__}-{number}"))
 
 
+@pytest.mark.default_timeouts
 @pytest.mark.release
 @pytest.mark.skipif(shutil.which("nginx") is None, reason="nginx is not installed")
 async def test_caller_behind_nginx_is_heard_again_after_the_media_node_froze(

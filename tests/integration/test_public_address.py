@@ -34,6 +34,7 @@ OTHER_PORT = 31_883
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[HostCluster]:
     with host_cluster(tmp_path, 0) as cluster:
+        cluster.tolerates_stalls = True
         build_nat(cluster.network, {1: MEDIA_PORT, 2: OTHER_PORT})
         yield cluster
 

@@ -6,12 +6,16 @@ import asyncio
 import re
 from pathlib import Path
 
+import pytest
+
 from harness.media import LOOPBACK
 from harness.process import NodeProcess, dev_command
 from harness.readme import WITHOUT_BUILDS, commands, terminal
 from harness.video_measurements import send_video
 from harness.waiting import wait_until
 from palaver.client import connect
+
+pytestmark = [pytest.mark.quick, pytest.mark.real_start]
 
 MAKE_RUN, MAKE_TEST = (f"{command} {WITHOUT_BUILDS}" for command in commands())
 

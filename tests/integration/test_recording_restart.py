@@ -20,6 +20,8 @@ from harness.settings import KEY_ID, SECRET
 from harness.waiting import wait_until
 from palaver.client import TestTone, connect
 
+pytestmark = [pytest.mark.default_timeouts, pytest.mark.measured_gaps(seconds=1)]
+
 NODES, ROUTER, OUTSIDE = (1, 2, 3), 4, 5
 HERTZ = 400
 

@@ -15,9 +15,10 @@ from harness.host_network import needs_hosts
 from harness.video_measurements import media_node_of, send_numbered_video, send_video, without_ice_timeout
 from harness.waiting import poll_until
 
-pytestmark = [pytest.mark.timeout(180), needs_hosts()]
+pytestmark = [pytest.mark.timeout(180), needs_hosts(), pytest.mark.default_timeouts]
 
 
+@pytest.mark.measured_gaps
 async def test_partition_between_room_owner_node_and_media_node_loses_no_video_frame(tmp_path: Path) -> None:
     async with (
         room_on_hosts(tmp_path) as room,

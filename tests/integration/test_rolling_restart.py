@@ -12,6 +12,8 @@ import pytest
 
 from harness.rolling_restart import SMALL_LOAD, restart_under_load
 
+pytestmark = pytest.mark.default_timeouts
+
 
 async def test_rolling_restart_refuses_no_client_and_loses_no_session(tmp_path: Path) -> None:
     if shutil.which("haproxy") is None:

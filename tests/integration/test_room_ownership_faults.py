@@ -21,6 +21,7 @@ from palaver.cluster import ClusterMember
 from palaver.settings.groups import ClusterSettings
 
 
+@pytest.mark.default_timeouts
 @also_over_nats_for_release
 async def test_partitioned_minority_node_refuses_joins_with_retry_elsewhere(
     tmp_path: Path, transport: tuple[str, ...]
@@ -51,6 +52,7 @@ def ready(node: ClusterNode) -> bool:
     return status == 200
 
 
+@pytest.mark.default_timeouts
 @also_over_nats
 async def test_join_queued_at_a_stalled_room_owner_node_is_refused_if_the_user_was_banned_meanwhile(
     tmp_path: Path,
@@ -75,6 +77,7 @@ async def test_join_queued_at_a_stalled_room_owner_node_is_refused_if_the_user_w
                 assert reply["error"]["data"]["reason"] == "banned"
 
 
+@pytest.mark.default_timeouts
 @pytest.mark.parametrize("transport", ["tcp", pytest.param("nats", marks=[needs_nats, pytest.mark.release])])
 async def test_stalled_owner_keeps_its_room_within_a_raised_link_timeout(tmp_path: Path, transport: str) -> None:
     with ExitStack() as stack:

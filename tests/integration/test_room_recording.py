@@ -510,6 +510,7 @@ async def drain_until(nodes: list[ClusterNode], condition: Callable[[], bool]) -
         node.post("/v1/undrain")
 
 
+@pytest.mark.default_timeouts
 @pytest.mark.release
 async def test_recording_continues_when_its_room_moves_away_from_a_draining_or_frozen_node(tmp_path: Path) -> None:
     """The node of the recorder drains and gets the room back. Then it is frozen until another node has taken over."""
@@ -545,6 +546,7 @@ async def test_recording_continues_when_its_room_moves_away_from_a_draining_or_f
             assert (alice.room.recorded, ends) == (True, [])
 
 
+@pytest.mark.default_timeouts
 @needs_hosts()
 async def test_recording_continues_during_and_after_a_partition(tmp_path: Path) -> None:
     """The recorder is cut off with the room's owner, and the sender is on the other side."""

@@ -108,7 +108,9 @@ async def test_media_flow_through_port_translating_nat_to_a_node_with_two_worker
 
 def test_cluster_node_bound_to_all_interfaces_is_reached_at_its_advertised_secondary_ip_address(tmp_path: Path) -> None:
     """Members know each other by their keys, so their datagrams may come from any address."""
-    with host_cluster(tmp_path, 1) as cluster:
+    with host_cluster(tmp_path, 0) as cluster:
+        cluster.tolerates_stalls = True
+        cluster.start_all([1])
         cluster.network.add(NODE)
         floating = cluster.network.add_secondary_address(NODE)
         cluster.flags[NODE] = ("--set", "cluster.host=0.0.0.0", "--set", f"cluster.advertise={floating}")

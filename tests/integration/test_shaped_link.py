@@ -15,6 +15,7 @@ from harness.shaped_link import ShapedLink
 pytestmark = [
     needs_hosts(),
     pytest.mark.skipif(shaped_link.missing_requirement() is not None, reason="no shaped links"),
+    pytest.mark.shaped_link,
 ]
 NEAR, FAR = 1, 2
 

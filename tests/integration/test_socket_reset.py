@@ -111,6 +111,7 @@ async def test_client_resumes_without_a_new_tls_handshake_and_sends_its_message_
         assert (events, table.counters.connections_total) == (["resumed", "hello"], 2)
 
 
+@pytest.mark.default_timeouts
 @pytest.mark.release
 @also_over_nats_for_release
 async def test_clients_of_other_nodes_keep_their_sockets_when_the_owner_freezes(

@@ -42,7 +42,7 @@ def test_second_node_on_the_same_state_directory_is_refused_and_leaves_the_first
 
 @gives_rights_away
 @pytest.mark.parametrize(
-    "name", ["rulings.sqlite", "cluster/identity", *for_release("events.sqlite", "cluster/view/incarnation")]
+    "name", ["rulings.sqlite", *for_release("cluster/identity", "events.sqlite", "cluster/view/incarnation")]
 )
 def test_state_file_owned_by_another_os_user_is_reported_with_a_remedy(scene: DoctorSetup, name: str) -> None:
     """As after `sudo palaver serve`."""

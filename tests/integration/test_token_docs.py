@@ -15,6 +15,8 @@ from palaver.rooms.rights import Grants
 from palaver.settings import AuthSettings
 from palaver.signaling.tokens import ParticipantJwtPayload, TokenVerifier, VideoGrants
 
+pytestmark = pytest.mark.quick
+
 SECRET = "a secret for tests, of more than 32 bytes"
 
 COMMANDS = {

@@ -100,6 +100,7 @@ async def test_packets_pass_to_the_engine_and_the_turn_server_of_another_host(tm
     engine = flags("media.embedded=true", "media.engine=native", "media.advertise=192.0.2.1")
     with host_cluster(tmp_path, 0) as cluster:
         network = cluster.network
+        cluster.tolerates_stalls = True
         cluster.flags = {1: turn, 2: turn + engine + flags(f"turn.advertise={network.address(2)}")}
         await asyncio.to_thread(cluster.start_all, [1, 2])
         await asyncio.to_thread(poll_until, cluster.is_settled)

@@ -19,6 +19,8 @@ from harness.suites import for_release
 from harness.waiting import wait_until
 from palaver.client import Client, RequestRefused, connect
 
+pytestmark = pytest.mark.default_timeouts
+
 ROOM_COUNT = 16
 
 

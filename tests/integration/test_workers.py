@@ -30,7 +30,7 @@ from palaver.cli.workers import reserve_port
 from palaver.client import Client, ConnectionLost, RequestRefused, connect
 from palaver.signaling.tokens import mint
 
-pytestmark = pytest.mark.timeout(180)
+pytestmark = [pytest.mark.timeout(180)]
 
 ROOMS = [f"room-{number}" for number in range(20)]
 """As many that each of two workers has one, but for one time in half a million."""
@@ -334,6 +334,7 @@ async def test_shared_port_refuses_all_clients_during_a_drain_and_none_while_one
             assert readiness() == [200, 503]
 
 
+@pytest.mark.real_start
 def test_supervisor_forwards_os_signals_to_all_workers_and_leaves_no_process_after_shutdown(tmp_path: Path) -> None:
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "3") as node:
         workers = node.where["workers"]
@@ -350,6 +351,7 @@ def test_supervisor_forwards_os_signals_to_all_workers_and_leaves_no_process_aft
         assert all(gone(worker["pid"]) for worker in workers)
 
 
+@pytest.mark.real_start
 def test_second_sigterm_ends_a_long_drain_of_all_worker_processes(tmp_path: Path) -> None:
     more = ("--workers", "2", "--set", "gateway.drain_seconds=3600")
     with serving_process(tmp_path, "", *more) as node:
@@ -361,6 +363,7 @@ def test_second_sigterm_ends_a_long_drain_of_all_worker_processes(tmp_path: Path
             assert node.ended()[0] == 0
 
 
+@pytest.mark.real_start
 def test_workers_end_when_their_supervisor_is_killed(tmp_path: Path) -> None:
     with serving_process(tmp_path, "", "--workers", "2") as node:
         node.kill()

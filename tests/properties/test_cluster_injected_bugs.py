@@ -28,6 +28,8 @@ from unit.sharing import test_replicas as copies
 from unit.sharing import test_room_event_continuity as life
 from unit.sharing import test_rooms_across_nodes as across
 
+pytestmark = pytest.mark.untimed
+
 Patches = dict[tuple[type, str], Callable[..., Any]]
 
 

@@ -15,6 +15,8 @@ from harness.simulated_calls import SimulatedMeeting
 from harness.suites import seeds
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 
+pytestmark = pytest.mark.untimed
+
 NAMES = ("a", "b", "c", "d")
 PEOPLE = ("alice", "bob", "carol", "dave")
 STEPS = 12

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.untimed
+
 TESTS = Path(__file__).resolve().parent.parent
 CALLS = (
     "administration",

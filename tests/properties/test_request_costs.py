@@ -15,6 +15,8 @@ from harness.crowd import CrowdedRoom
 from harness.suites import slow
 from palaver.protocol.methods.table import METHODS
 
+pytestmark = pytest.mark.untimed
+
 FEW, MANY = 8, 80
 SMALL = 1000
 """Steps of a small request, or a little more: what grows by less may be had for nothing."""

@@ -1,6 +1,6 @@
 """Test of an upgrade during calls: a cluster with nodes of an earlier release and of this one, whose nodes are replaced in turn.
 
-    make upgrade-test                       # from release 0.4, as in `make release-check`
+    make upgrade-test                       # from release 0.5, as in `make release-check`
     make upgrade-test FROM=94be713f         # from release 0.3
     make upgrade-test FROM=f638f1e6         # release 0.2, whose nodes are refused
     make upgrade-test FROM=HEAD~50
@@ -41,7 +41,7 @@ COMMANDS = (
     *("members", "rooms", "rooms call", "top --once", "monitor --no-follow", "rtt", "reachability"),
     *("invite call", "invite call --list", "leave"),
 )
-pytestmark = pytest.mark.timeout(1_800)
+pytestmark = [pytest.mark.timeout(1_800), pytest.mark.default_timeouts]
 needs_shared_rooms = pytest.mark.skipif(is_refused(FROM), reason="nodes of that release are refused")
 
 
@@ -161,6 +161,7 @@ def test_each_cli_command_works_against_a_node_of_the_earlier_release(site: Site
     process.terminate()
 
 
+@pytest.mark.measured_gaps(seconds=5)
 @needs_shared_rooms
 async def test_video_recovers_automatically_during_a_rolling_upgrade(site: Site, earlier: Path) -> None:
     a, _, c = site.invite("a", earlier), site.invite("b", earlier), site.invite("c", TODAY)

@@ -1,6 +1,6 @@
 """Rooms in a cluster with a node of an earlier release: a large one, many in several zones and regions, and calls across nodes.
 
-    pytest tests/soak/upgrade_rooms.py                 # release 0.4
+    pytest tests/soak/upgrade_rooms.py                 # release 0.5
     FROM=94be713f pytest tests/soak/upgrade_rooms.py   # release 0.3, or any later commit
 
 The test is not part of `make test-all`, because building the earlier release takes minutes.
@@ -36,6 +36,7 @@ SETTINGS = "[limits]\naddress_factor = 1000\n"
 pytestmark = [
     pytest.mark.timeout(1_800),
     pytest.mark.skipif(is_refused(RELEASE), reason="nodes of that release are refused"),
+    pytest.mark.default_timeouts,
 ]
 
 

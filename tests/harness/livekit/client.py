@@ -95,7 +95,8 @@ async def process_client(program: Sequence[str | Path], has_two_connections: boo
     """Run a program that reads commands from stdin and writes answers to stdout, both as JSON lines."""
     process = await asyncio.create_subprocess_exec(
         *program,
-        env=os.environ | {"PYTHONPATH": str(HERE.parents[1])},
+        # The threads of NumPy's BLAS would spin after their start.
+        env=os.environ | {"PYTHONPATH": str(HERE.parents[1]), "OPENBLAS_NUM_THREADS": "1"},
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
     )

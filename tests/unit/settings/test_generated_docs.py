@@ -5,10 +5,8 @@ from __future__ import annotations
 import tomllib
 from pathlib import Path
 
-import pytest
-
 from palaver.settings import Settings, load
-from palaver.settings.describe import Setting, all_settings, config_doc, default_config, env_doc
+from palaver.settings.describe import all_settings, config_doc, default_config, env_doc
 
 
 def test_generated_default_config_file_loads_as_the_default_settings(tmp_path: Path) -> None:
@@ -17,13 +15,15 @@ def test_generated_default_config_file_loads_as_the_default_settings(tmp_path: P
     assert load(path) == Settings()
 
 
-@pytest.mark.parametrize("setting", all_settings(), ids=lambda setting: setting.path)
-def test_every_setting_is_described_in_the_generated_config_file_and_reference(setting: Setting) -> None:
-    assert len(setting.description) > 15
-    assert setting.description in default_config()
-    assert tomllib.loads(default_config())[setting.group][setting.name] == setting.default
-    assert f"| `{setting.name}` |" in config_doc()
-    assert f"| `{setting.env}` | `{setting.path}` |" in env_doc()
+def test_every_setting_is_described_in_the_generated_config_file_and_reference() -> None:
+    config, reference, variables = default_config(), config_doc(), env_doc()
+    defaults = tomllib.loads(config)
+    for setting in all_settings():
+        assert len(setting.description) > 15, setting.path
+        assert setting.description in config
+        assert defaults[setting.group][setting.name] == setting.default, setting.path
+        assert f"| `{setting.name}` |" in reference
+        assert f"| `{setting.env}` | `{setting.path}` |" in variables
 
 
 def test_generated_settings_reference_tables_have_the_same_column_count_in_each_row() -> None:

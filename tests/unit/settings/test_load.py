@@ -16,6 +16,8 @@ from palaver.settings import GatewaySettings, Override, Settings, load, read, re
 from palaver.settings.describe import Setting, all_settings
 from palaver.settings.load import settings_of_node
 
+pytestmark = pytest.mark.untimed
+
 Write = Callable[[str], Path]
 SECRET = "a secret that chance has made, in a way"
 

@@ -15,6 +15,8 @@ from palaver.settings import LimitSettings
 from palaver.signaling.admission import CALM_UPDATES, RATE_CLASSES, SHED_AFTER_MS, SHEDDING
 from palaver.signaling.message import RateLimitTable
 
+pytestmark = pytest.mark.untimed
+
 
 def tight(**limits: int) -> Stage:
     """Two requests at once and one a second; everything else is generous unless said."""

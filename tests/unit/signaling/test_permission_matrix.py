@@ -19,6 +19,8 @@ from palaver.protocol.types import Role
 from palaver.rooms.replica import take_snapshot
 from palaver.rooms.rights import Grants
 
+pytestmark = pytest.mark.untimed
+
 MUCH: Final = 1_000_000
 LIMITS: Final = dict.fromkeys(
     ("requests_per_second", "request_burst", "stats_per_second", "errors_per_window", "requests_before_auth"), MUCH

@@ -13,6 +13,8 @@ from harness.settings import node_settings
 from palaver.protocol.types import Role
 from palaver.rooms.rights import RANK
 
+pytestmark = pytest.mark.untimed
+
 LIMITS: Final = {"requests_per_second": 1e6, "request_burst": 1e6, "errors_per_window": 1_000_000}
 TRACK: Final = {"transport": "t", "kind": "audio", "source": "microphone"}
 

@@ -9,6 +9,8 @@ from hypothesis import strategies as st
 from harness.clock import Clock
 from palaver.signaling.admission import MAX_REFUSALS_LISTED, MAX_REFUSALS_PER_ADDRESS, REFUSAL_SECONDS, RefusedJoins
 
+pytestmark = pytest.mark.untimed
+
 
 def turned_away(clock: Clock | None = None) -> RefusedJoins:
     return RefusedJoins(clock or Clock(1e9), lambda token: None)

@@ -14,6 +14,8 @@ from palaver.rooms.rights import Claims
 from palaver.signaling.tokens import claims_of, read_payload
 from properties.test_codec import values
 
+pytestmark = pytest.mark.untimed
+
 NOW = 1_700_000_000
 DAY = 86_400.0
 

@@ -17,6 +17,8 @@ from palaver.signaling.administration import OPERATOR
 from palaver.signaling.bans import BanRecord
 from palaver.signaling.tokens import NO_RENEWAL_LIMIT, mint_for_room
 
+pytestmark = pytest.mark.untimed
+
 EPOCH = 1_700_000_000
 
 

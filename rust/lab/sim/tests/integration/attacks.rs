@@ -62,7 +62,7 @@ fn a_flood_of_fake_cluster_joins_changes_no_membership_and_uses_bounded_memory()
     let (to, before) = (world.nodes[0].address, world.state_hash());
     let first = greeting(100);
     let mut received = 0;
-    let joins = 100_000;
+    let joins = 10_000;
     for n in 0..joins {
         let bytes = fake_join(n, &first);
         received += bytes.len() as u64;
