@@ -159,8 +159,8 @@ async def test_no_video_packet_reaches_a_stream_of_libwebrtc_before_the_sdp_that
         await sends_video(lena)
         assert (await max.run("video_packets"))["received"] == before
         proxy.release()
-        await wait_until(lambda: max.run("search_debug_log", "SetSink"), "libwebrtc's log arrives")
         await max.receives("lena", "video")
+        await wait_until(lambda: max.run("search_debug_log", "webrtc_video_engine.cc"), "libwebrtc's log arrives")
         attempts = await max.run("search_debug_log", "Creating default receive stream")
         # Nothing acknowledges an answer, so with one connection a packet may arrive just after the SDP has added its stream.
         # libwebrtc then finds that stream, and creates no other.
