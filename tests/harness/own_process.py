@@ -26,6 +26,9 @@ class OwnProcesses:
     """Runner of the tests of some files in processes of their own. Create it before any test runs, and `close` it at the end."""
 
     def __init__(self, config: pytest.Config, tests: Sequence[pytest.Item], run_test: RunTest) -> None:
+        for test in tests:
+            if "subtests" in getattr(test, "fixturenames", ()):
+                raise pytest.UsageError(f"{test.nodeid} runs in a process of its own, which cannot report subtests")
         self._config = config
         self._tests = {test.nodeid: test for test in tests}
         self._child: tuple[ForkedProcess, Connection] | None = None

@@ -88,7 +88,7 @@ class Runner:
             return reports, None
         error = getattr(getattr(failure.longrepr, "reprcrash", None), "message", failure.longreprtext)
         wait = f"{waits[0][0]} waited {waits[0][1]:.2f} s for a processor, with a timer of {timer:g} s"
-        return reports, f"{wait}; the first run failed with: {error.partition(chr(10))[0]}"
+        return reports, f"{wait}; the first run failed with: " + error.partition("\n")[0]
 
     def _run_in_its_process(
         self, test: pytest.Item, following: pytest.Item | None, is_repetition: bool
@@ -104,9 +104,8 @@ class Runner:
         if not is_repetition:
             return _run(test, following)
         test.ihook.pytest_timeout_cancel_timer(item=test)
-        pytest.CallInfo.from_call(
-            lambda: tear_down_fixtures(test.session), "teardown"
-        )  # errors follow from the failure
+        # An error of this teardown may follow from the failure, and must not end the session.
+        pytest.CallInfo.from_call(lambda: tear_down_fixtures(test.session), "teardown")
         return self._run_with_hooks(test, following)
 
     def _run_with_hooks(self, test: pytest.Item, following: pytest.Item | None) -> list[pytest.TestReport]:
