@@ -107,7 +107,7 @@ test-slow: $(VENV)/.tools ## run the other tests: simulations, real processes, n
 .test-packages .test-programs:
 	PYTHONPATH=tests $(BIN)/python -m harness.prepare $(@:.test-%=%)
 .test-alone .test-release-alone .test-background:
-	$(PYTEST_SUITE) $(@:.test-%=%)
+	$(PYTEST_SUITE) $(@:.test-%=%) --benchmark-disable tests benches
 .test-processes:
 	$(PYTEST_SUITE) slow --numprocesses 4 --dist loadfile --benchmark-disable tests benches --ignore=tests/browser
 .test-browser:

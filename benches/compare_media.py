@@ -36,6 +36,7 @@ from program import MIN_ARRIVED, Skipped, WorkMissing
 from server import SERVER_CORE
 
 from harness.browser import chromium_path
+from harness.uses import require
 from palaver.bench.load_test import raise_file_limit
 from palaver.bench.server_process import ServerProcess
 
@@ -481,6 +482,7 @@ PARTS: Final[dict[str, Callable[[Bench], AsyncIterator[Row]]]] = {
 
 
 async def measure(bench: Bench, parts: list[str]) -> list[Row]:
+    require("measured_gaps")
     rows = []
     for part in parts:
         async for row in PARTS[part](bench):

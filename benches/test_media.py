@@ -8,6 +8,8 @@ from page import ROOT
 
 from harness.suites import for_release
 
+pytestmark = pytest.mark.measured_gaps
+
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 SMALL = BenchSize(
     (1, 2),
