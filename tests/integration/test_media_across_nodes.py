@@ -149,6 +149,7 @@ async def wait_for_stream(*players: Player) -> None:
         await wait_for_sound(watching.audio)
 
 
+@pytest.mark.release
 @pytest.mark.measured_gaps
 @without_congestion
 async def test_whep_players_survive_the_loss_of_an_unrelated_node_and_of_the_node_of_the_whip_encoder(
@@ -191,6 +192,7 @@ async def test_whep_players_survive_the_loss_of_an_unrelated_node_and_of_the_nod
             assert await media_nodes(a) == {"viewer-a": "a", "stage": "c", "viewer-c": "c"}
 
 
+@pytest.mark.release
 @pytest.mark.measured_gaps
 async def test_recording_includes_tracks_from_other_media_nodes_and_survives_the_loss_of_one(tmp_path: Path) -> None:
     folder = tmp_path / "calls"
