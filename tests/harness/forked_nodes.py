@@ -21,6 +21,7 @@ from harness import uses
 from harness.command import clean_environ
 from harness.fork_server import ForkedProcess, ForkServer, serve_forks, socket_pair
 from harness.namespaces import NAMED_NAMESPACES, OWN_NAMESPACE, enter_namespace
+from harness.wait_monitor import FORK_SERVER
 
 PALAVER = (sys.executable, "-m", "palaver.cli")
 IMPORTS = (
@@ -105,6 +106,7 @@ def fork_node(command: Sequence[str | Path], environment: Mapping[str, str]) -> 
 
 def main() -> None:
     """Import what nodes need and serve forks. Each child continues as `python -m palaver.cli` would."""
+    Path("/proc/self/comm").write_text(FORK_SERVER)
     from palaver.cli.app import build_app
 
     build_app()

@@ -7,6 +7,7 @@ copy of pytest that has collected the tests but has run none.
 from __future__ import annotations
 
 import os
+import signal
 import socket
 import sys
 import traceback
@@ -55,6 +56,9 @@ class OwnProcesses:
         try:
             connection.send((test.nodeid, following.nodeid if keeps_process else None))
             data = connection.recv()
+        except KeyboardInterrupt:  # the signal may have been sent only to this process
+            process.send_signal(signal.SIGINT)
+            raise
         except (EOFError, ConnectionError):
             self.end_process()
             return _crash_reports(test, f"the process of this file ended with {process.returncode}")
@@ -79,6 +83,7 @@ class OwnProcesses:
         try:
             _, (descriptor,) = serve_forks(requests)
             os.set_inheritable(descriptor, False)
+            signal.signal(signal.SIGINT, _interrupt_once)
             self._run_requested_tests(Connection(descriptor), run_test)
             code = 0
         except Exception:
@@ -108,6 +113,12 @@ class OwnProcesses:
 def tear_down_fixtures(session: pytest.Session) -> None:
     """Tear down the fixtures of all scopes. pytest has no public function for this."""
     session._setupstate.teardown_exact(None)
+
+
+def _interrupt_once(*_: object) -> NoReturn:
+    """Raise KeyboardInterrupt, and ignore further signals. Ctrl-C arrives twice, and must not interrupt the teardown."""
+    signal.signal(signal.SIGINT, lambda *_: None)
+    raise KeyboardInterrupt
 
 
 def _crash_reports(test: pytest.Item, message: str) -> list[pytest.TestReport]:

@@ -102,9 +102,8 @@ class NodeProcess:
             watchdog.cancel()
         if not line:
             code, log = self.ended()
-            raise ChildProcessError(
-                f"{self._name} printed no line within {TIMEOUT_SECONDS:g} s and ended with {code}: {self._log or log}"
-            )
+            when = f"within {TIMEOUT_SECONDS:g} s " if code == -signal.SIGKILL else ""
+            raise ChildProcessError(f"{self._name} printed no line {when}and ended with {code}: {self._log or log}")
         return line
 
     @property

@@ -61,8 +61,10 @@ class Runner:
         item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
         reports, starvation = self._run_and_explain(item, nextitem)
         if starvation:
+            item.user_properties.clear()
             reports, _ = self._run_and_explain(item, nextitem, is_repetition=True)
-            result = "failed again" if any(report.failed for report in reports) else "passed"
+            outcomes = {report.outcome for report in reports}
+            result = "failed again" if "failed" in outcomes else "was skipped" if "skipped" in outcomes else "passed"
             reports[-1].user_properties.append((REPETITION, f"{item.nodeid} {result}: {starvation}"))
         for report in reports:
             item.ihook.pytest_runtest_logreport(report=report)
@@ -133,6 +135,10 @@ def _run(test: pytest.Item, following: pytest.Item | None) -> list[pytest.TestRe
         return runtestprotocol(test, log=False, nextitem=following)
     finally:
         uses.running_test = None
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    uses.check_markers(item)
 
 
 def pytest_configure(config: pytest.Config) -> None:

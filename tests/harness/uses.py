@@ -40,14 +40,25 @@ def runs_alone(test: pytest.Item) -> bool:
 def timer_of(test: pytest.Item) -> float:
     """Return the shortest delay that can fail a test, in seconds."""
     markers = filter(None, map(test.get_closest_marker, TIMERS))
-    return min((marker.kwargs.get("seconds", TIMERS[marker.name]) for marker in markers), default=TIMEOUT_SECONDS)
+    timers = (marker.kwargs.get("seconds", TIMERS[marker.name]) for marker in markers)
+    return min((timer for timer in timers if isinstance(timer, int | float)), default=TIMEOUT_SECONDS)
+
+
+def check_markers(test: pytest.Item) -> None:
+    """Raise RuntimeError if a test that has to run alone runs in parallel, or if its timer is not given as `seconds`."""
+    for marker in filter(None, map(test.get_closest_marker, TIMERS)):
+        if (
+            marker.args
+            or marker.kwargs.keys() - {"seconds"}
+            or not isinstance(marker.kwargs.get("seconds", 1), int | float)
+        ):
+            raise RuntimeError(f"the only argument of @pytest.mark.{marker.name} is a number, as in seconds=1")
+        if int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")) > 1:
+            raise RuntimeError(f"this test {MARKERS[marker.name]}, so it has to run alone: leave out --numprocesses")
 
 
 def require(marker: str) -> None:
-    """Raise RuntimeError if the running test lacks a marker, or if it has to run alone but runs in parallel."""
-    if running_test is None:
-        return
-    if running_test.get_closest_marker(marker) is None:
-        raise RuntimeError(f"this test {MARKERS[marker]}, so it needs @pytest.mark.{marker}")
-    if marker in TIMERS and int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")) > 1:
-        raise RuntimeError(f"this test {MARKERS[marker]}, so it has to run alone: leave out --numprocesses")
+    """Raise RuntimeError if the running test lacks a marker."""
+    if running_test is not None and running_test.get_closest_marker(marker) is None:
+        decorator = "needs_hosts() of harness.host_network" if marker == "hosts" else f"pytest.mark.{marker}"
+        raise RuntimeError(f"this test {MARKERS[marker]}, so it needs @{decorator}")

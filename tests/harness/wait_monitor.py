@@ -23,6 +23,8 @@ STARVED_SHARE = 0.75
 MIN_WAIT_SECONDS = 0.02
 """Shortest wait between two samples that is recorded, in seconds."""
 MAX_SAMPLES = 100_000
+FORK_SERVER = "fork-server"
+"""Process name of the servers that fork nodes. Their imports delay no timer of a test."""
 
 
 class Sample(NamedTuple):
@@ -105,7 +107,8 @@ class Sampler:
             # A thread that has lowered its priority, such as the mixer of recordings, is meant to wait.
             if seconds >= MIN_WAIT_SECONDS and _priority(thread) <= _priority(self._root):
                 name = "pytest" if pid == self._root else _read(f"/proc/{pid}/comm").decode(errors="replace").strip()
-                self.samples.append(Sample(f"{name} (pid {pid})", thread, began, self._sampled_at, seconds))
+                if name != FORK_SERVER:
+                    self.samples.append(Sample(f"{name} (pid {pid})", thread, began, self._sampled_at, seconds))
 
     def _descends(self, pid: int) -> bool:
         if pid in self._is_descendant:  # also true for a process whose parent has ended since
