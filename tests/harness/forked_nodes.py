@@ -1,6 +1,6 @@
 """NodeForker: node processes that are forked from a process that has done the imports, at a fifth of the cost of a real start.
 
-As a program, this module is that process. Its argument is the descriptor on which requests arrive.
+`main` runs in the prepared process, whose argument is the descriptor on which requests arrive.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""What a test may use only with a marker, because its suite or its process follows from that.
+"""Markers that declare what a test uses. The suite and the process of a test follow from its markers.
 
-The harness calls `require` wherever it provides one of these things. Programs outside pytest need no markers.
+The harness calls `require` wherever it provides something that needs a marker. Programs outside pytest need no markers.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """WaitMonitor: records how long the threads of a process and of its descendants wait for a processor. Needs Linux.
 
-As a program, this module samples /proc/PID/task/TID/schedstat for its parent. A thread of the parent would compete with the
-clients of a test for the GIL.
+A child process runs `main`, which samples /proc/PID/task/TID/schedstat. A thread of pytest would compete with the clients of a
+test for the GIL.
 """
 
 from __future__ import annotations
