@@ -117,7 +117,7 @@ def chromium_path() -> str | None:
 
 
 def headless_shell_path() -> str | None:
-    """Return Chromium's build without browser windows. It has the same engine and WebRTC, and opens a page at half the cost."""
+    """Return Chromium's build without browser windows. It has the same engine and WebRTC, and needs less processor time."""
     return shutil.which("chromium-headless-shell")
 
 
