@@ -42,20 +42,20 @@ async function loadConfig() {
 }
 
 /**
- * Authenticate with a token or invitation code, and return its room and name. The connection stays open for `takeClient`. Reject if the
- * node refuses the token, or after three attempts without an answer.
- * @param {string} gateway @param {string} token
+ * Authenticate with a token or invitation code, and return its room, name and right to publish. The connection stays open for `takeClient`.
+ * Reject if the node refuses the token, or after three attempts without an answer.
+ * @param {string} gateway @param {string} token @param {string} [room] the room that the user will join, if known
  */
-async function checkToken(gateway, token) {
+async function checkToken(gateway, token, room) {
   for (let tries = 1; ; tries++) {
     void earlyConnection?.client.leave();
     const client = new Palaver(gateway);
-    const answered = client.authenticate(token);
+    const answered = client.authenticate(token, room);
     earlyConnection = { client, gateway, token, answered: answered.catch(() => {}) };
     try {
-      const { grants, name } = await answered;
+      const { grants, name, role } = await answered;
       prepareConnections();
-      return { room: String(grants.room), name };
+      return { room: String(grants.room), name, canPublish: grants.canPublish && role && role !== "observer" };
     } catch (/** @type {any} */ error) {
       if (tries === 3 || !["timeout", "unreachable"].includes(error.reason)) throw error;
     }
@@ -96,8 +96,11 @@ async function checkInvitation(code) {
   $("guest-name").value ||= load(NAME_KEY);
   showGuestFields(true);
   try {
-    const { room, name } = await checkToken((await loadConfig()).gateway, code);
+    const { gateway } = await loadConfig();
+    const { room, name, canPublish } = await checkToken(gateway, code);
     if (currentLink().code !== code) return false; // another link was opened in the meantime
+    // A code does not name its room. Connect again with the name, so that a load balancer selects the room's owner. Viewers stay spread.
+    if (canPublish) void checkToken(gateway, code, room).catch(() => {}); // "Join" shows what is wrong
     $("room").value = room;
     if (name && $("guest-name").value === load(NAME_KEY)) $("guest-name").value = name;
     showSummary();
@@ -257,6 +260,6 @@ document.body.dataset.view = "join";
 $("starting").remove();
 if (auto) void submit();
 else if (token) {
-  void loadConfig().then(({ gateway }) => checkToken(gateway, token)).catch(() => {}); // "Join" shows what is wrong with the token
+  void loadConfig().then(({ gateway }) => checkToken(gateway, token, $("room").value)).catch(() => {}); // "Join" shows what is wrong
   if (canSend) void lobby.open();
 }

@@ -64,10 +64,13 @@ async def test_two_phones_with_one_invitation_link_join_as_separate_guests_at_tw
         await expect(roll.filter(has_text="<b>Anna</b>")).to_have_count(1)
         await expect(roll.filter(has_text="Ben")).to_have_count(1)
         await expect(anna.page.locator("#invite-button")).to_be_hidden()
+        queries: list[str] = []
+        anna.page.on("websocket", lambda socket: queries.append(socket.url.partition("?")[2]))
         await anna.page.reload()
         await expect(anna.page.get_by_label("Your name")).to_have_value("<b>Anna</b>")
         await anna.click("join")
         await anna.wait_until_connected(3)
+        assert queries == ["", f"room={ROOM}"]  # the call's socket names the room, for load balancers
         assert anna.problems == ben.problems == olga.problems == []
 
 

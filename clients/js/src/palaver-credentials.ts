@@ -41,6 +41,12 @@ export class Credentials {
     return typeof this.#token === "string" ? decodeJwtPart(this.#token.split(".")[1]).video?.room : undefined;
   }
 
+  /** Whether the token is a JWT that forbids publishing, as the tokens of an audience do. */
+  get isViewer(): boolean {
+    const { role, video } = decodeJwtPart(typeof this.#token === "string" ? this.#token.split(".")[1] : "");
+    return role === "observer" || video?.canPublish === false;
+  }
+
   set(token: Token): void {
     this.#supplied = this.#token = token;
   }

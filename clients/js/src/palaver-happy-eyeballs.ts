@@ -2,7 +2,7 @@
 
 import { deadline } from "./palaver-deadline.js";
 import { ConnectionLost, PalaverError } from "./palaver-errors.js";
-import { withRoomHint } from "./palaver-route.js";
+import { type RoomHint, withRoomHint } from "./palaver-route.js";
 
 /** The protocol, and the offer to resume on the open socket after the notification `socketReset`, which older nodes ignore. */
 const SUBPROTOCOLS = ["palaver.v1", "palaver.reset"];
@@ -35,18 +35,18 @@ export interface OpenSocket {
 }
 
 /** Create a WebSocket. Throw PalaverError for an invalid or forbidden address, such as `ws:` on a page from `https:`. */
-function createSocket(url: string, Socket: SocketClass, room?: string): Socket {
+function createSocket(url: string, Socket: SocketClass, hint?: RoomHint): Socket {
   try {
-    return new Socket(withRoomHint(url, room), SUBPROTOCOLS);
+    return new Socket(withRoomHint(url, hint), SUBPROTOCOLS);
   } catch (error: any) {
     throw new PalaverError(`${url} cannot be opened: ${error.message}`, "invalid_params");
   }
 }
 
 /** Open one WebSocket. `signal` aborts the attempt, but has no effect on an open socket. */
-function open(url: string, signal: AbortSignal, Socket: SocketClass, timeoutMs: number, room?: string): Promise<OpenSocket> {
+function open(url: string, signal: AbortSignal, Socket: SocketClass, timeoutMs: number, hint?: RoomHint): Promise<OpenSocket> {
   return new Promise((resolve, reject) => {
-    const socket = createSocket(url, Socket, room);
+    const socket = createSocket(url, Socket, hint);
     const settle = () => {
       cancelTimeout();
       signal.removeEventListener("abort", abort);
@@ -72,11 +72,11 @@ function open(url: string, signal: AbortSignal, Socket: SocketClass, timeoutMs: 
  * answer. A number in `steps` is a pause in ms, which ends early if all attempts have failed. Reject with the last error if all attempts
  * fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
- * `steps` must start with an address. The caller must set the listeners of the socket at once. `room` is added to each address as a hint.
+ * `steps` must start with an address. The caller must set the listeners of the socket at once. `hint` is added to each address.
  * `pending` receives the addresses of the open attempts.
  */
 export function openFirst(
-  steps: Iterator<string | number, unknown>, race: AbortController, Socket: SocketClass = WebSocket, room?: string,
+  steps: Iterator<string | number, unknown>, race: AbortController, Socket: SocketClass = WebSocket, hint?: RoomHint,
   timeoutMs = CONNECT_MS, pending = new Set<string>(),
 ): Promise<OpenSocket> {
   return new Promise((resolve, reject) => {
@@ -93,7 +93,7 @@ export function openFirst(
       isPaused = typeof value === "number";
       if (typeof value === "number") return void (timer = setTimeout(next, value, failure));
       timer = setTimeout(next, staggerMs(pending.add(value).size), failure);
-      open(value, race.signal, Socket, timeoutMs, room).then(
+      open(value, race.signal, Socket, timeoutMs, hint).then(
         (first) => {
           clearTimeout(timer);
           resolve(first);

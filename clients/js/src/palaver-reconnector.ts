@@ -2,7 +2,7 @@
 
 import { ConnectionLost, RequestRefused } from "./palaver-errors.js";
 import { openFirst, RECONNECT_MS, type OpenSocket, type SocketClass } from "./palaver-happy-eyeballs.js";
-import type { Route } from "./palaver-route.js";
+import type { RoomHint, Route } from "./palaver-route.js";
 
 /** Maximum random delay of the first attempt, in ms. Many clients may have lost the same node. */
 const INITIAL_JITTER_MS = 100;
@@ -72,16 +72,16 @@ export class Reconnector {
 
   /**
    * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
-   * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `room` is the hint for the node.
+   * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `hint` is added to each address.
    */
-  async open(cause: Error, race: AbortController, Socket?: SocketClass, room?: string): Promise<OpenSocket> {
+  async open(cause: Error, race: AbortController, Socket?: SocketClass, hint?: RoomHint): Promise<OpenSocket> {
     const isNewRound = !this.route.untried.length;
     const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
     const url = this.#next(cause, waitMs);
     const afterMs = cause instanceof RequestRefused && cause.retry !== "same" ? cause.data.afterMs ?? 0 : 0;
     if (isNewRound && !race.signal.aborted) await this.pause(waitMs + afterMs);
     const pending = new Set<string>();
-    return openFirst(this.#steps(url, cause, pending), race, Socket, room, RECONNECT_MS, pending);
+    return openFirst(this.#steps(url, cause, pending), race, Socket, hint, RECONNECT_MS, pending);
   }
 
   #nextBackoffMs(): number {

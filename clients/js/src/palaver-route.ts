@@ -24,13 +24,20 @@ export function alternatives(reason: string, home: string): string[] {
   return allowedUrls(reason.split(" "), home);
 }
 
+/** Room that a client will join. With `spreads`, the client asks load balancers for any node, as a member of an audience does. */
+export interface RoomHint {
+  room?: unknown;
+  spreads?: boolean;
+}
+
 /**
- * Return the address with `?room=`, by which a node passes the socket to the worker that owns the room. An address that already has this
- * parameter stays as it is, so an empty value keeps the room's name out of the logs of proxies.
+ * Return the address with `?room=`, by which load balancers and workers pass the socket to the room's owner. An address that already has
+ * this parameter stays as it is, so an empty value keeps the room's name out of the logs of proxies.
  */
-export function withRoomHint(url: string, room: unknown): string {
+export function withRoomHint(url: string, { room, spreads }: RoomHint = {}): string {
   if (typeof room !== "string" || !room || room.length > MAX_ROOM_LENGTH || /[?&]room=|#/.test(url)) return url;
-  return `${url}${url.includes("?") ? "&" : "?"}room=${encodeURIComponent(toWellFormed(room))}`;
+  // nginx and Caddy hash the escaped name, so all clients must escape alike. Browsers also escape the apostrophe.
+  return `${url}${url.includes("?") ? "&" : "?"}room=${encodeURIComponent(toWellFormed(room)).replaceAll("'", "%27")}${spreads ? "&spread=1" : ""}`;
 }
 
 /**

@@ -24,7 +24,7 @@ import { joinRetryMs, Reconnector, type ReconnectAttempt } from "./palaver-recon
 import { newId, PendingRequests } from "./palaver-requests.js";
 import type { CallOptions, CallArguments, EncodedRequest, Result, Saying } from "./palaver-requests.js";
 import { Room, type Leases, type RoomDetails, type LocalPeer, type Peer, type Producer } from "./palaver-room.js";
-import { Route } from "./palaver-route.js";
+import { type RoomHint, Route } from "./palaver-route.js";
 import type { Limits } from "./palaver-subscriptions.js";
 import { UnreliableChannel } from "./palaver-unreliable-channel.js";
 import type { AuthResult, Events, Join, JoinResult, Verbs } from "./protocol.js";
@@ -187,11 +187,12 @@ export class Palaver extends Emitter<ClientEvents> {
 
   /**
    * Connect with a token without joining a room, for requests that need none. `join` may follow. Rejects as `join` does. The client closes
-   * after a failure, and after a lost connection before `join`.
+   * after a failure, and after a lost connection before `join`. `room` is the room of that join, for load balancers, if the token does not
+   * name it.
    */
-  authenticate(token: Token): Promise<AuthResult> {
+  authenticate(token: Token, room?: string): Promise<AuthResult> {
     return this.#start("authenticate", token, async () => {
-      const result = await this.#authenticate();
+      const result = await this.#authenticate(room);
       this.#setState("open");
       for (const message of this.#requests.messages) this.#send(message);
       return result;
@@ -330,8 +331,8 @@ export class Palaver extends Emitter<ClientEvents> {
     }
   }
 
-  async #authenticate(): Promise<AuthResult> {
-    await this.#connect();
+  async #authenticate(room?: string): Promise<AuthResult> {
+    await this.#connect(room);
     return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply);
   }
 
@@ -370,10 +371,15 @@ export class Palaver extends Emitter<ClientEvents> {
   async #connect(room = this.#joinParams?.room ?? this.#credentials.room): Promise<void> {
     if (this.#socket) return;
     const timeoutMs = this.state === "waiting" ? RECONNECT_MS : undefined;
-    await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, room, timeoutMs)).catch(async (lost: ConnectionLost) => {
+    const hint = this.#hint(room);
+    await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, hint, timeoutMs)).catch(async (lost: ConnectionLost) => {
       // After a slow handshake, the diagnosis would only be further work for a busy node.
       throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await diagnoseHandshake(lost, this.url) : lost;
     });
+  }
+
+  #hint(room?: string): RoomHint {
+    return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) };
   }
 
   async #joinOrResume(keepWaiting = false): Promise<void> {
@@ -504,7 +510,7 @@ export class Palaver extends Emitter<ClientEvents> {
     const isStopped = () => this.#reconnector !== reconnector;
     while (!isStopped()) {
       try {
-        if (!this.#socket) await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
+        if (!this.#socket) await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#hint(this.#joinParams?.room)));
         await this.#joinOrResume();
         return;
       } catch (error: any) {

@@ -7,7 +7,6 @@ import math
 import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
-from urllib.parse import urlencode
 
 from msgspec.structs import replace
 
@@ -41,6 +40,7 @@ from palaver.bench.scenario import (
     StageOptions,
     TrickleStage,
 )
+from palaver.client.node_selector import with_room_hint
 from palaver.net.platform import IS_LINUX
 from palaver.protocol.close_codes import CloseCode
 
@@ -93,10 +93,6 @@ class NodeUnderTest(NamedTuple):
     @property
     def is_loopback(self) -> bool:
         return self.host.startswith("127.")
-
-    def path_for(self, room: str) -> str:
-        """Return the path with the hint `room=`, by which a worker passes the socket to the worker that owns the room."""
-        return f"{self.path}{'&' if '?' in self.path else '?'}{urlencode({'room': room})}"
 
 
 def build_plan(
@@ -202,11 +198,19 @@ class _PlanBuilder:
         self.flows.append(replace(flow, stage=len(self.stages) - 1))
 
     def _add_room(
-        self, size: int, *, same_room: bool = False, reads: bool = True, churns: int | None = None, tokens: int = 1
+        self,
+        size: int,
+        *,
+        same_room: bool = False,
+        reads: bool = True,
+        churns: int | None = None,
+        tokens: int = 1,
+        spreads: bool = False,
     ) -> list[int]:
         """Add `size` simulated clients that join a new room, or with `same_room` the previous room. Return the clients' indexes.
 
-        Each client gets `tokens` access tokens, one per join. `reads` and `churns` become the fields of `Client`.
+        Each client gets `tokens` access tokens, one per join. `reads` and `churns` become the fields of `Client`. With `spreads`,
+        the clients ask a load balancer for any node, as an audience does.
         """
         self._rooms += not same_room
         room = f"{self._run}-{self._rooms}"
@@ -218,7 +222,7 @@ class _PlanBuilder:
             words = tuple(self._token(name, room, role).encode() for name in identities)
             self.clients.append(
                 Client(
-                    target=self._target.path_for(room),
+                    target=with_room_hint(self._target.path, room, spreads=spreads),
                     headers="Sec-WebSocket-Protocol: palaver.v1\r\n",
                     opening=(join_step(room),),
                     goodbye=LEAVE_MESSAGE,
@@ -233,7 +237,7 @@ class _PlanBuilder:
 
     def _add_large_room(self, size: int, listed_peers: int) -> list[int]:
         """Add a room whose moderator sets `listedPeers` before the other clients join. Return the clients' indexes."""
-        room = self._add_room(size)
+        room = self._add_room(size, spreads=True)
         moderator = self.clients[room[0]]
         update = JoinStep(
             b'"id":"listed","result"', _template("updateRoom", {"listedPeers": listed_peers}, id="listed")

@@ -9,6 +9,8 @@ import math
 import re
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import reduce
+from operator import getitem
 from typing import Any
 
 Token = str | Callable[[], str | Awaitable[str]]
@@ -37,13 +39,21 @@ class Credentials:
     @property
     def room(self) -> str | None:
         """Room that the token names, without verification. None for other tokens than JWTs, and for a function."""
+        room = self._claim("video", "room")
+        return room if isinstance(room, str) else None
+
+    @property
+    def is_viewer(self) -> bool:
+        """Whether the token is a JWT that forbids publishing, as the tokens of an audience do."""
+        return self._claim("role") == "observer" or self._claim("video", "canPublish") is False
+
+    def _claim(self, *path: str) -> object:
         if not isinstance(self._token, str):
             return None
         try:
-            room = json.loads(base64.urlsafe_b64decode(self._token.split(".")[1] + "=="))["video"]["room"]
+            return reduce(getitem, path, json.loads(base64.urlsafe_b64decode(self._token.split(".")[1] + "==")))
         except (LookupError, TypeError, ValueError):
             return None
-        return room if isinstance(room, str) else None
 
     def update_token(self, token: str | None) -> None:
         """Store a renewed token, unless the application has provided a function that returns tokens."""

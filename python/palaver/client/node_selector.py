@@ -25,14 +25,16 @@ def redirect_urls(reason: str, home: str) -> list[str]:
     return _allowed_urls(reason.split(" "), home)
 
 
-def with_room_hint(url: str, room: str | None) -> str:
-    """Return the URL with `?room=`, by which a node passes the socket to the worker that owns the room.
+def with_room_hint(url: str, room: str | None, *, spreads: bool = False) -> str:
+    """Return the URL with `?room=`, by which load balancers and workers pass the socket to the room's owner.
 
+    With `spreads`, ask load balancers for any node instead, as a member of an audience does.
     A URL that already has this parameter stays as it is, so an empty value keeps the room's name out of the logs of proxies.
     """
     if not room or len(room) > MAX_ROOM_LENGTH or re.search(r"[?&]room=|#", url):
         return url
-    return f"{url}{'&' if '?' in url else '?'}room={quote(room, safe='', errors='replace')}"
+    name = quote(room, safe="!()*", errors="replace")  # as in browsers, because nginx and Caddy hash the escaped name
+    return f"{url}{'&' if '?' in url else '?'}room={name}{'&spread=1' if spreads else ''}"
 
 
 def _allowed_urls(urls: Iterable[str], home: str) -> list[str]:

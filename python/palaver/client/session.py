@@ -164,8 +164,9 @@ class Session:
     async def _open_socket(self, url: str, tls: ssl.SSLContext | None) -> SessionSocket:
         connection = SessionSocket(url, self._on_message, self._on_socket_closed)
         room = self.join_params.get("room") or self._credentials.room
+        spreads = self._credentials.is_viewer or (self.room is not None and self.room.audience > 0)
         factor = RECONNECT_TIMEOUT_FACTOR if self.is_waiting or self.room is not None else 1
-        await connection.open(factor * min(CONNECT_SECONDS, self._timeout), tls, self._headers, room)
+        await connection.open(factor * min(CONNECT_SECONDS, self._timeout), tls, self._headers, room, spreads=spreads)
         self._sockets.add(connection)
         return connection
 

@@ -117,15 +117,16 @@ class WebSocket(WSListener):
         tls: ssl.SSLContext | None = None,
         headers: dict[str, str] | None = None,
         room: str | None = None,
+        spreads: bool = False,
     ) -> WebSocket:
-        """Open a connection, with `room` as a hint in the URL. Raise ConnectionLost."""
+        """Open a connection, with `room` and `spreads` as hints in the URL. Raise ConnectionLost."""
         websocket, proxy = cls(listener), None
         try:
             proxy = proxy_for(url)
             async with asyncio.timeout(seconds):
                 _, opened = await ws_connect(
                     lambda: websocket,
-                    with_room_hint(url, room),
+                    with_room_hint(url, room, spreads=spreads),
                     ssl_context=tls,
                     proxy=proxy.url_with_credentials if proxy else None,
                     websocket_handshake_timeout=seconds,
@@ -259,10 +260,18 @@ class SessionSocket:
         self._handle_close = handle_close
 
     async def open(
-        self, seconds: float, tls: ssl.SSLContext | None, headers: dict[str, str] | None, room: str | None = None
+        self,
+        seconds: float,
+        tls: ssl.SSLContext | None,
+        headers: dict[str, str] | None,
+        room: str | None = None,
+        *,
+        spreads: bool = False,
     ) -> None:
         """Connect within `seconds`. Raise ConnectionLost."""
-        self.socket = await WebSocket.connect(self.url, self, seconds=seconds, tls=tls, headers=headers, room=room)
+        self.socket = await WebSocket.connect(
+            self.url, self, seconds=seconds, tls=tls, headers=headers, room=room, spreads=spreads
+        )
         if self.close_error is not None:  # The socket was closed before `connect` returned.
             raise self.close_error
 

@@ -102,6 +102,8 @@ class Socket(WSListener):
 class ScriptedNode:
     def __init__(self) -> None:
         self.sockets: list[Socket] = []
+        self.targets: list[bytes] = []
+        """Path and query of each handshake."""
         self.epoch = 1
         self.url = ""
         self.join_reply: Params = {}
@@ -159,6 +161,7 @@ async def scripted_node() -> AsyncIterator[ScriptedNode]:
     def accept(request: WSUpgradeRequest) -> WSUpgradeResponseWithListener | None:
         if request.path.partition(b"?")[0] != b"/v1":
             return None
+        scripted.targets.append(request.path)
         if scripted.handshake_refusals:
             status, headers = scripted.handshake_refusals.pop(0)
             return WSUpgradeResponseWithListener(WSUpgradeResponse.create_error_response(status, b"", headers), None)

@@ -68,9 +68,12 @@ test("a client request made during a room join is answered after the join", asyn
   await client.leave();
 });
 
-const tokenForRoom = `e30.${btoa(JSON.stringify({ video: { room: "of token" } }))}.signature`;
+const tokenWith = (claims) => `e30.${btoa(JSON.stringify(claims))}.signature`;
+const tokenForRoom = tokenWith({ video: { room: "of token" } });
 for (const [address, room, token, expected] of [
-  ["ws://node/v1", "a&b é", "token", "ws://node/v1?room=a%26b%20%C3%A9"],
+  ["ws://node/v1", "a&b é/!'()*~", "token", "ws://node/v1?room=a%26b%20%C3%A9%2F!%27()*~"],
+  ["ws://node/v1", "observed", tokenWith({ role: "observer" }), "ws://node/v1?room=observed&spread=1"],
+  ["ws://node/v1", "watched", tokenWith({ video: { canPublish: false } }), "ws://node/v1?room=watched&spread=1"],
   ["ws://node/v1?tenant=1", "r", tokenForRoom, "ws://node/v1?tenant=1&room=r"],
   ["ws://node/v1", undefined, tokenForRoom, "ws://node/v1?room=of%20token"],
   ["ws://node/v1?room=", "r", "token", "ws://node/v1?room="],

@@ -2,8 +2,11 @@ from __future__ import annotations
 
 import pytest
 
+from harness.settings import KEY_ID, SECRET
+from palaver.client.credentials import Credentials
 from palaver.client.errors import ConnectionLost
-from palaver.client.node_selector import MAX_URLS, NodeSelector, redirect_urls
+from palaver.client.node_selector import MAX_URLS, NodeSelector, redirect_urls, with_room_hint
+from palaver.server import make_token
 
 HOME, B, C = "wss://a.example/v1", "wss://b.example/v1", "wss://c.example/v1"
 
@@ -108,3 +111,15 @@ def test_client_keeps_reconnecting_after_a_refusal_by_a_node_outside_the_cluster
     assert route.next() == stranger
     assert route.refused()
     assert tries(route, 2) == [HOME, B]
+
+
+def test_room_hint_is_escaped_like_that_of_the_browser_client() -> None:
+    """promises.test.mjs has the same name."""
+    assert with_room_hint(HOME, "a&b é/!'()*~") == f"{HOME}?room=a%26b%20%C3%A9%2F!%27()*~"
+
+
+def test_only_tokens_that_forbid_publishing_are_those_of_viewers() -> None:
+    observer = make_token(KEY_ID, SECRET, "vera", "garden", role="observer")
+    muted = make_token(KEY_ID, SECRET, "vera", "garden", can_publish=False)
+    tokens = (observer, muted, make_token(KEY_ID, SECRET, "ada", "garden"), "invitation")
+    assert [Credentials(token).is_viewer for token in tokens] == [True, True, False, False]

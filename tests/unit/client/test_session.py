@@ -280,6 +280,20 @@ async def test_client_closes_its_socket_and_reconnects_when_heartbeats_go_unansw
         await wait_until(lambda: node.sockets[0].close_code == 4003, "the socket is closed with the reason")
 
 
+async def test_client_names_its_room_in_the_url_and_asks_to_be_spread_once_the_room_has_an_audience(
+    node: ScriptedNode,
+) -> None:
+    client = node.client()
+    await client.join("r")
+    async with client:
+        node.sockets[0].cut()
+        (await node.socket(1)).event("audienceSize", 11, size=500, listed=2)
+        await wait_until(lambda: client.room.audience == 500, "the audience")
+        node.sockets[1].cut()
+        await node.socket(2)
+    assert node.targets == [b"/v1?room=r", b"/v1?room=r", b"/v1?room=r&spread=1"]
+
+
 async def test_client_heartbeats_report_the_last_seen_event_number_and_the_round_trip_time(node: ScriptedNode) -> None:
     node.join_reply = {"session": {"id": "s", "ticket": "t", "pingMs": 50, "graceMs": 10_000}}
     async with node.client() as client:

@@ -11,6 +11,8 @@ export declare class Credentials {
     isUnsent: boolean;
     /** Room that the token names, without verification. Undefined for other tokens than JWTs, and for a function. */
     get room(): string | undefined;
+    /** Whether the token is a JWT that forbids publishing, as the tokens of an audience do. */
+    get isViewer(): boolean;
     set(token: Token): void;
     /** Use a new token for all later attempts, and send it now if the client has joined. Restore the old token if the node refuses. */
     replace(client: Palaver, token: Token): Promise<void>;

@@ -26,6 +26,10 @@ class Credentials {
     get room() {
         return typeof this.#token === "string" ? (0, palaver_text_js_1.decodeJwtPart)(this.#token.split(".")[1]).video?.room : undefined;
     }
+    get isViewer() {
+        const { role, video } = (0, palaver_text_js_1.decodeJwtPart)(typeof this.#token === "string" ? this.#token.split(".")[1] : "");
+        return role === "observer" || video?.canPublish === false;
+    }
     set(token) {
         this.#supplied = this.#token = token;
     }

@@ -1,4 +1,5 @@
 /** Connection attempts to several WebSocket addresses, of which the first to answer wins (as in RFC 8305 § 5, "Happy Eyeballs"). */
+import { type RoomHint } from "./palaver-route.js";
 /** Timeout of a repeated connection attempt, in ms. Starting again would put the client at the end of a busy node's queue. */
 export declare const RECONNECT_MS = 20000;
 /** The part of the WebSocket interface that the client uses. */
@@ -22,7 +23,7 @@ export interface OpenSocket {
  * answer. A number in `steps` is a pause in ms, which ends early if all attempts have failed. Reject with the last error if all attempts
  * fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
- * `steps` must start with an address. The caller must set the listeners of the socket at once. `room` is added to each address as a hint.
+ * `steps` must start with an address. The caller must set the listeners of the socket at once. `hint` is added to each address.
  * `pending` receives the addresses of the open attempts.
  */
-export declare function openFirst(steps: Iterator<string | number, unknown>, race: AbortController, Socket?: SocketClass, room?: string, timeoutMs?: number, pending?: Set<string>): Promise<OpenSocket>;
+export declare function openFirst(steps: Iterator<string | number, unknown>, race: AbortController, Socket?: SocketClass, hint?: RoomHint, timeoutMs?: number, pending?: Set<string>): Promise<OpenSocket>;

@@ -10,17 +10,17 @@ const CONNECT_MS = 10_000;
 exports.RECONNECT_MS = 20_000;
 const STAGGER_MS = 300;
 const staggerMs = (count) => STAGGER_MS * (count < 3 ? 1 : 5 * (count - 2));
-function createSocket(url, Socket, room) {
+function createSocket(url, Socket, hint) {
     try {
-        return new Socket((0, palaver_route_js_1.withRoomHint)(url, room), SUBPROTOCOLS);
+        return new Socket((0, palaver_route_js_1.withRoomHint)(url, hint), SUBPROTOCOLS);
     }
     catch (error) {
         throw new palaver_errors_js_1.PalaverError(`${url} cannot be opened: ${error.message}`, "invalid_params");
     }
 }
-function open(url, signal, Socket, timeoutMs, room) {
+function open(url, signal, Socket, timeoutMs, hint) {
     return new Promise((resolve, reject) => {
-        const socket = createSocket(url, Socket, room);
+        const socket = createSocket(url, Socket, hint);
         const settle = () => {
             cancelTimeout();
             signal.removeEventListener("abort", abort);
@@ -40,7 +40,7 @@ function open(url, signal, Socket, timeoutMs, room) {
         socket.onclose = ({ code, reason }) => fail(code, reason);
     });
 }
-function openFirst(steps, race, Socket = WebSocket, room, timeoutMs = CONNECT_MS, pending = new Set()) {
+function openFirst(steps, race, Socket = WebSocket, hint, timeoutMs = CONNECT_MS, pending = new Set()) {
     return new Promise((resolve, reject) => {
         let timer;
         let isPaused = false;
@@ -57,7 +57,7 @@ function openFirst(steps, race, Socket = WebSocket, room, timeoutMs = CONNECT_MS
             if (typeof value === "number")
                 return void (timer = setTimeout(next, value, failure));
             timer = setTimeout(next, staggerMs(pending.add(value).size), failure);
-            open(value, race.signal, Socket, timeoutMs, room).then((first) => {
+            open(value, race.signal, Socket, timeoutMs, hint).then((first) => {
                 clearTimeout(timer);
                 resolve(first);
                 race.abort();

@@ -1,7 +1,7 @@
 /** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
 import { ConnectionLost } from "./palaver-errors.js";
 import { type OpenSocket, type SocketClass } from "./palaver-happy-eyeballs.js";
-import type { Route } from "./palaver-route.js";
+import type { RoomHint, Route } from "./palaver-route.js";
 /** Return the delay before a client with `wait: true` repeats a failed join, in ms, or null if the error is permanent. */
 export declare function joinRetryMs(error: any): number | null;
 /** An attempt to reconnect: its number, the delay before it, the error that caused it, and the address. */
@@ -27,7 +27,7 @@ export declare class Reconnector {
     pause(ms?: number): Promise<void>;
     /**
      * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
-     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `room` is the hint for the node.
+     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `hint` is added to each address.
      */
-    open(cause: Error, race: AbortController, Socket?: SocketClass, room?: string): Promise<OpenSocket>;
+    open(cause: Error, race: AbortController, Socket?: SocketClass, hint?: RoomHint): Promise<OpenSocket>;
 }

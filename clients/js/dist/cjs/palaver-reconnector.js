@@ -49,7 +49,7 @@ class Reconnector {
             this.wake = () => (clearTimeout(timer), resolve());
         });
     }
-    async open(cause, race, Socket, room) {
+    async open(cause, race, Socket, hint) {
         const isNewRound = !this.route.untried.length;
         const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
         const url = this.#next(cause, waitMs);
@@ -57,7 +57,7 @@ class Reconnector {
         if (isNewRound && !race.signal.aborted)
             await this.pause(waitMs + afterMs);
         const pending = new Set();
-        return (0, palaver_happy_eyeballs_js_1.openFirst)(this.#steps(url, cause, pending), race, Socket, room, palaver_happy_eyeballs_js_1.RECONNECT_MS, pending);
+        return (0, palaver_happy_eyeballs_js_1.openFirst)(this.#steps(url, cause, pending), race, Socket, hint, palaver_happy_eyeballs_js_1.RECONNECT_MS, pending);
     }
     #nextBackoffMs() {
         const longest = this.#round ? Math.min(BACKOFF_LIMIT_MS, BACKOFF_MS * 2 ** (this.#round - 1)) : INITIAL_JITTER_MS;

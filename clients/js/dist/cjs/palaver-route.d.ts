@@ -9,11 +9,16 @@ interface CloseCause {
  * drop unencrypted addresses, so that tokens are never sent in the clear.
  */
 export declare function alternatives(reason: string, home: string): string[];
+/** Room that a client will join. With `spreads`, the client asks load balancers for any node, as a member of an audience does. */
+export interface RoomHint {
+    room?: unknown;
+    spreads?: boolean;
+}
 /**
- * Return the address with `?room=`, by which a node passes the socket to the worker that owns the room. An address that already has this
- * parameter stays as it is, so an empty value keeps the room's name out of the logs of proxies.
+ * Return the address with `?room=`, by which load balancers and workers pass the socket to the room's owner. An address that already has
+ * this parameter stays as it is, so an empty value keeps the room's name out of the logs of proxies.
  */
-export declare function withRoomHint(url: string, room: unknown): string;
+export declare function withRoomHint(url: string, { room, spreads }?: RoomHint): string;
 /**
  * Selector of the node for each reconnection attempt, like `NodeSelector` of the Python client. Call `lost` after a connection is lost,
  * then `next` before each attempt.

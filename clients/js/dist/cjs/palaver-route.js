@@ -10,10 +10,10 @@ const allowedUrls = (urls, home) => urls.filter((url) => (home.startsWith("wss:"
 function alternatives(reason, home) {
     return allowedUrls(reason.split(" "), home);
 }
-function withRoomHint(url, room) {
+function withRoomHint(url, { room, spreads } = {}) {
     if (typeof room !== "string" || !room || room.length > MAX_ROOM_LENGTH || /[?&]room=|#/.test(url))
         return url;
-    return `${url}${url.includes("?") ? "&" : "?"}room=${encodeURIComponent((0, palaver_text_js_1.toWellFormed)(room))}`;
+    return `${url}${url.includes("?") ? "&" : "?"}room=${encodeURIComponent((0, palaver_text_js_1.toWellFormed)(room)).replaceAll("'", "%27")}${spreads ? "&spread=1" : ""}`;
 }
 class Route {
     home;

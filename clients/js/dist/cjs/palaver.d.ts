@@ -85,9 +85,10 @@ export declare class Palaver extends Emitter<ClientEvents> {
     join({ token, wait, ...rest }: JoinRequest): Promise<void>;
     /**
      * Connect with a token without joining a room, for requests that need none. `join` may follow. Rejects as `join` does. The client closes
-     * after a failure, and after a lost connection before `join`.
+     * after a failure, and after a lost connection before `join`. `room` is the room of that join, for load balancers, if the token does not
+     * name it.
      */
-    authenticate(token: Token): Promise<AuthResult>;
+    authenticate(token: Token, room?: string): Promise<AuthResult>;
     /**
      * Replace the token that was given to `join` by a newer one for the same identity and room. A joined client sends the new token to the
      * node at once; a client that waits or reconnects uses the new token for its next attempt.

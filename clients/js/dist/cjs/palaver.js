@@ -93,9 +93,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     async join({ token, wait = false, ...rest }) {
         await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
     }
-    authenticate(token) {
+    authenticate(token, room) {
         return this.#start("authenticate", token, async () => {
-            const result = await this.#authenticate();
+            const result = await this.#authenticate(room);
             this.#setState("open");
             for (const message of this.#requests.messages)
                 this.#send(message);
@@ -200,8 +200,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             throw error;
         }
     }
-    async #authenticate() {
-        await this.#connect();
+    async #authenticate(room) {
+        await this.#connect(room);
         return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply);
     }
     async #joinFirstTime({ room, ...request }, shouldWait) {
@@ -243,9 +243,13 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         if (this.#socket)
             return;
         const timeoutMs = this.state === "waiting" ? palaver_happy_eyeballs_js_1.RECONNECT_MS : undefined;
-        await this.#open((race) => (0, palaver_happy_eyeballs_js_1.openFirst)([this.url].values(), race, this.#WebSocket, room, timeoutMs)).catch(async (lost) => {
+        const hint = this.#hint(room);
+        await this.#open((race) => (0, palaver_happy_eyeballs_js_1.openFirst)([this.url].values(), race, this.#WebSocket, hint, timeoutMs)).catch(async (lost) => {
             throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await (0, palaver_errors_js_1.diagnoseHandshake)(lost, this.url) : lost;
         });
+    }
+    #hint(room) {
+        return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) };
     }
     async #joinOrResume(keepWaiting = false) {
         const [socket, ticket] = [this.#socket, this.#ticket];
@@ -380,7 +384,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         while (!isStopped()) {
             try {
                 if (!this.#socket)
-                    await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
+                    await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#hint(this.#joinParams?.room)));
                 await this.#joinOrResume();
                 return;
             }

@@ -63,6 +63,7 @@ export interface AuthResult {
     pingMs: number;
     graceMs: number;
     limits: Record<string, number>;
+    role?: "moderator" | "observer" | "owner" | "participant" | "presenter" | undefined;
 }
 export interface Ban {
     scope?: "all" | "room" | undefined;

@@ -30,6 +30,11 @@ export class Credentials {
     get room() {
         return typeof this.#token === "string" ? decodeJwtPart(this.#token.split(".")[1]).video?.room : undefined;
     }
+    /** Whether the token is a JWT that forbids publishing, as the tokens of an audience do. */
+    get isViewer() {
+        const { role, video } = decodeJwtPart(typeof this.#token === "string" ? this.#token.split(".")[1] : "");
+        return role === "observer" || video?.canPublish === false;
+    }
     set(token) {
         this.#supplied = this.#token = token;
     }

@@ -12,18 +12,18 @@ const STAGGER_MS = 300;
 /** Return the delay before a further attempt while `count` are open, in ms. Three silent nodes are more often busy than dead. */
 const staggerMs = (count) => STAGGER_MS * (count < 3 ? 1 : 5 * (count - 2));
 /** Create a WebSocket. Throw PalaverError for an invalid or forbidden address, such as `ws:` on a page from `https:`. */
-function createSocket(url, Socket, room) {
+function createSocket(url, Socket, hint) {
     try {
-        return new Socket(withRoomHint(url, room), SUBPROTOCOLS);
+        return new Socket(withRoomHint(url, hint), SUBPROTOCOLS);
     }
     catch (error) {
         throw new PalaverError(`${url} cannot be opened: ${error.message}`, "invalid_params");
     }
 }
 /** Open one WebSocket. `signal` aborts the attempt, but has no effect on an open socket. */
-function open(url, signal, Socket, timeoutMs, room) {
+function open(url, signal, Socket, timeoutMs, hint) {
     return new Promise((resolve, reject) => {
-        const socket = createSocket(url, Socket, room);
+        const socket = createSocket(url, Socket, hint);
         const settle = () => {
             cancelTimeout();
             signal.removeEventListener("abort", abort);
@@ -48,10 +48,10 @@ function open(url, signal, Socket, timeoutMs, room) {
  * answer. A number in `steps` is a pause in ms, which ends early if all attempts have failed. Reject with the last error if all attempts
  * fail. Aborting `race` cancels all attempts; the winner aborts `race` to cancel the others.
  *
- * `steps` must start with an address. The caller must set the listeners of the socket at once. `room` is added to each address as a hint.
+ * `steps` must start with an address. The caller must set the listeners of the socket at once. `hint` is added to each address.
  * `pending` receives the addresses of the open attempts.
  */
-export function openFirst(steps, race, Socket = WebSocket, room, timeoutMs = CONNECT_MS, pending = new Set()) {
+export function openFirst(steps, race, Socket = WebSocket, hint, timeoutMs = CONNECT_MS, pending = new Set()) {
     return new Promise((resolve, reject) => {
         let timer;
         let isPaused = false;
@@ -68,7 +68,7 @@ export function openFirst(steps, race, Socket = WebSocket, room, timeoutMs = CON
             if (typeof value === "number")
                 return void (timer = setTimeout(next, value, failure));
             timer = setTimeout(next, staggerMs(pending.add(value).size), failure);
-            open(value, race.signal, Socket, timeoutMs, room).then((first) => {
+            open(value, race.signal, Socket, timeoutMs, hint).then((first) => {
                 clearTimeout(timer);
                 resolve(first);
                 race.abort();

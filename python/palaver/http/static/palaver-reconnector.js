@@ -64,9 +64,9 @@ export class Reconnector {
     }
     /**
      * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
-     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `room` is the hint for the node.
+     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `hint` is added to each address.
      */
-    async open(cause, race, Socket, room) {
+    async open(cause, race, Socket, hint) {
         const isNewRound = !this.route.untried.length;
         const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
         const url = this.#next(cause, waitMs);
@@ -74,7 +74,7 @@ export class Reconnector {
         if (isNewRound && !race.signal.aborted)
             await this.pause(waitMs + afterMs);
         const pending = new Set();
-        return openFirst(this.#steps(url, cause, pending), race, Socket, room, RECONNECT_MS, pending);
+        return openFirst(this.#steps(url, cause, pending), race, Socket, hint, RECONNECT_MS, pending);
     }
     #nextBackoffMs() {
         const longest = this.#round ? Math.min(BACKOFF_LIMIT_MS, BACKOFF_MS * 2 ** (this.#round - 1)) : INITIAL_JITTER_MS;

@@ -13,13 +13,14 @@ export function alternatives(reason, home) {
     return allowedUrls(reason.split(" "), home);
 }
 /**
- * Return the address with `?room=`, by which a node passes the socket to the worker that owns the room. An address that already has this
- * parameter stays as it is, so an empty value keeps the room's name out of the logs of proxies.
+ * Return the address with `?room=`, by which load balancers and workers pass the socket to the room's owner. An address that already has
+ * this parameter stays as it is, so an empty value keeps the room's name out of the logs of proxies.
  */
-export function withRoomHint(url, room) {
+export function withRoomHint(url, { room, spreads } = {}) {
     if (typeof room !== "string" || !room || room.length > MAX_ROOM_LENGTH || /[?&]room=|#/.test(url))
         return url;
-    return `${url}${url.includes("?") ? "&" : "?"}room=${encodeURIComponent(toWellFormed(room))}`;
+    // nginx and Caddy hash the escaped name, so all clients must escape alike. Browsers also escape the apostrophe.
+    return `${url}${url.includes("?") ? "&" : "?"}room=${encodeURIComponent(toWellFormed(room)).replaceAll("'", "%27")}${spreads ? "&spread=1" : ""}`;
 }
 /**
  * Selector of the node for each reconnection attempt, like `NodeSelector` of the Python client. Call `lost` after a connection is lost,

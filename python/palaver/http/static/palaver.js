@@ -130,11 +130,12 @@ export class Palaver extends Emitter {
     }
     /**
      * Connect with a token without joining a room, for requests that need none. `join` may follow. Rejects as `join` does. The client closes
-     * after a failure, and after a lost connection before `join`.
+     * after a failure, and after a lost connection before `join`. `room` is the room of that join, for load balancers, if the token does not
+     * name it.
      */
-    authenticate(token) {
+    authenticate(token, room) {
         return this.#start("authenticate", token, async () => {
-            const result = await this.#authenticate();
+            const result = await this.#authenticate(room);
             this.#setState("open");
             for (const message of this.#requests.messages)
                 this.#send(message);
@@ -265,8 +266,8 @@ export class Palaver extends Emitter {
             throw error;
         }
     }
-    async #authenticate() {
-        await this.#connect();
+    async #authenticate(room) {
+        await this.#connect(room);
         return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply);
     }
     /** Join for the first time. Follow redirects, retry while a node is unavailable, and with `shouldWait` also after transient refusals. */
@@ -311,10 +312,14 @@ export class Palaver extends Emitter {
         if (this.#socket)
             return;
         const timeoutMs = this.state === "waiting" ? RECONNECT_MS : undefined;
-        await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, room, timeoutMs)).catch(async (lost) => {
+        const hint = this.#hint(room);
+        await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, hint, timeoutMs)).catch(async (lost) => {
             // After a slow handshake, the diagnosis would only be further work for a busy node.
             throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await diagnoseHandshake(lost, this.url) : lost;
         });
+    }
+    #hint(room) {
+        return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) };
     }
     async #joinOrResume(keepWaiting = false) {
         const [socket, ticket] = [this.#socket, this.#ticket];
@@ -457,7 +462,7 @@ export class Palaver extends Emitter {
         while (!isStopped()) {
             try {
                 if (!this.#socket)
-                    await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#joinParams?.room));
+                    await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#hint(this.#joinParams?.room)));
                 await this.#joinOrResume();
                 return;
             }

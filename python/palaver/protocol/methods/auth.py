@@ -6,7 +6,7 @@ from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, UnsetType
 
-from palaver.protocol.types import IceServer, Name, Params, Result, Text, Token
+from palaver.protocol.types import IceServer, Name, Params, Result, Role, Text, Token
 
 
 class ClientInfo(Params):
@@ -30,6 +30,8 @@ class AuthResult(Result, omit_defaults=False):
     ping_ms: int
     grace_ms: int
     limits: dict[str, int]
+    role: Role | UnsetType = UNSET
+    """Role that the token or invitation names. Nodes before 0.6 omit it."""
 
 
 class ValidateToken(Params):

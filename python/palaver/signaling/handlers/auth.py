@@ -218,6 +218,7 @@ class AuthHandler:
             identity=claims.identity,
             name=claims.name,
             grants=claims.wire_grants(),
+            role=claims.role,
             expires_at=int(claims.expires_at),
             server=self.server,
             ping_ms=self.settings.gateway.ping_ms,
