@@ -105,7 +105,7 @@ def proxy_file(name: str, place: ProxyAddresses, ours: dict[str, str]) -> str:
     if place.nodes == len(HOSTS):
         return text
     third = re.escape(HOSTS["c"]) + r":\d+"
-    return re.sub(rf' +server .*{third}.*\n|, {{ url = "http://{third}" }}| {third}', "", text)
+    return re.sub(rf" +server .*{third}.*\n| {third}", "", text)
 
 
 def nginx(place: ProxyAddresses, directory: Path) -> list[str]:

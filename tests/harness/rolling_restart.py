@@ -101,8 +101,17 @@ def sessions(nodes: ProxiedCluster) -> int:
     return len(nodes.cluster.nodes["a"].get(f"/v1/sessions?cluster=true&limit={LISTED}")["sessions"])
 
 
-def has_clients(node: ClusterNode) -> bool:
-    """Return whether the proxy has sent a client to the node since the node started."""
+def has_clients(nodes: ProxiedCluster, node: ClusterNode) -> bool:
+    """Return whether the proxy has sent a client to the node since the node started.
+
+    First connect a client without a room, because the proxy may send all rooms of the load to other nodes.
+    """
+
+    async def visit() -> None:
+        async with connect(nodes.place.url, "", tls=trusting(nodes.authority)):
+            pass
+
+    asyncio.run(visit())
     return metrics(node.http)["palaver_gateway_connections_accepted_total"] > 0
 
 
@@ -119,7 +128,7 @@ def restart_all(nodes: ProxiedCluster, staying: int) -> None:
         before.running.stop()
         node = nodes.start(name)
         poll_until(nodes.cluster.is_settled)
-        poll_until(lambda node=node: has_clients(node))
+        poll_until(lambda node=node: has_clients(nodes, node))
 
 
 class Outcome(NamedTuple):

@@ -6,7 +6,6 @@ import asyncio
 import re
 import shutil
 import socket
-import tomllib
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
@@ -196,17 +195,15 @@ def test_reverse_proxy_idle_timeouts_exceed_the_ping_intervals_of_all_client_pro
     timeouts = re.findall(
         r"(?:proxy_read_timeout|timeout client|timeout tunnel) +(\d+)s", nginx + (FILES / "haproxy.cfg").read_text()
     )
-    assert len(timeouts) == 6
+    assert len(timeouts) == 7
     assert min(map(int, timeouts)) >= 2 * max(GatewaySettings().ping_ms / 1_000, HEARTBEAT_SECONDS)
 
 
 def test_traefik_config_matches_the_other_proxy_configs() -> None:
     """It names the same nodes and checks, also where no Traefik is installed to read it."""
-    http = tomllib.loads((FILES / "traefik.toml").read_text())["http"]
-    balancer = http["services"]["palaver"]["loadBalancer"]
-    nodes = [each["url"].removeprefix("http://") for each in balancer["servers"]]
-    check = balancer["healthCheck"]
-    caddy = (FILES / "Caddyfile").read_text()
-    assert f"to {{$NODES:{' '.join(nodes)}}}\n" in caddy
-    assert f"health_uri {check['path']}\n\thealth_port {check['port']}\n" in caddy
-    assert http["routers"]["palaver"]["rule"] == f"Host(`call.example.org`) && Path(`{GatewaySettings().path}`)"
+    traefik, caddy = (FILES / "traefik.toml").read_text(), (FILES / "Caddyfile").read_text()
+    (nodes,) = re.findall(r'\$nodes := splitList " " "(.*)"', traefik)
+    ((path, port),) = set(re.findall(r'healthCheck = { path = "(.*?)", port = (\d+)', traefik))
+    assert f"to {{$NODES:{nodes}}}\n" in caddy
+    assert f"health_uri {path}\n\thealth_port {port}\n" in caddy
+    assert f'rule = "Host(`call.example.org`) && Path(`{GatewaySettings().path}`)"' in traefik

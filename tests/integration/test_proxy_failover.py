@@ -13,6 +13,7 @@ import ssl
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, contextmanager
+from itertools import count
 from pathlib import Path
 from typing import TypeVar
 
@@ -42,7 +43,7 @@ from harness.tls import trusting
 from harness.video_measurements import NATIVE, ROOM, media_node_of
 from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER
-from palaver.client import connect
+from palaver.client import Client, connect
 from palaver.server import ANY_ROOM, make_token
 
 pytestmark = pytest.mark.usefixtures("programs")
@@ -121,9 +122,12 @@ async def test_new_connections_reach_the_healthy_node_while_another_is_frozen(
     """The requests start before any health check has failed, two of each kind, so that some go to the frozen node first."""
     healthy = site.cluster.nodes["b"].running
 
-    async def participant(url: str, name: str) -> None:
-        socket = await retry_if_refused(lambda: http.ws_connect(f"{url}/v1"), name)
+    async def participant(url: str, name: str, query: str = "") -> None:
+        socket = await retry_if_refused(lambda: http.ws_connect(f"{url}/v1{query}"), name)
         assert "result" in await RawClient(socket).ask("auth", token=healthy.token(name))
+
+    async def participant_with_room(url: str, name: str) -> None:
+        await participant(url, name, f"?room={name}")
 
     async def livekit_client(url: str, name: str) -> None:
         query = {"access_token": livekit_token(name, name)}
@@ -152,7 +156,7 @@ async def test_new_connections_reach_the_healthy_node_while_another_is_frozen(
         async with http.get(f"{url}/unknown", raise_for_status=False) as response:
             await response.read()
 
-    kinds = (encoder, livekit_client, agent_worker, participant, page) * 2
+    kinds = (encoder, livekit_client, agent_worker, participant, participant_with_room, page) * 2
     with ExitStack() as stack:
         urls = await asyncio.to_thread(start_proxies, stack, site.place, tmp_path)
         async with http_session(trusting(site.authority)) as http:
@@ -163,6 +167,38 @@ async def test_new_connections_reach_the_healthy_node_while_another_is_frozen(
                     for name, url in urls.items():
                         for number, enter in enumerate(kinds):
                             clients.create_task(enter(url, f"{name}-{enter.__name__}-{number}"))
+
+
+@pytest.mark.default_timeouts
+async def test_people_of_a_room_arrive_at_its_owner_and_resume_after_it_is_killed(
+    site: ProxiedCluster, tmp_path: Path
+) -> None:
+    tls, first = trusting(site.authority), site.cluster.nodes["a"]
+    people: list[Client] = []
+
+    async def fill_room(url: str, room: str) -> str:
+        """Let three people join, and return the name of the room's owner."""
+        for seat in range(3):
+            token = make_token(KEY_ID, SECRET, f"{room}/{seat}", room)
+            people.append(await clients.enter_async_context(connect(f"{url}/v1", token, tls=tls)))
+            await people[-1].join(room)
+        (owner,) = await asyncio.to_thread(site.cluster.owners, room)
+        sessions = (await asyncio.to_thread(first.get, "/v1/sessions?cluster=true"))["sessions"]
+        homes = [session["node"]["name"] for session in sessions if session["identity"].startswith(f"{room}/")]
+        assert homes == homes[:1] * 3, room
+        return owner.name
+
+    with ExitStack() as stack:
+        urls = await asyncio.to_thread(start_proxies, stack, site.place, tmp_path)
+        async with AsyncExitStack() as clients, asyncio.timeout(TIMEOUT_SECONDS):
+            for name, url in urls.items():
+                owners, numbers = set(), count()
+                while len(owners) < len(site.cluster.nodes):
+                    owners.add(await fill_room(url, f"{name}-{next(numbers)}"))
+            peers = [client.room.you.id for client in people]
+            first.running.kill()
+            await asyncio.gather(*(client.call("roomInfo") for client in people))
+            assert [client.room.you.id for client in people] == peers
 
 
 @pytest.mark.default_timeouts
@@ -257,10 +293,11 @@ async def test_reverse_proxy_allows_slow_joins_never_retries_a_slow_rpc_and_keep
     [
         ("nginx.conf", r"internal;[^}]*proxy_read_timeout ([\d.]+)(m?s)"),
         ("haproxy.cfg", r"(?s)\nbackend nodes.*?\n +timeout server ([\d.]+)(m?s)"),
+        ("haproxy.cfg", r"(?s)\nbackend rooms.*?\n +timeout server ([\d.]+)(m?s)"),
         ("Caddyfile", r"\(handshakes\) \{[^}]*response_header_timeout ([\d.]+)(m?s)"),
         ("traefik.toml", r'responseHeaderTimeout = "([\d.]+)(m?s)"'),
     ],
-    ids=PROXIES,
+    ids=["nginx", "haproxy", "haproxy-rooms", "caddy", "traefik"],
 )
 def test_reverse_proxy_times_out_on_a_node_before_the_livekit_sdks_do(file: str, pattern: str) -> None:
     ((value, unit),) = re.findall(pattern, (FILES / file).read_text())
