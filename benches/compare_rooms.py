@@ -3,7 +3,7 @@
     make bench-rooms                     # some minutes; prints the table
     make bench-rooms ARGS="--write"      # and puts it into docs/benchmarks/
     make bench-rooms ARGS="--only relay" # one row
-    make bench-rooms ARGS="--only workers --write"   # the table of workers, in four minutes
+    make bench-rooms ARGS="--only workers --write"   # the table of replicas between workers, in a minute
 
 Real processes communicate over loopback: the nodes share core 0, and all clients are on core 1.
 """
@@ -52,14 +52,13 @@ class WorkAmount(NamedTuple):
     effort: Effort = Effort(pairs=MIN_QUIET_PAIRS, warm_up=3)
     seats: int = 1_000
     """Number of clients while a node is killed."""
-    workers: tuple[int, ...] = (2, 4)
     burst_seconds: float = TIMING.measure
     audiences: tuple[int, int] = (1_500, 100)
     """Numbers of people in the large and in the small room."""
     audience_seconds: float = AUDIENCE_SIZE_SECONDS
 
 
-QUICK: Final = WorkAmount(QUICK_EFFORT, 30, (2,), 1.0, (60, 3), 1.0)
+QUICK: Final = WorkAmount(QUICK_EFFORT, 30, 1.0, (60, 3), 1.0)
 
 
 # --- a node fails ---
@@ -200,21 +199,18 @@ def cost_row(what: str, baseline: str, outcome: Outcome, bar: float, goal: float
 # --- workers and large rooms ---
 
 WORKER_BARS = {
-    (2, False): {"join": (1.35, 1.1), "relay": (1.3, 1.1)},
-    (2, True): {"join": (1.6, 1.5), "relay": (1.8, 1.5)},
-    (4, True): {"join": (1.7, 1.3), "relay": (1.9, 1.5)},
+    False: {"join": (1.35, 1.1), "relay": (1.3, 1.1)},
+    True: {"join": (1.6, 1.5), "relay": (1.8, 1.5)},
 }
-"""Bar and goal of the CPU time of workers over that of one process, by number of workers, use of replicas, and workload."""
+"""Bar and goal of the CPU time of two workers over that of one process, by use of replicas and by workload."""
 LARGE_ROOM_BARS = (2.0, 1.2)
 
 
 def measure_workers(amount: WorkAmount) -> Iterator[Row]:
-    for (workers, has_replicas), bars in WORKER_BARS.items():
-        if workers not in amount.workers:
-            continue
+    for has_replicas, bars in WORKER_BARS.items():
         flag = f"--set=gateway.worker_replicas={str(has_replicas).lower()}"
-        for name, pairs in compare_workers(workers, amount.burst_seconds, amount.effort, flag, new_rooms=True):
-            what = f"{name} at {workers} workers, {'with' if has_replicas else 'without'} replicas"
+        for name, pairs in compare_workers(2, amount.burst_seconds, amount.effort, flag):
+            what = f"{name} at 2 workers, {'with' if has_replicas else 'without'} replicas"
             yield cost_row(what, "one process", Outcome(pairs), *bars["relay" if name == "relay" else "join"])
 
 

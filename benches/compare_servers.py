@@ -131,7 +131,7 @@ class Comparison:
             for _ in range(self._effort.call_rounds):
                 join = ("join", self._effort.scaled(5), 4, CALLERS_PER_SECOND, SET_UP_PAUSE_MS)
                 turns.run(join=join, play=("play", 4 * self._effort.burst_ms), leave=("leave",))
-        loop = turns.values("join", lambda step: step.main_thread_cpu / step.units * 1e3)
+        loop = turns.values("join", lambda step: step.main_thread_cpu[0] / step.units * 1e3)
         what = "CPU per person to set up calls of four"
         return [
             Figure(what, MILLIS, turns.values("join", lambda step: step.cpu / step.units * 1e3)),

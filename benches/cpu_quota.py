@@ -1,4 +1,4 @@
-"""CPU quotas for single threads, through the cpu controller of cgroup v1 or v2 (Linux, sched-bwc.rst and cgroup-v2.rst)."""
+"""CPU quotas for threads and processes, by the cpu controller of cgroup v1 or v2 (Linux, sched-bwc.rst and cgroup-v2.rst)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MIN_CORES: Final = 1_000 / PERIOD_MICROSECONDS
 """Smallest quota: the kernel grants at least 1 ms in each period."""
 NEEDS: Final = (
     "a CPU quota needs root, or with cgroup v2 a delegated cgroup:"
-    " systemd-run --user --scope -p Delegate=cpu make bench-overload"
+    " systemd-run --user --scope -p Delegate=cpu make bench-…"
 )
 
 _numbers = count()
@@ -45,13 +45,16 @@ def own_cgroup() -> tuple[Path, bool]:
 
 
 class CpuQuota:
-    """Cgroup that limits one thread of a child process to a share of a core. Use as a context manager.
+    """Cgroup that limits one thread of a child process, or the whole process, to a share of a core. Use as a context manager.
 
     The thread has priority over the load generator, so that the generator takes nothing from the quota.
     """
 
-    def __init__(self, thread: int, cores: float) -> None:
-        """Limit the thread. Raise OSError, which says what is needed, if this process may not create cgroups."""
+    def __init__(self, thread: int, cores: float, *, is_whole_process: bool = False) -> None:
+        """Limit the thread, or all threads of its process together.
+
+        Raise OSError, which says what is needed, if this process may not create cgroups.
+        """
         self.thread = thread
         self.cores = cores
         self._parent, self._is_v2 = own_cgroup()
@@ -67,7 +70,7 @@ class CpuQuota:
                 self._write("cpu.cfs_period_us", PERIOD_MICROSECONDS)
                 self._write("cpu.shares", 8192)
             self.enforce(True)
-            self._write(self._members, thread)
+            self._write("cgroup.procs" if is_whole_process else self._members, thread)
         except OSError as error:
             with suppress(OSError):
                 self._group.rmdir()

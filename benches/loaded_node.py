@@ -33,7 +33,8 @@ from palaver.cli.bench import token_maker
 CONFIG = ROOT / "benches" / "gateway.toml"
 LOG = PEERS / "palaver.log"
 PROGRAM = Path(sys.executable).with_name("palaver")
-ADMIN_API = ("--set", f"http.admin_token={secrets.token_hex(24)}")
+ADMIN_TOKEN = secrets.token_hex(24)
+ADMIN_API = ("--set", f"http.admin_token={ADMIN_TOKEN}")
 """Flags that enable the admin API, as operators do. The API needs the event journal, which adds to the cost of every join."""
 
 

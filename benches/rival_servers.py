@@ -13,22 +13,24 @@ import subprocess
 import sys
 import time
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from ipaddress import ip_address
+from operator import sub
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from typing import Any, Final, NamedTuple
 
 sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
+from cpu_quota import thread_times
 from gateway_tls import HOST, issue_certificate
 from janus import free_port
 from loaded_node import CONFIG, LoadedNode
 from page import ROOT
-from pairs import LOAD_CORE
+from pairs import LOAD_CORE, foreign_share, other_processes_ticks
 from program import WorkMissing, install
-from server import Server
+from server import SERVER_CORE, Server
 
 from harness.host_network import HostNetwork, missing_requirement
 from palaver.bench.server_process import ServerProcess
@@ -39,6 +41,14 @@ PROGRAMS: Final = ROOT / ".peers" / "servers"
 ((KEY, SECRET),) = tomllib.loads(CONFIG.read_text())["auth"]["keys"].items()
 SETTLE_SECONDS: Final = 0.1
 """Time after a step during which a server's CPU time still counts, for work that the server defers."""
+CALL_FLAGS: Final = (
+    "--set=doors.livekit=true",
+    "--set=media.embedded=true",
+    "--set=media.engine=native",
+    "--set=media.port=0",
+)
+"""Flags of a node for the clients `calls`, which also needs `media.addresses`."""
+WITHOUT_ADMIN_API: Final = "--set=http.admin_token="
 CENTRIFUGO_CHANNELS: Final = {
     "presence": True,
     "allow_presence_for_subscriber": True,
@@ -59,11 +69,14 @@ class Step(NamedTuple):
     seconds: float
     cpu: float
     """CPU time of all threads of the server, until `SETTLE_SECONDS` after the step."""
-    main_thread_cpu: float
-    """Part of `cpu` that the first thread used, which is the event loop of a node."""
-    server_load: float
-    """Share of its core that the server used during the step."""
+    main_thread_cpu: list[float]
+    """Part of `cpu` that the first thread of each process used, which is the event loop of a node."""
+    server_loads: list[float]
+    """Number of cores that each process of the server used during the step."""
     client_load: float
+    """Share of their cores that the clients used."""
+    foreign_load: float
+    """Number of cores that all other processes used, including the servers that wait for their turn."""
     memory: int
     """Growth of the server's resident memory, in bytes."""
 
@@ -75,10 +88,13 @@ class Step(NamedTuple):
 
 
 class Side:
-    """Running server with its clients, which end with the stack."""
+    """Running server of one or more processes with its clients, which run on `cores` and end with the stack."""
 
-    def __init__(self, stack: ExitStack, pid: int, *clients: str | Path) -> None:
-        self._server = ServerProcess(pid)
+    def __init__(
+        self, stack: ExitStack, pids: int | Sequence[int], *clients: str | Path, cores: Collection[int] = (LOAD_CORE,)
+    ) -> None:
+        self._server = ServerProcess(pids) if isinstance(pids, int) else ServerProcess(*pids)
+        self._client_cores = len(cores)
         self._errors = stack.enter_context(TemporaryFile("w+"))  # noqa: SIM115
         self._clients = subprocess.Popen(
             [*clients, KEY, SECRET],
@@ -86,7 +102,7 @@ class Side:
             stdout=subprocess.PIPE,
             stderr=self._errors,
             text=True,
-            preexec_fn=lambda: os.sched_setaffinity(0, {LOAD_CORE}),
+            preexec_fn=lambda: os.sched_setaffinity(0, cores),
         )
         stack.callback(self._stop_clients)
 
@@ -94,29 +110,40 @@ class Side:
         """Let the clients run a command, and measure both processes. Raise WorkMissing."""
         assert self._clients.stdin is not None and self._clients.stdout is not None
         clients = ServerProcess(self._clients.pid)
-        memory, main_thread = self._server.memory() or 0, self._main_thread_seconds()
-        server_before, clients_before, began = _cpu_seconds(self._server), clients.cpu_seconds() or 0, time.monotonic()
+        known = {*self._server.pids, self._clients.pid, os.getpid()}
+        memory, foreign_ticks, main_threads = (
+            self._server.memory() or 0,
+            other_processes_ticks(known),
+            self.main_thread_seconds(),
+        )
+        server_before, clients_before, began = self._process_seconds(), clients.cpu_seconds() or 0, time.monotonic()
         with suppress(BrokenPipeError):  # the clients have failed since the last command
             print(command, *arguments, file=self._clients.stdin, flush=True)
         if not (reply := self._clients.stdout.readline()):
             self._errors.seek(0)
             raise WorkMissing(self._errors.read() or f"the clients ended with {self._clients.wait()}")
         seconds = time.monotonic() - began
-        server_load = (_cpu_seconds(self._server) - server_before) / seconds
-        client_load = (_cpu_seconds(clients) - clients_before) / seconds
+        server_loads = [used / seconds for used in map(sub, self._process_seconds(), server_before)]
+        client_load = (_cpu_seconds(clients) - clients_before) / seconds / self._client_cores
+        foreign_load = foreign_share(known, foreign_ticks, began)
         time.sleep(SETTLE_SECONDS)
         return Step(
             reply=json.loads(reply),
             seconds=seconds,
-            cpu=_cpu_seconds(self._server) - server_before,
-            main_thread_cpu=self._main_thread_seconds() - main_thread,
-            server_load=server_load,
+            cpu=_cpu_seconds(self._server) - sum(server_before),
+            main_thread_cpu=[*map(sub, self.main_thread_seconds(), main_threads)],
+            server_loads=server_loads,
             client_load=client_load,
+            foreign_load=foreign_load,
             memory=(self._server.memory() or 0) - memory,
         )
 
-    def _main_thread_seconds(self) -> float:
-        return int(Path(f"/proc/{self._server.pids[0]}/schedstat").read_text().split()[0]) / 1e9
+    def main_thread_seconds(self) -> list[float]:
+        """Return the CPU time so far of the first thread of each of the server's processes."""
+        return [thread_times(pid).running for pid in self._server.pids]
+
+    def _process_seconds(self) -> list[float]:
+        return [_cpu_seconds(ServerProcess(pid)) for pid in self._server.pids]
 
     def _stop_clients(self) -> None:
         self._clients.kill()
@@ -169,11 +196,19 @@ def isolated_network() -> Iterator[str | None]:
 
 def node_with_rooms(palaver: Path, clients: Path, stack: ExitStack) -> Side:
     # Without the admin API, as by default: its journal of events is work that Centrifugo does not do.
-    node = LoadedNode(stack, "--set=http.admin_token=", tls=True, program=palaver)
+    node = LoadedNode(stack, WITHOUT_ADMIN_API, tls=True, program=palaver)
     return Side(stack, node.pid, clients, "palaver", node.url)
 
 
 def centrifugo_with_rooms(centrifugo: Path, clients: Path, stack: ExitStack) -> Side:
+    pid, url = start_centrifugo(stack, centrifugo)
+    return Side(stack, pid, clients, "centrifugo", url)
+
+
+def start_centrifugo(
+    stack: ExitStack, centrifugo: Path, cores: Collection[int] = (SERVER_CORE,), **more_settings: object
+) -> tuple[int, str]:
+    """Start Centrifugo with TLS, and return its process ID and the URL for clients."""
     port, certificate = free_port(), str(issue_certificate(stack).file)
     tls = {"enabled": True, "cert_pem": certificate, "key_pem": certificate}
     settings = {
@@ -184,14 +219,12 @@ def centrifugo_with_rooms(centrifugo: Path, clients: Path, stack: ExitStack) -> 
         "usage_stats": {"disabled": True},
         "log": {"file": str(PROGRAMS / "centrifugo.log")},
     }
-    server = _start(stack, centrifugo, settings, port)
-    return Side(stack, server.pid, clients, "centrifugo", f"wss://{HOST}:{port}/connection/websocket")
+    server = _start(stack, centrifugo, settings | more_settings, port, cores)
+    return server.pid, f"wss://{HOST}:{port}/connection/websocket"
 
 
 def node_with_calls(palaver: Path, clients: Path, address: str, stack: ExitStack) -> Side:
-    settings = ("doors.livekit=true", "media.embedded=true", "media.engine=native", "media.port=0")
-    flags = (f"--set={setting}" for setting in (*settings, f"media.addresses={address}"))
-    node = LoadedNode(stack, *flags, program=palaver)
+    node = LoadedNode(stack, *CALL_FLAGS, f"--set=media.addresses={address}", program=palaver)
     return Side(stack, node.pid, clients, node.url.removesuffix("/v1"))
 
 
@@ -203,10 +236,12 @@ def livekit_with_calls(livekit: Path, clients: Path, address: str, stack: ExitSt
     return Side(stack, server.pid, clients, f"ws://{HOST}:{port}")
 
 
-def _start(stack: ExitStack, program: Path, settings: dict[str, Any], port: int) -> Server:
+def _start(
+    stack: ExitStack, program: Path, settings: dict[str, Any], port: int, cores: Collection[int] = (SERVER_CORE,)
+) -> Server:
     """Start a rival, and wait until it listens. The settings are written as JSON, which is also YAML."""
     file = Path(stack.enter_context(TemporaryDirectory(prefix="palaver-"))) / "settings.json"
     file.write_text(json.dumps(settings))
-    server = stack.enter_context(Server((program, "--config", file)))
+    server = stack.enter_context(Server((program, "--config", file), cores=cores))
     server.wait_for(port)
     return server

@@ -7,7 +7,6 @@ from contextlib import ExitStack, closing, suppress
 
 from loaded_node import LoadedNode
 from msgspec.structs import replace
-from new_room_joins import NewRoomJoins
 from pairs import TIMING, Effort, MeasuredServer, NoMessages, Pair, measure
 from server import PEERS
 
@@ -19,9 +18,7 @@ from palaver.settings import LimitSettings
 
 CLIENTS_PER_PROCESS = 64
 """Number of joining clients, or of relaying pairs, that saturates one process."""
-NEW_ROOM = "join of a new room"
 REOPENED_ROOM = "join of a reopened room"
-JOINS_PER_BURST = 1_000
 VISITORS = 16
 """Number of clients that repeatedly join and leave a large room."""
 AUDIENCE_SIZE_SECONDS = 2.0
@@ -34,24 +31,12 @@ def workloads(processes: int) -> Mapping[str, Scenario]:
     return {REOPENED_ROOM: Scenario([JoinsStage(clients=clients)]), "relay": Scenario([RelayStage(pairs=clients)])}
 
 
-def compare_workers(
-    workers: int, seconds: float, effort: Effort, *flags: str, new_rooms: bool = False
-) -> Iterator[tuple[str, list[Pair]]]:
-    """Yield the name of each workload, with its cost at a node with workers (`ours`) and at one process. All share one core.
-
-    `new_rooms` adds the workload NEW_ROOM.
-    """
+def compare_workers(workers: int, seconds: float, effort: Effort, *flags: str) -> Iterator[tuple[str, list[Pair]]]:
+    """Yield the name of each workload, with its cost at a node with workers (`ours`) and at one process. All share one core."""
     timing = replace(TIMING, measure=seconds)
     with ExitStack() as stack:
         node = LoadedNode(stack, "--workers", str(workers), *flags, log=PEERS / "palaver-workers.log")
         single = LoadedNode(stack)
-        if new_rooms:
-            joins = JOINS_PER_BURST if effort.warm_up else CLIENTS_PER_PROCESS
-            sources = (
-                NewRoomJoins(node, CLIENTS_PER_PROCESS * workers, joins),
-                NewRoomJoins(single, CLIENTS_PER_PROCESS, joins),
-            )
-            yield NEW_ROOM, measure(*sources, effort)
         for name, scenario in workloads(workers).items():
             with (
                 closing(_connect(node, scenario, timing, effort)) as ours,

@@ -6,6 +6,7 @@ import os
 import socket
 import subprocess
 import sys
+from collections.abc import Collection
 from pathlib import Path
 
 from page import ROOT
@@ -21,9 +22,14 @@ SERVER_CORE = min(os.sched_getaffinity(0))
 
 
 class Server:
-    """Server process that runs on `SERVER_CORE` only. Use as a context manager."""
+    """Server process that runs on the given cores only. Use as a context manager."""
 
-    def __init__(self, command: tuple[str | Path, ...], environment: dict[str, str] | None = None) -> None:
+    def __init__(
+        self,
+        command: tuple[str | Path, ...],
+        environment: dict[str, str] | None = None,
+        cores: Collection[int] = (SERVER_CORE,),
+    ) -> None:
         modules = str(PEERS / "node_modules")
         self._process = subprocess.Popen(
             list(map(str, command)),
@@ -31,7 +37,7 @@ class Server:
             stderr=subprocess.DEVNULL,
             text=True,
             env={**os.environ, "NODE_PATH": modules, "NODE_ENV": "production", **(environment or {})},
-            preexec_fn=lambda: os.sched_setaffinity(0, {SERVER_CORE}),
+            preexec_fn=lambda: os.sched_setaffinity(0, cores),
         )
         self.pid = self._process.pid
 

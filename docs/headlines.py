@@ -37,7 +37,8 @@ KILLED = Headline("pause after a kill", "rooms", "owner and home killed: pause o
 FROZEN = Headline("pause after a freeze", "rooms", "owner frozen: pause of requests, p99")
 LEAVE = Headline("CPU of a leave from a room of four, with TLS", "servers", "CPU per leave, rooms of 4")
 CONNECT = Headline("time until a client is connected", "servers", "eight people: typical time to connect")
-WORKER_JOIN = Headline("CPU of a join at four workers", "workers", "join of a new room at 4 workers, with replicas")
+WORKER_JOINS = Headline("joins at four workers", "machines", "joins per second, four workers")
+WORKER_MESSAGES = Headline("messages at four workers", "machines", "messages per second, four workers")
 MEDIA_BACK = Headline("time until calls are back", "overload-loss", "killed, with SFU connections")
 COMPARED: Final = (
     Headline("CPU of a join in a room of four, with TLS", "servers", "CPU per join, rooms of 4"),
@@ -89,13 +90,18 @@ def table() -> str:
 
 
 def readme_figures() -> str:
-    """Return the rates of `make bench` without their spreads, and three sentences: the machine, the pauses and the losses."""
+    """Return the rates of `make bench` without their spreads, and sentences on the machine, pauses, losses and cores."""
     section = (DOCS / "benchmarks.md").read_text("utf-8").split("<!-- rates -->\n")[1]
     origin, rates, *_ = section.split("\n\n")
     rates = re.sub(r" \([\d.]+ to [\d.]+\)", "", rates)
     processor = re.sub(r"\(R\)|\(TM\)| Processor| \(family.*", "", origin.split(", ")[3]).replace("@", "at")
     killed, frozen = (next(measurements(pause)).figure.partition(" (")[0] for pause in (KILLED, FROZEN))
-    leave, connect, workers = (next(measurements(loss)).ratio for loss in (LEAVE, CONNECT, WORKER_JOIN))
+    leave, connect = (next(measurements(loss)).ratio for loss in (LEAVE, CONNECT))
+    joins, messages = (
+        next(row.ratio for row in measurements(rate) if row.baseline.startswith("Centrifugo"))
+        for rate in (WORKER_JOINS, WORKER_MESSAGES)
+    )
+    cores = "four real cores" if "Real cores" in section_of(WORKER_JOINS)[1] else "four imitated cores"
     (back,) = re.findall(rf"^\| {MEDIA_BACK.label} \|.* ([\d.]+ s) \|$", section_of(MEDIA_BACK)[1], re.MULTILINE)
     lines = (
         f"The machine is a virtual {processor} with two cores: one for a single server without replicas, and one for its",
@@ -103,8 +109,8 @@ def readme_figures() -> str:
         f"In [benchmarks of failures](docs/benchmarks/failures.md), the requests of 1,000 sessions pause for {killed} (p99)",
         f"after a kill and {frozen} after a freeze, and a loaded cluster needs {back} until every call has its media back.",
         f"[Palaver loses](docs/{section_of(LEAVE)[0]}) when a client leaves ({leave} times Centrifugo's CPU time),",
-        f"in the median time to connect ({connect} times LiveKit's), and on several cores, which each rival uses in one process:",
-        f"its signaling needs [workers](docs/{section_of(WORKER_JOIN)[0]}), where a join costs {workers} times as much.",
+        f"and in the median time to connect ({connect} times LiveKit's). On [{cores}](docs/{section_of(WORKER_JOINS)[0]}),",
+        f"four workers with replicas serve {joins} times the joins and {messages} times the messages of Centrifugo.",
     )
     footnote = "† Calculated from the server's CPU time, because the clients could not fill its core."
     return "\n\n".join([rates, footnote, "\n".join(lines)])

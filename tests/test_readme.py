@@ -51,7 +51,7 @@ def test_readme_has_the_rates_of_the_benchmarks_page_and_each_beside_a_rival() -
 
 def test_readme_names_as_losses_only_figures_in_which_palaver_is_behind() -> None:
     headlines = import_program("headlines", "docs")
-    for loss in (headlines.LEAVE, headlines.CONNECT, headlines.WORKER_JOIN):
+    for loss in (headlines.LEAVE, headlines.CONNECT):
         assert float(next(headlines.measurements(loss)).ratio) > 1, loss.title
 
 

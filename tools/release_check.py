@@ -43,6 +43,7 @@ BENCHMARKS: Final = {
     "bench-core": ("benches/compare_core.py", "--quick"),
     "bench-gateway": ("benches/compare_gateway.py", "--quick"),
     "bench-livekit": ("benches/livekit_joins.py", "--quick"),
+    "bench-machines": ("benches/compare_machines.py", "--quick"),
     "bench-node": ("benches/node_operations.py", "--quick"),
     "bench-media": ("benches/compare_media.py", "--quick", "--alone", *CALLERS),
     "bench-networks": ("benches/real_networks.py", "--quick"),

@@ -14,6 +14,7 @@ import pytest
 from matplotlib.image import imread
 
 from harness.go import GO, QUICK_BUILD
+from harness.host_network import needs_hosts
 from harness.readme import WITHOUT_BUILDS, commands, terminal
 from harness.suites import for_release
 from palaver.core import BroadcastReceived
@@ -124,7 +125,10 @@ def test_server_benchmark_measures_every_part_beside_centrifugo_and_an_earlier_r
 
 @pytest.mark.release
 @pytest.mark.skipif(GO is None, reason="needs Go")
-def test_server_benchmark_fails_if_a_node_refuses_messages(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+@pytest.mark.parametrize("command", [("send", 10_000, 0), ("talk", 10_000)], ids=lambda command: command[0])
+def test_server_benchmark_fails_if_a_node_refuses_messages(
+    command: tuple[str, *tuple[int, ...]], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.syspath_prepend(PROGRAM.parent)
     from loaded_node import LoadedNode
     from program import WorkMissing
@@ -136,7 +140,75 @@ def test_server_benchmark_fails_if_a_node_refuses_messages(monkeypatch: pytest.M
         side = Side(stack, node.pid, build_clients("rooms"), "palaver", node.url)
         assert side.run("join", 1, 2).units == 2
         with pytest.raises(WorkMissing, match="rate_limited"):
-            side.run("send", 10_000, 0)
+            side.run(*command)
+
+
+@pytest.mark.release
+@needs_hosts()
+@pytest.mark.skipif(GO is None, reason="needs Go")
+@pytest.mark.timeout(1800)  # the first run compiles Centrifugo and LiveKit's SDK
+def test_machine_benchmark_compares_every_deployment_with_its_baselines_and_an_earlier_release() -> None:
+    arguments = ("--quick", "--earlier", sys.executable)
+    output = subprocess.check_output([sys.executable, ROOT / "benches" / "compare_machines.py", *arguments], text=True)
+
+    def baselines(what: str) -> list[str]:
+        return re.findall(rf"^\| {what} \|[^|]+\| ([\w ,]+): [^|]+\| \d", output, re.MULTILINE)
+
+    redis = ["three Centrifugos with Redis"] if shutil.which("redis-server") else []
+    workers = ["one node", "four separate nodes", "Centrifugo on four cores", "four workers, earlier release"]
+    cluster = ["one node", "three separate nodes", *redis, "cluster of three, earlier release"]
+    for rate in ("joins", "messages"):
+        assert baselines(f"{rate} per second, four workers") == workers, output
+        assert baselines(f"{rate} per second, cluster of three") == cluster, output
+    assert baselines("CPU per join, one node") == ["one node without the admin API", "one node, earlier release"]
+    assert baselines("set-ups [^|]+, four workers") == ["one node", "four workers, earlier release"]
+    assert baselines("messages per second, one node in a burst") == ["its peak"]
+
+
+@pytest.mark.parametrize(
+    ("server_loads", "client_load", "foreign_load", "doubt"),
+    [
+        ([0.1, 0.2], 0.5, 0.05, ""),
+        ([0.1, 0.2], 0.95, 0.05, "the clients used 95 % of their cores"),
+        ([0.1, 0.1], 0.5, 0.05, "the busiest process used only 50 % of its cores"),
+        ([0.1, 0.2], 0.5, 0.3, "other processes used 30 % of a core"),
+    ],
+)
+def test_machine_benchmark_doubts_a_rate_that_the_deployment_has_not_limited(
+    server_loads: list[float], client_load: float, foreign_load: float, doubt: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.syspath_prepend(PROGRAM.parent)
+    from machine_figures import Series, find_doubts
+    from rival_servers import Step
+
+    step = Step({}, 1, 0, [], server_loads, client_load, foreign_load, 0)
+    assert find_doubts([step], capacities=[0.2, 0.2]) == doubt
+    series = Series("joins", "{}", {"workers": [1, 4, 9], "nodes": [4, 2, 3]}, {"workers": doubt})
+    (row,) = series.compare("workers", "nodes")
+    assert (row.figure, row.ratio.split()[0]) == ("4 ‡" if doubt else "4", "2.00")
+
+
+@pytest.mark.parametrize(
+    ("cores", "server_cpus", "client_cpus", "core_share"),
+    [
+        ([[0]], [0, 0, 0, 0], {0}, 0.18),
+        ([[0], [1]], [0, 0, 0, 0], {1}, 0.18),
+        ([[0, 4], [1, 5], [2, 6], [3, 7]], [0, 0, 0, 0], {1, 2, 3, 5, 6, 7}, 0.18),
+        ([[cpu, cpu + 8] for cpu in range(8)], [0, 1, 2, 3], {4, 5, 6, 7, 12, 13, 14, 15}, 1),
+    ],
+)
+def test_machine_benchmark_imitates_cores_unless_servers_and_clients_have_four_physical_ones_each(
+    cores: list[list[int]],
+    server_cpus: list[int],
+    client_cpus: set[int],
+    core_share: float,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.syspath_prepend(PROGRAM.parent)
+    from deployments import Machine
+
+    machine = Machine.of(cores)
+    assert (*machine, machine.core_share(4)) == (server_cpus, client_cpus, core_share)
 
 
 @pytest.mark.release  # test_livekit_agents.py has the same takeovers

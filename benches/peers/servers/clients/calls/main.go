@@ -1,13 +1,15 @@
 // Video calls with LiveKit's Go SDK and its defaults, at a node or at LiveKit's server: calls URL KEY SECRET
 //
 //	join CALLS SIZE RATE PAUSE   lets RATE people a second join and publish, and waits until everybody receives all tracks;
-//	                             until `play`, a track sends a frame only every PAUSE milliseconds
+//	                             until `play`, a track sends a frame only every PAUSE milliseconds;
+//	                             CALLS further numbers, if given, name the calls: 7 stands for the room call-7
 //	play MILLISECONDS            sends all frames for a time and then none, and counts the packets that arrive
 //	leave                        ends all calls
 package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"os"
@@ -120,7 +122,11 @@ func join(arguments []int) commands.Reply {
 	var joining sync.WaitGroup
 	for index := range people {
 		commands.Pace(began, index, rate)
-		call := fmt.Sprint("call-", callCount+index/size)
+		number := callCount + index/size
+		if numbers := arguments[4:]; len(numbers) > 0 {
+			number = numbers[index/size]
+		}
+		call := fmt.Sprint("call-", number)
 		info := lksdk.ConnectInfo{APIKey: key, APISecret: secret, RoomName: call, ParticipantIdentity: fmt.Sprint(call, "-person-", index)}
 		joining.Go(func() {
 			asked := time.Now()
@@ -166,5 +172,7 @@ func main() {
 	debug.SetGCPercent(400) // the clients have one core, and memory to spare
 	lksdk.SetLogger(logger.GetDiscardLogger())
 	websocket.DefaultDialer.NetDialContext = dial // the SDK uses this dialer
+	// The benchmark has issued the server's certificate itself.
+	websocket.DefaultDialer.TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
 	commands.Serve(map[string]func([]int) commands.Reply{"join": join, "play": play, "leave": leave})
 }

@@ -1,7 +1,12 @@
-// Clients that do the same signaling with TLS at a node or at Centrifugo: rooms palaver|centrifugo URL KEY SECRET
+// Clients that do the same signaling with TLS at a node or at Centrifugo.
+//
+//	rooms [-random] palaver|centrifugo URL[,URL…] KEY SECRET
+//
+// A hash of the room selects one of the URLs, as at a load balancer. With -random, each person selects any URL. The commands are:
 //
 //	join ROOMS SIZE          fills new rooms as fast as the server admits people
 //	send MILLISECONDS RATE   sends RATE messages a second to the rooms, or with 0 as many as the server takes
+//	talk MILLISECONDS        keeps one message of each room in flight, and measures how many the server delivers
 //	offer MILLISECONDS RATE  sends RATE messages a second without waiting for replies, and measures how many the server delivers
 //	leave ROOMS RATE         empties the oldest rooms, with RATE people a second
 //
@@ -14,9 +19,12 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"encoding/base64"
+	"encoding/binary"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"runtime/debug"
 	"strconv"
@@ -39,6 +47,8 @@ const (
 	// marker begins the text of every message. The time at which the message was due follows, in microseconds since `started`.
 	marker     = "@@"
 	timeDigits = 12
+	// rampUp is the time for which `talk` runs before it measures, so that the server's queues and deferred work are in a steady state.
+	rampUp = 250 * time.Millisecond
 )
 
 // protocol has the requests of a server, and the texts by which its replies and events are recognized without parsing them.
@@ -75,8 +85,10 @@ var protocols = map[string]protocol{
 }
 
 var (
-	server           = protocols[os.Args[1]]
-	url, key, secret = os.Args[2], os.Args[3], os.Args[4]
+	server      protocol
+	urls        []string
+	key, secret string
+	isRandom    = flag.Bool("random", false, "connect each person to a random URL")
 	// Checking the certificate's chain would cost only the clients, which must be faster than the server.
 	dialer = websocket.Dialer{
 		HandshakeTimeout: commands.Timeout,
@@ -95,12 +107,17 @@ var (
 )
 
 type room struct {
-	name   string
+	name string
+	// url is the server that the hash of the room selects.
+	url    string
 	people []*person
+	// answered signals a reply to any of the room's messages.
+	answered chan struct{}
 }
 
 type person struct {
 	name      string
+	room      *room
 	socket    *websocket.Conn
 	writing   sync.Mutex
 	isLeaving atomic.Bool
@@ -140,7 +157,7 @@ func (p *person) read(listed chan<- string) {
 				hasJoined = true
 				listed <- string(line)
 			case bytes.Contains(line, server.reply):
-				countReply()
+				p.room.countReply()
 			case bytes.Contains(line, server.joinedEvent):
 				p.joins.Add(1)
 			case bytes.Contains(line, server.leftEvent):
@@ -160,10 +177,14 @@ func countDelivery(text []byte) {
 	deliveries.Add(1)
 }
 
-func countReply() {
+func (r *room) countReply() {
 	select {
 	case <-inFlight:
-	default: // `offer` has no window
+	default: // only `send` has this window
+	}
+	select {
+	case r.answered <- struct{}{}:
+	default: // only `talk` waits for the signal
 	}
 	replies.Add(1)
 }
@@ -192,10 +213,21 @@ func token(room, name string) string {
 	return signed + "." + encode(mac.Sum(nil))
 }
 
+// newRoom returns a room whose name no other process uses. The hash omits the process, so all servers get an equally even load.
+func newRoom(number int) *room {
+	hash := sha256.Sum256([]byte(strconv.Itoa(number)))
+	url := urls[binary.BigEndian.Uint64(hash[:])%uint64(len(urls))]
+	return &room{name: fmt.Sprint("room-", os.Getpid(), "-", number), url: url, answered: make(chan struct{}, 1)}
+}
+
 func (r *room) addPerson() {
-	socket, _, err := dialer.Dial(url, nil)
+	url := r.url
+	if *isRandom {
+		url = urls[rand.IntN(len(urls))]
+	}
+	socket, _, err := dialer.Dial(url+"?room="+r.name, nil)
 	commands.Check(err)
-	newcomer := &person{name: fmt.Sprintf("%s-person-%d", r.name, len(r.people)), socket: socket}
+	newcomer := &person{name: fmt.Sprintf("%s-person-%d", r.name, len(r.people)), room: r, socket: socket}
 	listed := make(chan string, 1)
 	go newcomer.read(listed)
 	newcomer.write(fmt.Appendf(nil, server.join, r.name, token(r.name, newcomer.name)))
@@ -216,7 +248,7 @@ func join(arguments []int) commands.Reply {
 	queue := make(chan *room, count)
 	for range count {
 		roomCount++
-		rooms = append(rooms, &room{name: fmt.Sprint("room-", roomCount)})
+		rooms = append(rooms, newRoom(roomCount))
 		queue <- rooms[len(rooms)-1]
 	}
 	var unfilled sync.WaitGroup
@@ -242,6 +274,19 @@ func join(arguments []int) commands.Reply {
 	return commands.Reply{"count": count * size}
 }
 
+// send writes a message that is due at a given time. The buffer is returned for the next call.
+func (p *person) send(buffer []byte, number int, due time.Time) []byte {
+	text := fmt.Sprintf("%s%0*d%s", marker, timeDigits, due.Sub(started).Microseconds(), padding)
+	buffer = fmt.Appendf(buffer[:0], server.send, firstMessageID+number, p.room.name, text)
+	p.write(buffer)
+	return buffer
+}
+
+// receivers returns the number of deliveries of one message.
+func (r *room) receivers() int {
+	return len(r.people) - 1 + server.echoes
+}
+
 // burst is a series of messages, each from the next person to the person's room.
 type burst struct {
 	began           time.Time
@@ -262,12 +307,10 @@ func newBurst(duration time.Duration) *burst {
 
 func (b *burst) send(due time.Time) {
 	room := rooms[messageCount%len(rooms)]
-	text := fmt.Sprintf("%s%0*d%s", marker, timeDigits, due.Sub(started).Microseconds(), padding)
-	b.buffer = fmt.Appendf(b.buffer[:0], server.send, firstMessageID+messageCount, room.name, text)
-	room.people[messageCount/len(rooms)%len(room.people)].write(b.buffer)
+	b.buffer = room.people[messageCount/len(rooms)%len(room.people)].send(b.buffer, messageCount, due)
 	messageCount++
 	b.count++
-	b.expected += len(room.people) - 1 + server.echoes
+	b.expected += room.receivers()
 }
 
 // finish waits until every message has reached everybody in its room, and has been answered.
@@ -289,6 +332,40 @@ func send(arguments []int) commands.Reply {
 	}
 	b.finish()
 	return commands.Reply{"count": b.count}
+}
+
+// talk replies with the rate at which messages were delivered after `rampUp`. All rooms must have the same size.
+// Each room has its own window, because a common one would fill with the messages of the slowest process and leave the others idle.
+func talk(arguments []int) commands.Reply {
+	duration := time.Duration(arguments[0]) * time.Millisecond
+	b := newBurst(rampUp + duration)
+	var talking sync.WaitGroup
+	var isOver atomic.Bool
+	var sent atomic.Int64
+	for _, room := range rooms {
+		select {
+		case <-room.answered: // left from another command
+		default:
+		}
+		talking.Go(func() {
+			var buffer []byte
+			for turn := 0; !isOver.Load(); turn++ {
+				buffer = room.people[turn%len(room.people)].send(buffer, messageCount+int(sent.Add(1))-1, time.Now())
+				<-room.answered
+			}
+		})
+	}
+	time.Sleep(rampUp)
+	began, before := time.Now(), deliveries.Load()
+	time.Sleep(duration)
+	served := float64(deliveries.Load()-before) / float64(rooms[0].receivers()) / time.Since(began).Seconds()
+	isOver.Store(true)
+	talking.Wait()
+	b.count = int(sent.Load())
+	b.expected = b.count * rooms[0].receivers()
+	messageCount += b.count
+	b.finish()
+	return commands.Reply{"count": b.count, "served": served}
 }
 
 // offer replies with the rates at which messages were written and delivered until the time was over, and with the p99 of their delays.
@@ -331,6 +408,8 @@ func leave(arguments []int) commands.Reply {
 }
 
 func main() {
+	flag.Parse()
+	server, urls, key, secret = protocols[flag.Arg(0)], strings.Split(flag.Arg(1), ","), flag.Arg(2), flag.Arg(3)
 	debug.SetGCPercent(400) // the clients have one core, and memory to spare
-	commands.Serve(map[string]func([]int) commands.Reply{"join": join, "send": send, "offer": offer, "leave": leave})
+	commands.Serve(map[string]func([]int) commands.Reply{"join": join, "send": send, "talk": talk, "offer": offer, "leave": leave})
 }
