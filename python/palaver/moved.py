@@ -197,6 +197,7 @@ links.tcp: cluster.link_dialler cluster.links Links=ClusterLinks
 media: AiortcMediaNode=palaver.media.node.AiortcMediaNode own_port=with_free_port
 media.node: media.link CONNECT_SECONDS=palaver.media.connection.CONNECT_SECONDS Link=AiortcConnection
 net.acceptor: gateway.acceptor AT_ONCE=MAX_ACCEPTS_PER_TURN
+net.cpu_usage: observe.cpu_usage
 net.listening: listening takes_both=is_dual_stack why_not=explain_bind_error
 node: HURRY_SECONDS=QUICK_CLOSE_SECONDS
 node.admin: node_admin admin_of=create_admin

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from harness.waiting import poll_until
+from palaver.net.cpu_usage import QuotaUsage
 from palaver.node.load_sampler import Totals, cpu_share, used_shares
 from palaver.observe.child_processes import ChildProcesses, ChildUsage
-from palaver.observe.cpu_usage import QuotaUsage
 from palaver.observe.load import FULL_UNTIL
 from palaver.observe.memory_usage import MemoryGauge, MemoryUsage, available_bytes
 from palaver.recording.capacity import FEW_RECORDERS, RECORDER_BYTES, NodeUsage, why_no_capacity

@@ -64,8 +64,8 @@ GossipPort = Annotated[
     int | None, typer.Option(help="Port for gossip with other nodes, UDP and TCP (7882); 0 picks a free one.")
 ]
 Workers = Annotated[
-    int | None,
-    typer.Option(help="Number of processes that serve the port together, as one cluster."),
+    str | None,
+    typer.Option(metavar="N|auto", help="Number of processes that serve the port together; auto: one for each core."),
 ]
 AppName = Annotated[
     str | None, typer.Option("--app", metavar="MODULE:NAME", help="Run this palaver.app.App in the node.")
@@ -92,7 +92,7 @@ def overrides(
     http_port: int | None = None,
     join: Iterable[str] | None = None,
     gossip_port: int | None = None,
-    workers: int | None = None,
+    workers: int | str | None = None,
     app: str | None = None,
     verbose: bool = False,
 ) -> list[Override]:

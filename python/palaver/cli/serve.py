@@ -65,7 +65,7 @@ def serve(
       palaver serve --config palaver.toml
       palaver serve -c palaver.toml --port 8443 --set log.level=debug
       palaver serve -c palaver.toml --join 192.0.2.1:7882
-      palaver serve -c palaver.toml --workers 4
+      palaver serve -c palaver.toml --workers auto
       palaver serve -c palaver.toml --app clinic:app
     """
     import asyncio
@@ -77,7 +77,7 @@ def serve(
     from palaver.cli.workers import SupervisorPipe, end_with_supervisor, parse_worker, receive_invitation, supervise
     from palaver.gossip.identity import node_name
     from palaver.settings.domain import read_or_create_secret
-    from palaver.settings.load import secret_files
+    from palaver.settings.load import has_auto_workers, secret_files
 
     flags = overrides(
         assign,
@@ -120,6 +120,8 @@ def serve(
 
     settings = load_settings()
     public_url = settings.node.domain and settings.gateway.url
+    if not json and has_auto_workers(config, os.environ, flags):
+        print_error(f"palaver: gateway.workers is auto, which is {settings.gateway.workers} on this machine")
     if this_worker is None and settings.gateway.workers > 1:
         command = [sys.executable, "-m", "palaver.cli", *sys.argv[1:], *([] if json else ["--json"])]
         sys.exit(supervise(settings, command, lambda nodes: _print_workers(nodes, public_url, json), listeners))

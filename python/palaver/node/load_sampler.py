@@ -9,9 +9,9 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from palaver.net.cpu_usage import CpuQuotas, QuotaUsage, thread_runnable_seconds, usable_cores
 from palaver.node.overload import ReportedCause
 from palaver.observe.child_processes import CHILDREN, ChildUsage
-from palaver.observe.cpu_usage import CpuQuotas, QuotaUsage, thread_runnable_seconds, usable_cores
 from palaver.observe.load import Resource, update_average
 from palaver.observe.memory_usage import MemoryGauge, available_bytes
 from palaver.recording.capacity import NodeUsage

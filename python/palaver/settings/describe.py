@@ -14,6 +14,8 @@ from msgspec import Struct, inspect
 from palaver.settings.groups import SECRET, Settings
 
 ENV_PREFIX = "PALAVER_"
+WORKERS_PATH = "gateway.workers"
+"""Path of the only setting that accepts "auto" in place of a number."""
 
 
 class Setting(Struct, frozen=True):
@@ -77,7 +79,7 @@ def all_settings() -> tuple[Setting, ...]:
                 Setting(
                     group=group.name,
                     name=field.name,
-                    rule=_rule(kind),
+                    rule=_rule(kind) + (' or "auto"' if f"{group.name}.{field.name}" == WORKERS_PATH else ""),
                     default=defaults[group.name][field.name],
                     description=_description(owner.cls, field.name),
                     secret=isinstance(field.type, inspect.Metadata) and field.type.extra == SECRET.extra,
@@ -167,6 +169,7 @@ def config_doc() -> str:
         for setting in settings:
             meaning = re.sub(r"([|*<])", r"\\\1", setting.description)
             values = "secret or `file:PATH`" if setting.secret else _values(setting.kind)
+            values += ", `auto`" if setting.path == WORKERS_PATH else ""
             out.append(f"| `{setting.name}` | `{toml_value(setting.default)}` | {values} | {meaning} |")
         out.append("")
     return "\n".join(out)

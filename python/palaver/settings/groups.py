@@ -31,7 +31,8 @@ AgentName = Annotated[str, Meta(min_length=1, max_length=100)]
 FlapMillis = Annotated[int, Meta(ge=0, le=60_000)]
 Count = Annotated[int, Meta(ge=1, le=10_000_000)]
 Weight = Annotated[int, Meta(ge=0, le=100)]
-Workers = Annotated[int, Meta(ge=1, le=64)]
+MAX_WORKERS: Final = 64
+Workers = Annotated[int, Meta(ge=1, le=MAX_WORKERS)]
 MAX_MEDIA_THREADS: Final = 64
 MediaThreads = Annotated[int, Meta(ge=0, le=MAX_MEDIA_THREADS)]
 Bytes = Annotated[int, Meta(ge=1, le=1 << 30)]
@@ -146,8 +147,9 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 2.0
     workers: Annotated[
         Workers,
-        "Number of processes that serve this port, each a node of its own (`palaver serve --workers`). How much "
-        "capacity they add for relays depends on gateway.worker_replicas.",
+        "Number of processes that serve this port, each a node of its own (`palaver serve --workers`). auto: one for "
+        "each core that affinity and CPU quota allow, and 1 on other systems than Linux. How much capacity workers add for "
+        "relays depends on gateway.worker_replicas.",
     ] = 1
     worker_url: Annotated[
         str,

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from palaver.errors import SettingsError
 from palaver.settings.addresses import without_userinfo
-from palaver.settings.describe import ENV_PREFIX, Setting, all_settings
+from palaver.settings.describe import ENV_PREFIX, WORKERS_PATH, Setting, all_settings
 from palaver.settings.domain import (
     SECRETS_FOLDER,
     SecretReader,
@@ -31,6 +31,7 @@ from palaver.settings.groups import Settings
 from palaver.settings.keys import TextFileError, normalize_secret, read_text, state_dir, was_invited
 from palaver.settings.remarks import TURN_SECRET
 from palaver.settings.rules import broken_rules
+from palaver.settings.workers import auto_workers, is_auto
 
 _LIST_SEPARATOR: Final = re.compile(r"[,\n]")
 """Separators of list entries in a text value. YAML's `|` results in line breaks."""
@@ -147,6 +148,13 @@ def secret_files(path: str | Path | None, environ: Mapping[str, str], overrides:
     return [Path(reference.file) for reference in reader.secret_references()]
 
 
+def has_auto_workers(path: str | Path | None, environ: Mapping[str, str], overrides: Iterable[Override]) -> bool:
+    """Return whether gateway.workers is "auto" with these arguments. `load` returns only the resulting number."""
+    reader = _SettingsReader(Settings())
+    reader.read_sources(path, environ, overrides)
+    return reader.has_auto_workers
+
+
 def given_values(path: str | Path | None, overrides: Iterable[Override]) -> dict[str, Any]:
     """Return the values that a file and overrides set, by the path of their setting. Invalid settings are skipped."""
     reader = _SettingsReader(Settings())
@@ -206,6 +214,7 @@ class _SettingsReader:
     def __init__(self, base: Settings) -> None:
         self.values: dict[str, dict[str, Any]] = msgspec.to_builtins(base)
         self.problems: list[Problem] = []
+        self.has_auto_workers = False
         self._origins: dict[str, tuple[str, int | None]] = {}
         self._settings = {setting.path: setting for setting in all_settings()}
         self._credential_files: set[str] = set()
@@ -300,7 +309,10 @@ class _SettingsReader:
         self, setting: Setting, value: object, where: str, lines: Mapping[KeyPath, int], entry: str = ""
     ) -> None:
         line = line_of(lines, (setting.group, setting.name))
-        if setting.is_choice and isinstance(value, str):
+        if setting.path == WORKERS_PATH:
+            self.has_auto_workers = is_auto(value)
+            value = auto_workers() if self.has_auto_workers else value
+        elif setting.is_choice and isinstance(value, str):
             value = value.lower()
         # TOML's multi-line strings end with a line break, like files.
         elif setting.secret and isinstance(value, str):
@@ -394,7 +406,7 @@ def parse_text(setting: Setting, text: str) -> object:
     Raises ValueError with the violated rule.
     """
     text = _strip_value(setting, text)
-    if setting.is_text:
+    if setting.is_text or (setting.path == WORKERS_PATH and is_auto(text)):
         return text
     if setting.is_list and (not text.startswith("[") or _BRACKETED.match(text)):
         return [part for part in map(normalize_secret, _LIST_SEPARATOR.split(text)) if part]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Final
@@ -9,15 +10,19 @@ from typing import Annotated, Final
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
+from palaver.net.cpu_usage import available_cores
+from palaver.net.platform import IS_LINUX
 from palaver.settings.addresses import InvalidSetting, invalid_value, url_host
 from palaver.settings.cluster_rules import parse_advertised
-from palaver.settings.groups import ClusterSettings, GatewaySettings, Settings
+from palaver.settings.groups import MAX_WORKERS, ClusterSettings, GatewaySettings, Settings
 
 PORT_STRIDE: Final = 10
 """Distance between the port numbers of consecutive worker processes, for the ports that workers do not share."""
 MAX_PORT: Final = 65_535
 GOSSIP_HOST: Final = "127.0.0.1"
 """Gossip address of worker processes that form a cluster among themselves, because the settings configure none."""
+MAX_SIBLING_SEEDS: Final = 8
+"""Maximum number of workers that are seeds for the others. A node uses 64 seeds, and needs some of them for other machines."""
 
 
 class Worker(Struct, frozen=True):
@@ -38,6 +43,15 @@ class Worker(Struct, frozen=True):
     """Unix socket descriptor for each worker, for handing over clients. A worker reads its own and writes to the others."""
     listeners: tuple[int, ...] = ()
     """Descriptors of listening sockets at the gateway's port, which a service manager has opened for all workers."""
+
+
+def is_auto(value: object) -> bool:
+    return isinstance(value, str) and value.lower() == "auto"
+
+
+def auto_workers() -> int:
+    """Return the number of workers for "auto": one for each usable core, where a fraction of a CPU quota counts as a core."""
+    return min(math.ceil(available_cores()), MAX_WORKERS) if IS_LINUX else 1
 
 
 def broken_worker_rules(settings: Settings) -> Iterator[InvalidSetting]:
@@ -142,6 +156,6 @@ def _shared_cluster(cluster: ClusterSettings, worker: Worker) -> ClusterSettings
     """Return the settings with which a worker process joins the configured cluster, with the other workers as extra seeds."""
     ports = worker.gossip_ports or tuple(gossip_port(cluster, number) for number in range(1, worker.number + 1))
     own = ports[worker.number - 1]
-    others = (f"{url_host(cluster.host)}:{port}" for port in ports if port not in (0, own))
+    others = (f"{url_host(cluster.host)}:{port}" for port in ports[:MAX_SIBLING_SEEDS] if port not in (0, own))
     seeds = tuple(dict.fromkeys((*cluster.seeds, *others))) if cluster.enabled else cluster.seeds
     return replace(cluster, port=own, seeds=seeds, advertise=worker_advertise(cluster, worker.number))

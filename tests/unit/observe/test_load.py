@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from palaver.net.cpu_usage import CpuQuotas, QuotaUsage, available_cores, thread_runnable_seconds
 from palaver.node.load_sampler import Totals, stalled_seconds, used_shares
-from palaver.observe.cpu_usage import CpuQuotas, QuotaUsage, available_cores, thread_runnable_seconds
 from palaver.observe.load import Load, LoadMeter
 
 START = Totals(0.0, 0.0, 0.0, 0.0, {}, 0.0, 0)

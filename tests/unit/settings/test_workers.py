@@ -3,10 +3,24 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 
 import pytest
 
-from palaver.settings import ClusterSettings, GatewaySettings, NodeSettings, Settings, Worker, worker_settings
+from palaver.errors import SettingsError
+from palaver.settings import (
+    ClusterSettings,
+    GatewaySettings,
+    NodeSettings,
+    Override,
+    Settings,
+    Worker,
+    load,
+    worker_settings,
+)
+from palaver.settings.embedded import EmbeddedSettings
+from palaver.settings.live import reloaded
+from palaver.settings.load import has_auto_workers
 from palaver.settings.workers import worker_urls
 
 PORTS = (7890, 7900, 7910)
@@ -19,6 +33,46 @@ def shared(**cluster: object) -> Settings:
         gateway=GatewaySettings(workers=3),
         cluster=ClusterSettings(**cluster),  # type: ignore[arg-type]
     )
+
+
+@pytest.mark.parametrize(
+    ("cores", "is_linux", "workers"), [(0.2, True, 1), (2.5, True, 3), (8, True, 8), (192, True, 64), (8, False, 1)]
+)
+def test_auto_is_one_worker_for_each_usable_core_in_every_source(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cores: float, is_linux: bool, workers: int
+) -> None:
+    monkeypatch.setattr("palaver.settings.workers.available_cores", lambda: cores)
+    monkeypatch.setattr("palaver.settings.workers.IS_LINUX", is_linux)
+    file = tmp_path / "palaver.toml"
+    file.write_text('[gateway]\nworkers = "auto"\n')
+    assert load(file).gateway.workers == workers
+    assert load(environ={"PALAVER_GATEWAY__WORKERS": " AUTO "}) == load(file)
+    assert load(overrides=[Override("--set", "gateway.workers", "auto")]) == load(file)
+    assert has_auto_workers(file, {}, ())
+    assert not has_auto_workers(file, {"PALAVER_GATEWAY__WORKERS": "2"}, ())
+
+
+def test_reload_with_auto_asks_for_a_restart_only_if_the_cores_have_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("palaver.settings.workers.available_cores", iter([4, 4, 2]).__next__)
+    started, same, fewer = (load(environ={"PALAVER_GATEWAY__WORKERS": "auto"}) for _ in range(3))
+    assert reloaded(started, same) == (started, (), ())
+    assert reloaded(started, fewer) == (started, (), ("gateway.workers",))
+
+
+def test_invalid_number_of_workers_is_refused_with_a_hint_at_auto() -> None:
+    with pytest.raises(SettingsError, match='must be an integer from 1 to 64 or "auto", not "all"'):
+        load(environ={"PALAVER_GATEWAY__WORKERS": "all"})
+
+
+def test_embedded_node_refuses_auto_workers() -> None:
+    with pytest.raises(SettingsError, match="an embedded node is one process"):
+        EmbeddedSettings({"gateway.workers": "auto"}).load()
+
+
+def test_many_workers_leave_room_for_the_seeds_of_an_invitation() -> None:
+    ports = tuple(range(7882, 8522, 10))
+    last = worker_settings(shared(enabled=True), Worker(64, 7880, ports, ports, ports))
+    assert len(last.cluster.seeds) == 8
 
 
 def test_first_worker_process_uses_the_configured_ports_and_each_has_its_own_name_and_state() -> None:

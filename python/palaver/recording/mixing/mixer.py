@@ -24,7 +24,7 @@ from av.error import FFmpegError
 from msgspec import Struct
 
 from palaver.client.recording import RecordingError
-from palaver.observe.cpu_usage import CpuQuotas
+from palaver.net.cpu_usage import CpuQuotas
 from palaver.protocol.mixes import RESERVED_BYTES, Channels, Format, Layout, Mp4Options, format_of
 from palaver.recording import part_folder
 from palaver.recording.mixing.audio_decoder import RATE
