@@ -18,6 +18,7 @@ from harness.process import NodeProcess, serving_process
 from harness.suites import for_release
 from harness.waiting import wait_until
 from palaver.client import Client, RequestRefused, connect
+from palaver.cluster import Authority
 
 pytestmark = pytest.mark.default_timeouts
 
@@ -41,11 +42,13 @@ def total(machine: NodeProcess, metric: str) -> float:
 async def test_rooms_survive_the_drain_of_one_machine_and_the_loss_of_the_other(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:
+    authority = Authority.create(tmp_path / "authority", "palaver")
     async with AsyncExitStack() as stack:
 
         def start(name: str, *flags: str) -> NodeProcess:
             (tmp_path / name).mkdir()
-            settings = f"{ADMIN_SETTINGS}[node]\nname = '{name}'\n[cluster]\nenabled = true\nport = 0\n"
+            token = authority.invite(name=name, ttl_seconds=3_600, workers=2).token()
+            settings = f"{ADMIN_SETTINGS}[cluster]\nenabled = true\nport = 0\ninvitation = '{token}'\n"
             return stack.enter_context(serving_process(tmp_path / name, settings, "--workers", "2", *transport, *flags))
 
         async def join(machine: NodeProcess, identity: str, room: str) -> Client:

@@ -9,6 +9,7 @@ import signal
 import socket
 import ssl
 import time
+from collections import Counter
 from contextlib import AsyncExitStack, ExitStack
 from functools import partial
 from itertools import count, cycle
@@ -19,8 +20,9 @@ import pytest
 import trustme
 from aiohttp import WSServerHandshakeError
 
+from harness.cluster import ClusterNode, process_cluster
 from harness.command import palaver
-from harness.operator import ADMIN_SETTINGS, ask, metrics
+from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask, metrics
 from harness.process import NodeProcess, serving_process
 from harness.raw_client import RawClient, connected_client
 from harness.settings import KEY_ID, SECRET
@@ -28,6 +30,7 @@ from harness.tls import certificate, trusting_anybody
 from harness.waiting import poll_until, wait_until
 from palaver.cli.workers import reserve_port
 from palaver.client import Client, ConnectionLost, RequestRefused, connect
+from palaver.cluster import Authority, IdentityStore
 from palaver.signaling.tokens import mint
 
 pytestmark = [pytest.mark.timeout(180)]
@@ -388,6 +391,42 @@ def test_in_a_cluster_workers_and_other_nodes_have_the_same_bans(tmp_path: Path)
                 )
 
 
+def test_one_invitation_admits_any_number_of_workers_through_a_key_rotation_until_one_ban(tmp_path: Path) -> None:
+    authority, token, machine = tmp_path / "authority", tmp_path / "b.token", tmp_path / "b"
+    ours = ("--authority", str(authority))
+    old_key = Authority.create(authority, "test").ledger.keys[0].id
+    settings = f"{ADMIN_SETTINGS}[cluster]\nenabled = true\nport = 0\ninvitation = 'file:{token}'\n"
+    machine.mkdir()
+    with process_cluster(tmp_path) as cluster:
+        a = cluster.invite("a", authority)
+        through_a = (*ours, "--url", a.http, "--admin-token", ADMIN_TOKEN)
+        token.write_text(palaver("cluster", "invite", "--name", "b", "--workers", "auto", "--seed", a.gossip, *ours))
+
+        with serving_process(machine, settings, "--workers", "2") as b:
+            first_ids = [worker["nodeId"] for worker in b.where["workers"]]
+            poll_until(lambda: a.statuses() == dict.fromkeys(("a", "b-1", "b-2"), "alive"))
+            token.unlink()
+            palaver("cluster", "keys", "rotate", *through_a)
+            palaver("cluster", "keys", "revoke", old_key, *through_a)
+            poll_until(lambda: IdentityStore(machine / "state/cluster").credentials().serial == 3)
+            b.stop()
+
+        with serving_process(machine, settings, "--workers", "3") as b:
+            workers = [ClusterNode("b", b, worker) for worker in b.where["workers"]]
+            assert [worker.node_id for worker in workers[:2]] == first_ids
+            poll_until(lambda: a.statuses() == dict.fromkeys(("a", "b-1", "b-2", "b-3"), "alive"))
+            refused = ask(b.http, "/v1/cluster/leave", "POST")
+            assert (refused.status, "drain or stop the machine" in refused.text) == (409, True)
+            said = palaver("force-leave", "b", *through_a[2:], code=1)
+            assert said.splitlines() == [f"b-{number} is alive" for number in (1, 2, 3)]
+
+            ban = ("cluster", "keys", "revoke", workers[1].node_id)
+            assert "through another machine" in palaver(*ban, *ours, "--state-dir", str(machine / "state"), code=1)
+            palaver(*ban, *through_a)
+            poll_until(lambda: {worker.view()["state"] for worker in workers} == {"banned"})
+            assert Counter(member["status"] for member in a.members()) == {"alive": 1, "banned": 64}
+
+
 @pytest.mark.parametrize(
     ("flags", "sentence"),
     [
@@ -395,7 +434,7 @@ def test_in_a_cluster_workers_and_other_nodes_have_the_same_bans(tmp_path: Path)
         (("--workers", "65"), "gateway.workers"),
         (("--workers", "2", "--port", "65530"), "leaves no room for 2 workers"),
         (("--workers", "2", "--set", "gateway.worker_url=http://x"), "gateway.worker_url must be"),
-        (("--workers", "2", "--set", "cluster.invitation=x"), "only admits one node"),
+        (("--workers=2", "--set=cluster.enabled=true", "--set=cluster.admission=authorities"), "none of its 2 workers"),
     ],
 )
 def test_serve_command_reports_an_invalid_configuration_of_worker_processes(

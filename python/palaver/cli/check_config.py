@@ -76,14 +76,13 @@ def _expiry_warnings(settings: Settings) -> Iterator[str]:
 
 def _invitation_errors(settings: Settings, state_dir: Path | None, environ: Mapping[str, str]) -> Iterator[str]:
     """Yield the error that cluster.invitation would cause when the node starts, if any."""
-    if not settings.cluster.enabled or not settings.cluster.invitation:
+    if not settings.cluster.enabled or not (settings.cluster.invitation or settings.gateway.workers > 1):
         return
     from palaver import settings as sources
-    from palaver.cluster import IdentityStore
+    from palaver.gossip.identity import check_invitation
 
-    directory = sources.state_dir(state_dir, environ=environ, settings=settings)
     try:
-        IdentityStore(directory / "cluster").invitation(settings.cluster.invitation)
+        check_invitation(settings, sources.state_dir(state_dir, environ=environ, settings=settings))
     except SettingsError as error:
         yield f"cluster.invitation: {error}"
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import time
+from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -31,6 +32,18 @@ AuthorityDir = Annotated[
         "--authority", help="Directory of the authority. Default: authority/ in the state directory.", file_okay=False
     ),
 ]
+
+
+def _parse_workers(text: str) -> int:
+    """Return the number of workers to admit. The machine's cores are unknown here, so "auto" is the maximum."""
+    from palaver.settings.groups import MAX_WORKERS
+    from palaver.settings.workers import is_auto
+
+    if is_auto(text):
+        return MAX_WORKERS
+    if text not in map(str, range(1, MAX_WORKERS + 1)):
+        raise typer.BadParameter(f"must be an integer from 1 to {MAX_WORKERS} or auto", param_hint="--workers")
+    return int(text)
 
 
 def _authority_directory(authority: Path | None, state_dir: Path | None) -> Path:
@@ -79,16 +92,21 @@ def invite(
         str | None,
         typer.Option(
             metavar="PUBLIC_KEY",
-            help="Public key of the node (`palaver cluster id`). The token then contains no secret.",
+            help="Public key of the node (`palaver cluster id`), or the keys of its workers. The token then contains no secret.",
         ),
     ] = None,
     ttl: Annotated[str, typer.Option(help="Duration of the membership: 30d, 365d.")] = "365d",
+    workers: Annotated[
+        str, typer.Option(metavar="N|auto", help="Admit a machine with up to this many workers; auto: any number.")
+    ] = "1",
     authority: AuthorityDir = None,
     state_dir: StateDir = None,
     json: Json = False,
     verbose: Verbose = False,
 ) -> None:
-    """Print a join token, which admits exactly one node.
+    """Print a join token, which admits one node or machine.
+
+    The token admits one process, unless --workers or a list of keys extends it to the workers of one machine.
 
     Without --key, the token contains the private key of the node, so keep it secret. If it is used on two machines, both have the
     same identity: only one of them becomes a member, and the other reports the conflict.
@@ -97,9 +115,12 @@ def invite(
     that other nodes can reach, and cluster.enabled to true. Under systemd, save the token as
     /etc/palaver/secrets/cluster.invitation. Delete the file afterwards.
 
+    Inviting a key again renews the tickets of the node and of all its workers.
+
     \b
     Examples:
       palaver cluster invite --name b --seed 192.0.2.1:7882 > b.token
+      palaver cluster invite --name c --workers auto > c.token
       palaver cluster invite --key $(palaver cluster id) --ttl 30d
     """
     from palaver.core import node_id_of
@@ -113,9 +134,14 @@ def invite(
             parse_seed(address)
         except ValueError as error:
             raise typer.BadParameter(str(error), param_hint="--seed") from None
-    public_key = None if key is None else _parse_key(key)
+    public_keys = [] if key is None else [_parse_key(part) for part in key.split(",")]
     invitation = _open_authority(authority, state_dir).invite(
-        name=name, ttl_seconds=ttl_seconds, seeds=seed or (), public_key=public_key
+        name=name,
+        ttl_seconds=ttl_seconds,
+        seeds=seed or (),
+        public_key=public_keys[0] if public_keys else None,
+        workers=_parse_workers(workers),
+        worker_keys=public_keys[1:],
     )
     result = {
         "token": invitation.token(),
@@ -123,12 +149,20 @@ def invite(
         "cluster": invitation.cluster,
         "notAfter": invitation.not_after,
         "holdsKey": bool(invitation.private_key),
+        "workers": len(invitation.worker_tickets) + 1,
     }
     print_result(result, invitation.token(), json=json)
 
 
 @cluster.command("id")
-def show_id(state_dir: StateDir = None, json: Json = False, verbose: Verbose = False) -> None:
+def show_id(
+    workers: Annotated[
+        str, typer.Option(metavar="N|auto", help="Print the keys that an invitation for this many workers needs.")
+    ] = "1",
+    state_dir: StateDir = None,
+    json: Json = False,
+    verbose: Verbose = False,
+) -> None:
     """Print the public key of the local node.
 
     The key is stored in the state directory, and is created if there is none.
@@ -136,11 +170,14 @@ def show_id(state_dir: StateDir = None, json: Json = False, verbose: Verbose = F
     Example: palaver cluster invite --key $(palaver cluster id)
     """
     from palaver.cluster import IdentityStore
+    from palaver.gossip.invitation import derive_worker_keys
 
     directory = find_state_dir(state_dir) / "cluster"
     node_keys = IdentityStore(directory).keys()
     public = node_keys.public_key.hex()
-    print_result({"publicKey": public, "nodeId": node_keys.node_id}, public, json=json)
+    further = [worker.public_key.hex() for worker in derive_worker_keys(node_keys, _parse_workers(workers))]
+    result = {"publicKey": public, "nodeId": node_keys.node_id, **({"workerKeys": further} if further else {})}
+    print_result(result, ",".join((public, *further)), json=json)
 
 
 @cluster.command("try")
@@ -176,10 +213,12 @@ def list_keys(
         return
     for key in ledger.keys:
         print_text(f"key   {key.id}  {key.state:<9} {_format_date(key.created)}  {key.public_key}")
-    for node in ledger.nodes:
+    workers = Counter(node.machine_id for node in ledger.nodes)
+    for node in (node for node in ledger.nodes if not node.machine):
         state = "banned" if node.banned else "ended" if node.not_after < time.time() else "admitted"
         # Ledgers of earlier releases can contain names with control characters.
         name = node.name if node.name.isprintable() else ascii(node.name)
+        name += f" (up to {workers[node.node_id]} workers)" if workers[node.node_id] > 1 else ""
         print_text(f"node  {node.node_id}  {state:<9} until {_format_date(node.not_after)}  {name}")
 
 
@@ -223,6 +262,7 @@ def revoke(
     """Revoke a key, or ban a node permanently.
 
     A running node distributes the change to the cluster, without restarts. A banned node needs a new key to join again.
+    The id of any worker bans all workers of its invitation.
 
     \b
     Examples:
@@ -232,10 +272,16 @@ def revoke(
     issuer = _open_authority(authority, state_dir)
     # Checked first, because a ban has no effect unless the cluster gets it.
     node = find_node(url, admin_token, state_dir)
+    scope = ""
     if len(what) == 32:
-        ban = issuer.ban(what)
+        ids = issuer.ids_of_machine(what)
+        scope = ", with all workers of its machine" if len(ids) > 1 else ""
+        # A node stops gossiping at its own ban, and would not spread the others.
+        if len(ids) > 1 and node.get("/v1/cluster")["nodeId"] in ids:
+            raise NodeError(f"{node.url} is on the machine to ban: send the ban through another machine (--url)")
+        bans = [base64.b64encode(issuer.ban(id)).decode() for id in ids]
         try:
-            accepted = node.post("/v1/cluster/credentials", {"ban": base64.b64encode(ban).decode()})["taken"]
+            accepted = sum(node.post("/v1/cluster/credentials", {"ban": ban})["taken"] for ban in bans)
         except NodeError as error:
             raise NodeError(
                 f"{what} is still a member: {error}; send the current keys to the cluster "
@@ -244,7 +290,7 @@ def revoke(
     else:
         _send_notices(node, issuer.notices())  # nodes that only know the revoked key could not verify later notices
         accepted = _send_notices(node, issuer.revoke_key(what))
-    print_result({"revoked": what, "told": accepted}, f"{what} is revoked", json=json)
+    print_result({"revoked": what, "told": accepted}, f"{what} is revoked{scope}", json=json)
 
 
 @keys.command("tell")

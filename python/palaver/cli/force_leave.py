@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+import re
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Any
 
 import typer
 
@@ -12,7 +14,7 @@ from palaver.cli.output import EXIT_FAILED, print_result
 
 
 def force_leave(
-    member: Annotated[str, typer.Argument(help="Id or name of the member.")],
+    member: Annotated[str, typer.Argument(help="Id or name of the member, or name of a machine with workers.")],
     url: Url = None,
     admin_token: AdminToken = None,
     state_dir: StateDir = None,
@@ -27,7 +29,18 @@ def force_leave(
     Example: palaver force-leave node-b
     """
     node = find_node(url, admin_token, state_dir)
-    result = node.post(member_path(member, "/force-leave"))
-    print_result(result, f"{member} is {result['status']}", json=json)
-    if result["status"] in ("alive", "unreachable"):
+    targets = _find_workers(node.members(), member) or {member: member}
+    results = [node.post(member_path(id, "/force-leave")) for id in targets]
+    lines = (f"{name} is {result['status']}" for name, result in zip(targets.values(), results, strict=True))
+    print_result(results[0] if member in targets else {"workers": results}, "\n".join(lines), json=json)
+    if any(result["status"] in ("alive", "unreachable") for result in results):
         raise typer.Exit(EXIT_FAILED)
+
+
+def _find_workers(members: Sequence[Mapping[str, Any]], machine: str) -> dict[str, str]:
+    """Return the names of a machine's workers by node id: the members `machine`-1, -2, …, if all of them have one host."""
+    workers = [member for member in members if re.fullmatch(rf"{re.escape(machine)}-\d+", member["name"])]
+    hosts = {worker["address"].rpartition(":")[0] for worker in workers if worker.get("address")}
+    if len(hosts) > 1 or any(member["name"] == machine for member in members):
+        return {}
+    return {worker["nodeId"]: worker["name"] for worker in sorted(workers, key=lambda worker: worker["name"])}

@@ -14,6 +14,8 @@ COLOURS = {"alive": "green", "unreachable": "red", "dead": "red dim", "left": "d
 HEADINGS = ("name", "status", "address", "zone", "load", "sessions", "rtt", "heard", "id", "rooms", "limited by")
 RIGHT_ALIGNED = frozenset({"load", "sessions", "rtt", "heard", "rooms"})
 OPTIONAL_COLUMNS = ("id", "heard", "zone", "limited by", "rooms", "address", "sessions", "rtt", "load")
+MAX_BANNED_ROWS = 8
+"""Number of banned keys above which the table only counts them. The ban of one machine covers up to 64."""
 
 
 def members(
@@ -46,7 +48,12 @@ def members_view(node: LocalNodeClient) -> TableView:
     title = f"{view['cluster']}, as {view['name']} sees it: {view['members']} take part"
     verb = "is banned from" if view["state"] == "banned" else "has left"
     remark = "" if member_list else f"this node {verb} its cluster, and has no members to show"
-    return TableView(member_list, MEMBER_COLUMNS, member_rows(member_list), title, remark=remark)
+    shown = [member for member in member_list if member["status"] != "banned"]
+    if (banned := len(member_list) - len(shown)) > MAX_BANNED_ROWS:
+        remark = f"{banned} banned keys are not shown; --json lists them"
+    else:
+        shown = member_list
+    return TableView(member_list, MEMBER_COLUMNS, member_rows(shown), title, remark=remark)
 
 
 def sorted_by_name(members: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:

@@ -25,6 +25,8 @@ from msgspec.structs import replace
 from palaver.cli.service_manager import SystemdNotifier
 from palaver.cli.stop_signals import SUPERVISOR_SIGNALS, process_stop
 from palaver.errors import PalaverError, StartError
+from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.gossip.identity import check_invitation, workers_share_invitation
 from palaver.gossip.invitation import invite_founding_nodes
 from palaver.ledger import SqliteBanStorage
 from palaver.net.listening import explain_bind_error, is_dual_stack, open_listener
@@ -69,8 +71,12 @@ def supervise(
         raise StartError("several workers need Linux, which spreads connections over them; set gateway.workers to 1")
     configure(settings.log)
     process_stop.install_handlers()
-    lock = StateLock.of(Path(settings.node.state_dir))
+    state_dir = Path(settings.node.state_dir)
+    lock = StateLock.of(state_dir)
     asyncio.run(lock.wait_and_acquire())
+    if settings.cluster.enabled and workers_share_invitation(settings.cluster, state_dir):
+        check_invitation(settings, state_dir)
+        NodeCredentialManager(settings.cluster, state_dir / "cluster")  # stores the invitation for the workers
     # Create the database before the workers start, because they all open it at the same time.
     SqliteBanStorage(rulings_file(settings)).close()
     notifier = SystemdNotifier(os.environ)

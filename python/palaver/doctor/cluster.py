@@ -14,7 +14,7 @@ from palaver.doctor.nats import check_cluster_subjects
 from palaver.errors import SettingsError
 from palaver.gossip.bootstrap import Address, BootstrapConfig, other_nodes
 from palaver.gossip.credential_keeper import NodeCredentialManager
-from palaver.gossip.identity import IDENTITY_FILE, Credentials, IdentityStore
+from palaver.gossip.identity import IDENTITY_FILE, Credentials, IdentityStore, check_invitation
 from palaver.gossip.manager import format_address
 from palaver.net.outgoing import is_loopback
 from palaver.node.expiry import WARNING_SECONDS
@@ -53,6 +53,11 @@ def _usable_credentials(target: CheckTarget) -> Credentials | None:
 def _check_credentials(target: CheckTarget) -> Iterator[Finding]:
     """Check the node's credentials for the cluster: its invitation, or its stored key and admission ticket. Creates no file."""
     cluster, directory = target.settings.cluster, target.state_dir / "cluster"
+    try:
+        check_invitation(target.settings, target.state_dir)
+    except SettingsError as error:
+        yield Finding(f"cluster.invitation: {error}")
+        return
     if cluster.invitation:
         yield from _check_invitation(cluster.invitation, directory)
         return

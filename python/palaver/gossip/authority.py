@@ -13,15 +13,16 @@ from pathlib import Path
 from typing import Concatenate, Final, Literal, ParamSpec, TypeVar
 
 import msgspec
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 from msgspec.structs import replace
 
 from palaver.core import KeyManager, node_id_of, sign_ban, sign_ticket
 from palaver.errors import SettingsError
 from palaver.gossip.bootstrap import BootstrapConfig
-from palaver.gossip.invitation import MAX_TOKEN_CHARACTERS, Invitation
+from palaver.gossip.invitation import MAX_TOKEN_CHARACTERS, Invitation, derive_worker_keys
 from palaver.gossip.notice import MAX_AUTHORITIES, AuthorityKeysUpdate, TicketRenewal, sign_notice
 from palaver.settings.cluster_rules import NAME_RULE, RECORD_BYTES, is_cluster_name
+from palaver.settings.groups import MAX_WORKERS
 from palaver.storage.private_file import lock_directory, read_private, write_private
 
 LEDGER_FILE: Final = "authority.json"
@@ -53,6 +54,12 @@ class AdmittedNode(Struct, frozen=True, rename="camel"):
     not_after: int
     authority: str
     banned: bool = False
+    machine: str | UnsetType = UNSET
+    """Node id of the machine's first worker. Only set for the further workers of a machine."""
+
+    @property
+    def machine_id(self) -> str:
+        return self.machine or self.node_id
 
     @property
     def may_be_member(self) -> bool:
@@ -131,12 +138,22 @@ class Authority:
 
     @_changes_ledger
     def invite(
-        self, *, name: str, ttl_seconds: int, seeds: Sequence[str] = (), public_key: bytes | None = None
+        self,
+        *,
+        name: str,
+        ttl_seconds: int,
+        seeds: Sequence[str] = (),
+        public_key: bytes | None = None,
+        workers: int = 1,
+        worker_keys: Sequence[bytes] = (),
     ) -> Invitation:
         """Admit the node with `public_key`, or a new node whose private key is part of the invitation.
 
-        A node that was already admitted gets a new ticket. Raises SettingsError and changes nothing if the node is banned, the
-        key, the name or the seeds are invalid, the token would be too long, or the ledger is full.
+        A new node may run up to `workers` workers. A node with `public_key` may run a further worker for each of the public
+        `worker_keys`. A node that was already admitted gets new tickets, also for its workers.
+
+        Raises SettingsError and changes nothing if the node is banned, a key, the name or the seeds are invalid, the token would
+        be too long, or the ledger is full.
         """
         seeds = BootstrapConfig(seeds).entries
         if len(name) > MAX_NAME_CHARACTERS or not name.isprintable():
@@ -147,13 +164,14 @@ class Authority:
         if public_key is None:
             keys = KeyManager()
             public_key, private_key = keys.public_key, keys.get_private_key()
-        try:
-            node_id = node_id_of(public_key)
-        except ValueError as error:
-            raise SettingsError(f"a public key has 64 hex digits: {error}") from None
-        if any(node.node_id == node_id and node.banned for node in self.ledger.nodes):
-            raise SettingsError(f"{node_id} is banned permanently: the node needs a new key")
-        now = int(time.time())
+            worker_keys = [worker.public_key for worker in derive_worker_keys(keys, min(workers, MAX_WORKERS))]
+        elif workers > 1:
+            raise SettingsError(
+                "the keys of workers cannot be derived from a public key: omit --workers, and pass as --key what "
+                "`palaver cluster id --workers auto` prints on the machine"
+            )
+        (node_id, _), *further = self._keys_to_admit(public_key, worker_keys).items()
+        now, signer = int(time.time()), self._signing_keys()
         admitted = AdmittedNode(node_id, public_key.hex(), name, now, now + ttl_seconds, self._active_key().id)
         invitation = Invitation(
             self.ledger.cluster,
@@ -164,12 +182,43 @@ class Authority:
             seeds,
             private_key,
             name,
+            {key: sign_ticket(signer, self.ledger.cluster, key, admitted.not_after) for _, key in further},
         )
         if len(invitation.token()) > MAX_TOKEN_CHARACTERS:
             raise SettingsError(f"the seeds do not fit into a token of {MAX_TOKEN_CHARACTERS} characters: name fewer")
-        others = tuple(node for node in self.ledger.nodes if node.node_id != node_id)
-        self._save(replace(self.ledger, nodes=(*others, admitted)))
+        others = (node for node in self.ledger.nodes if node.machine_id != node_id)
+        siblings = (replace(admitted, node_id=id, public_key=key.hex(), machine=node_id) for id, key in further)
+        self._save(replace(self.ledger, nodes=(*others, admitted, *siblings)))
         return invitation
+
+    def _keys_to_admit(self, public_key: bytes, worker_keys: Sequence[bytes]) -> dict[str, bytes]:
+        """Return the public keys of a machine by node id, beginning with `public_key`. Raises SettingsError.
+
+        The result includes the workers of earlier invitations, because a ban must cover every ticket that is still valid.
+        """
+        try:
+            keys = {node_id_of(key): key for key in (public_key, *worker_keys)}
+        except ValueError as error:
+            raise SettingsError(f"a public key has 64 hex digits: {error}") from None
+        machine = next(iter(keys))
+        for node in self.ledger.nodes:
+            if node.machine_id == machine:
+                keys[node.node_id] = bytes.fromhex(node.public_key)
+            if node.node_id in keys and node.banned:
+                raise SettingsError(f"{node.node_id} is banned permanently: the node needs a new key")
+            if node.node_id in keys and node.machine_id != machine:
+                raise SettingsError(
+                    f"the key {node.public_key} belongs to the machine {node.machine_id}: to renew its tickets, invite the "
+                    "key that `palaver cluster id` prints there"
+                )
+        if len(keys) > MAX_WORKERS:
+            raise SettingsError(f"a machine has at most {MAX_WORKERS} keys, including those of earlier invitations")
+        return keys
+
+    def ids_of_machine(self, node_id: str) -> list[str]:
+        """Return the ids of all workers that were invited together with this node, or only `node_id`."""
+        machine = next((node.machine_id for node in self.ledger.nodes if node.node_id == node_id.lower()), None)
+        return [node.node_id for node in self.ledger.nodes if node.machine_id == machine] or [node_id]
 
     @_changes_ledger
     def rotate(self) -> list[bytes]:
@@ -207,7 +256,10 @@ class Authority:
 
     @_changes_ledger
     def ban(self, node_id: str) -> bytes:
-        """Ban a node permanently, even one never admitted, and return the signed ban. Raises SettingsError for an invalid id."""
+        """Ban a node permanently, even one never admitted, and return the signed ban. Raises SettingsError for an invalid id.
+
+        A machine with workers is only excluded when each of its `ids_of_machine` is banned.
+        """
         try:
             banned = bytes.fromhex(node_id)
             ban = sign_ban(self._signing_keys(), self.ledger.cluster, banned)

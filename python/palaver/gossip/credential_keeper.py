@@ -151,7 +151,7 @@ class NodeCredentialManager:
         self._thread = ThreadPoolExecutor(1, "credentials")  # has no thread until a member that starts again uses it
 
     def take(self, payload: bytes) -> str:
-        """Apply an authority's signed notice (new keys or a renewed ticket). Return what has changed, or "" if nothing has.
+        """Apply an authority's signed notice (new keys or a renewed ticket). Return what has changed for this node, or "".
 
         Raises NoticeError for an invalid notice, and SettingsError if the change cannot be saved; then it has no effect.
         """
@@ -169,6 +169,10 @@ class NodeCredentialManager:
                 return ""
             self._save(replace(credentials, authorities=notice.keys, serial=notice.serial))
             return f"authorities, set {notice.serial}"
+        if credentials.worker_tickets.get(notice.public_key, notice.ticket) != notice.ticket:
+            # Only stored for the next start of that worker, which may not run now.
+            tickets = credentials.worker_tickets | {notice.public_key: notice.ticket}
+            self._save(replace(credentials, worker_tickets=tickets))
         if notice.public_key != self.keys.public_key or notice.ticket == credentials.ticket:
             return ""
         self._save(replace(credentials, ticket=notice.ticket))

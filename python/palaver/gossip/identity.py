@@ -16,10 +16,10 @@ from palaver.core import KeyManager
 from palaver.core.credentials import IDENTITY_FILE as IDENTITY_FILE
 from palaver.core.credentials import load_or_create_keys, save_keys
 from palaver.errors import SettingsError
-from palaver.gossip.invitation import Invitation, MissingInvitation, read_invitation
-from palaver.settings.groups import Settings
+from palaver.gossip.invitation import Invitation, MissingInvitation, derive_worker_keys, read_invitation
+from palaver.settings.groups import ClusterSettings, Settings
 from palaver.settings.keys import CREDENTIALS as CREDENTIALS_PATH
-from palaver.settings.keys import public_key_error
+from palaver.settings.keys import public_key_error, was_invited
 from palaver.storage.private_file import read_private, write_private
 
 CREDENTIALS_FILE: Final = CREDENTIALS_PATH.name
@@ -39,6 +39,8 @@ class Credentials(Struct, frozen=True):
     seeds: tuple[str, ...] = ()
     name: str = ""
     """Name of the node in its latest invitation that had one."""
+    worker_tickets: dict[bytes, bytes] = {}
+    """Admission tickets of the machine's workers after the first, by public key."""
 
     @classmethod
     def of(cls, invitation: Invitation) -> Credentials:
@@ -49,6 +51,7 @@ class Credentials(Struct, frozen=True):
             invitation.ticket,
             invitation.seeds,
             invitation.name,
+            invitation.worker_tickets,
         )
 
     @property
@@ -115,6 +118,38 @@ class IdentityStore:
             self._check_key(invitation)
         self.save(replace(Credentials.of(invitation), name=self.invited_name(invitation)))
 
+    def check_workers(self, workers: int, invitation: Invitation | None) -> None:
+        """Raise SettingsError unless the invitation, or else newer stored credentials, admit this number of workers."""
+        if invitation is not None and len(invitation.worker_tickets) + 1 >= workers:
+            return
+        source = self.credentials() if invitation is None or self.has_newer_credentials(invitation) else invitation
+        admitted = 0 if source is None else len(source.worker_tickets) + 1
+        if admitted >= workers:
+            return
+        command = "`palaver cluster invite --workers auto`"
+        if (self.directory / IDENTITY_FILE).exists():
+            command = "`palaver cluster invite --key KEYS`, where KEYS is what `palaver cluster id --workers auto` prints here"
+        raise SettingsError(
+            f"this machine is invited for {admitted or 'none'} of its {workers} workers (gateway.workers): "
+            f"set cluster.invitation to a token from {command}"
+        )
+
+    def prepare_worker(self, number: int) -> Path:
+        """Write the key and the current credentials of a worker after the first to a subdirectory, and return its path.
+
+        Raises SettingsError if the machine has no ticket for that worker.
+        """
+        keys, credentials = derive_worker_keys(self.keys(), number)[-1], self.credentials()
+        if credentials is None or keys.public_key not in credentials.worker_tickets:
+            raise SettingsError(
+                f"{self.directory} has no ticket for worker {number}: restart with a new cluster.invitation for the keys "
+                "that `palaver cluster id --workers auto` prints"
+            )
+        store = IdentityStore(self.directory / f"worker-{number}")
+        save_keys(store.directory / IDENTITY_FILE, keys)
+        store.save(replace(credentials, ticket=credentials.worker_tickets[keys.public_key], worker_tickets={}))
+        return store.directory
+
     def invited_name(self, invitation: Invitation | None) -> str:
         """Return the name that the node has after adopting `invitation`, or "" if no invitation has named the node."""
         if invitation and invitation.name and not self.has_newer_credentials(invitation):
@@ -144,9 +179,34 @@ class IdentityStore:
         if stored is None or stored.cluster != invitation.cluster:
             return False
         is_newer = (stored.serial, stored.not_after) > (invitation.serial, invitation.not_after)
+        if stored.serial == invitation.serial and len(stored.worker_tickets) < len(invitation.worker_tickets):
+            is_newer = False  # an invitation that adds workers is the later one, even if it expires earlier
         return is_newer or invitation.not_after < time.time() <= stored.not_after
 
     holds_later = has_newer_credentials  # name in release 0.2.0
+
+
+def workers_share_invitation(cluster: ClusterSettings, state_dir: Path) -> bool:
+    """Return whether the workers of the machine with this state directory get their keys from one invitation.
+
+    Otherwise each worker has its own key in `node-N`, which cluster.keys lists or which was invited as a single node.
+    """
+    if cluster.invitation or cluster.admission != "authorities":
+        return bool(cluster.invitation)
+    if not was_invited(state_dir / "node-1"):
+        return True
+    stored = IdentityStore(state_dir / "cluster").credentials()
+    return bool(stored and stored.worker_tickets)
+
+
+def check_invitation(settings: Settings, state_dir: Path) -> None:
+    """Raise SettingsError if cluster.invitation is unusable, or if not all workers are invited. Writes no file."""
+    cluster, store = settings.cluster, IdentityStore(state_dir / "cluster")
+    if not cluster.enabled:
+        return
+    invitation = store.invitation(cluster.invitation) if cluster.invitation else None
+    if settings.gateway.workers > 1 and workers_share_invitation(cluster, state_dir):
+        store.check_workers(settings.gateway.workers, invitation)
 
 
 def node_name(settings: Settings) -> str:

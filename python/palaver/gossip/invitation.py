@@ -3,16 +3,21 @@
 An invitation is for one node key. Either the authority creates the key pair and the token contains the private key, so the token
 must be kept secret. Or the node has provided its public key, and the token contains no secret.
 
-A token can never admit a second member. If it is used on two machines, both have the same identity. The engine detects this: the
+A token can never admit a second machine. If it is used on two machines, both have the same identity. The engine detects this: the
 cluster accepts one of them, and the other one reports an IdentityConflict. This needs neither an online authority nor a list of
 used tokens. But whoever copies a token with a private key can act as this node until the ticket expires or the key is banned
 (`palaver cluster keys revoke`). To avoid this risk, invite a public key.
+
+An invitation for a machine with workers also has a ticket for each further worker, because members only accept tickets that the
+authority has signed. The first worker has the node's key, and the other keys are derived from that key. So the machine has one
+secret, and the authority renews and bans all its keys together.
 """
 
 from __future__ import annotations
 
 import base64
 import binascii
+import hmac
 import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -28,10 +33,12 @@ from palaver.settings.keys import decode, normalize_secret
 
 TOKEN_PREFIX: Final = "palaver-join-1."
 MAX_TOKEN_CHARACTERS: Final = 16_384
-"""Maximum length of a token, in characters. Fits 64 seeds of 100 characters."""
+"""Maximum length of a token, in characters. Fits 64 seeds of 100 characters, or of 75 beside the tickets of 64 workers."""
 TICKET_BYTES: Final = 72
 TICKET_CONTEXT: Final = b"palaver admission v1\0"
 """Domain separator for the signature of an admission ticket. The cluster name's hash, the node's key and the expiry follow."""
+WORKER_KEY_CONTEXT: Final = b"palaver worker key v1\0"
+"""Domain separator for the derivation of a worker's key. The worker's number follows. All releases must agree on it."""
 KEY_BYTES: Final = 32
 CENTURY_SECONDS: Final = 100 * 365 * 86_400
 
@@ -55,6 +62,8 @@ class Invitation(Struct, frozen=True, array_like=True):
     """Private key of the node. Empty if the node has its own key."""
     name: str = ""
     """Name of the node, unless it sets node.name. Releases before 0.4 ignore this field."""
+    worker_tickets: dict[bytes, bytes] = {}
+    """Admission tickets of the workers after the first, by public key. Releases before 0.6 ignore this field."""
 
     @property
     def not_after(self) -> int:
@@ -62,6 +71,13 @@ class Invitation(Struct, frozen=True, array_like=True):
 
     def token(self) -> str:
         return TOKEN_PREFIX + base64.urlsafe_b64encode(msgspec.msgpack.encode(self)).rstrip(b"=").decode()
+
+
+def derive_worker_keys(machine: KeyManager, workers: int) -> list[KeyManager]:
+    """Return the key pairs of the workers 2 to `workers`. The first worker has the key pair of its machine."""
+    secret = machine.get_private_key()
+    contexts = (WORKER_KEY_CONTEXT + bytes([number]) for number in range(2, workers + 1))
+    return [KeyManager(hmac.digest(secret, context, "sha256")) for context in contexts]
 
 
 def invite_founding_nodes(cluster: str, addresses: Sequence[str]) -> list[Invitation]:
@@ -118,8 +134,9 @@ def read_invitation(text: str) -> Invitation:
         invitation = msgspec.msgpack.decode(data, type=Invitation)
     except (binascii.Error, ValueError, msgspec.MsgspecError):
         raise SettingsError("the invitation is damaged: copy the whole token") from None
-    sizes = {len(invitation.public_key), *map(len, invitation.authorities)}
-    if sizes != {KEY_BYTES} or len(invitation.ticket) != TICKET_BYTES:
+    tickets = invitation.worker_tickets | {invitation.public_key: invitation.ticket}
+    key_sizes = {*map(len, tickets), *map(len, invitation.authorities)}
+    if key_sizes != {KEY_BYTES} or {*map(len, tickets.values())} != {TICKET_BYTES}:
         raise SettingsError("the invitation is damaged: a key or the ticket has the wrong size")
     if invitation.private_key and KeyManager(invitation.private_key).public_key != invitation.public_key:
         raise SettingsError("the invitation is damaged: its two keys do not belong together")
@@ -127,7 +144,7 @@ def read_invitation(text: str) -> Invitation:
         raise SettingsError("the invitation is damaged: the node's name is invalid")
     verifier = KeyManager(bytes(KEY_BYTES))
     tag = PairwiseLinks(verifier, cluster=invitation.cluster, epoch=0).hello[8:16]
-    if not is_signed(invitation.ticket, invitation.public_key, tag, invitation.authorities, verifier):
+    if not all(is_signed(ticket, key, tag, invitation.authorities, verifier) for key, ticket in tickets.items()):
         raise SettingsError("the invitation is damaged: copy the whole token")
     return invitation
 

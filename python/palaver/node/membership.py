@@ -6,14 +6,18 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from msgspec.structs import replace
+
 from palaver.cluster import ClusterMember, Vitals
 from palaver.core import events
 from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.gossip.identity import IdentityStore, workers_share_invitation
 from palaver.links.nats.client import require_client
 from palaver.links.port import Links, LinkTrafficStats, NodeIncarnation
 from palaver.links.tcp import ClusterLinks
 from palaver.settings import ClusterSettings, Settings
 from palaver.settings.addresses import ANY_ADDRESS, url_host
+from palaver.settings.workers import Worker, machine_directory
 
 if TYPE_CHECKING:
     from palaver.links.nats.member import NatsMembership
@@ -70,7 +74,7 @@ class InterNodeLinks(Links, Protocol):
 
 
 def create_membership(
-    settings: Settings, name: str, vitals: Callable[[], Vitals], *, is_new: bool = False
+    settings: Settings, name: str, vitals: Callable[[], Vitals], *, is_new: bool = False, worker: Worker | None = None
 ) -> Membership:
     """Create the membership. `is_new`: start a new cluster without stored state.
 
@@ -78,6 +82,12 @@ def create_membership(
     """
     cluster = settings.cluster
     directory = Path(settings.node.state_dir) / "cluster" if settings.node.state_dir and not is_new else None
+    if directory and worker and workers_share_invitation(cluster, machine := machine_directory(settings, worker)):
+        # The first worker is the member that the machine is without workers, and stores the renewed tickets of all.
+        directory = machine / "cluster"
+        if worker.number > 1:
+            directory = IdentityStore(directory).prepare_worker(worker.number)
+            cluster = replace(cluster, invitation="", admission="authorities")
     if not cluster.nats:
         region = settings.node.region
         return ClusterMember(cluster, name=name, region=region, directory=directory, vitals=vitals)

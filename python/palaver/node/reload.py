@@ -13,11 +13,12 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol
 
-from palaver.cluster import IdentityStore
 from palaver.errors import PalaverError, SettingsError
+from palaver.gossip.identity import check_invitation
 from palaver.observe.logs import configure as configure_logs
 from palaver.settings import Settings, Source, reloaded, remarks
 from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
+from palaver.settings.workers import Worker, machine_directory
 
 if TYPE_CHECKING:
     from palaver.gateway import ClientGateway
@@ -43,6 +44,7 @@ class ReloadableParts(Protocol):
     """Parts of a node that a reload affects."""
 
     live: LiveSettings
+    worker: Worker | None
     plane: SignalingPlane
     gateway: ClientGateway
     side_port: SidePortHttpServer
@@ -109,7 +111,7 @@ class SettingsReloader:
         except (PalaverError, OSError) as error:  # a directory can be replaced while it is read
             self.problem = _in_one_line(error)
             return False
-        self.problem = await asyncio.to_thread(_next_start_problem, new)
+        self.problem = await asyncio.to_thread(_next_start_problem, new, self._node.worker)
         return self._has_failed or files != self._files
 
     def _find_secret_files(self) -> tuple[Path, ...]:
@@ -174,13 +176,12 @@ class SettingsReloader:
         self._node.health.log_issues(anew=True)
 
 
-def _next_start_problem(settings: Settings) -> str:
+def _next_start_problem(settings: Settings, worker: Worker | None) -> str:
     """Return why a restart with these settings would fail although a reload succeeds, or an empty string."""
-    cluster, directory = settings.cluster, settings.node.state_dir
-    if not (cluster.enabled and cluster.invitation and directory):
+    if not settings.node.state_dir or (worker is not None and worker.invitation):
         return ""
     try:
-        IdentityStore(Path(directory) / "cluster").invitation(cluster.invitation)
+        check_invitation(settings, machine_directory(settings, worker))
     except SettingsError as error:
         return f"cluster.invitation: {error}"
     return ""

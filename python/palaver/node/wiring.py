@@ -347,7 +347,7 @@ class NodeComponents(NodeParts):
         self.cluster = None
         if settings.cluster.enabled:
             is_new = bool(worker and worker.invitation)
-            self.cluster = create_membership(settings, name, lambda: node_vitals(self), is_new=is_new)
+            self.cluster = create_membership(settings, name, lambda: node_vitals(self), is_new=is_new, worker=worker)
         self.health = HealthReport(lambda: find_issues(self))
         self.admin: NodeAdminService = create_admin(self)
 

@@ -737,7 +737,7 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     invitation: Annotated[
         Secret,
         "Join token from `palaver cluster invite`, or file:PATH of a file with one. The token is only needed for the first "
-        "start, and should then be deleted.",
+        "start, and should then be deleted. Several gateway.workers need a token that was made with --workers.",
     ] = ""
     leave_seconds: Annotated[LeaveSeconds, "How long a stopping node waits until the others know of its departure."] = (
         5.0

@@ -181,7 +181,7 @@ def settings_of_node(report: Mapping[str, Mapping[str, Any]]) -> Settings:
 def _with_authority_admission(settings: Settings, state: str | Path | None, environ: Mapping[str, str]) -> Settings:
     """Change cluster.admission from "open" to "authorities" if the node has an invitation, or stored credentials from one."""
     cluster = settings.cluster
-    if not cluster.enabled or cluster.admission != "open" or settings.gateway.workers > 1:
+    if not cluster.enabled or cluster.admission != "open":
         return settings
     with suppress(SettingsError):  # there is no state directory
         if cluster.invitation or was_invited(state_dir(state, environ=environ, settings=settings)):

@@ -61,12 +61,6 @@ def broken_worker_rules(settings: Settings) -> Iterator[InvalidSetting]:
         yield invalid_value("gateway.worker_url", "a ws:// or wss:// URL with {worker} or {port} in it", url)
     if workers == 1:
         return
-    if settings.cluster.invitation:
-        message = (
-            "cluster.invitation only admits one node, but each of the gateway.workers is a node: admit them by "
-            "cluster.keys (`palaver cluster id --state-dir …/node-1`, node-2, …)"
-        )
-        yield InvalidSetting(("cluster.invitation", "gateway.workers"), message)
     ports = [("gateway.port", settings.gateway.port, workers), ("http.port", settings.http.port, workers - 1)]
     if settings.cluster.enabled:
         _, advertised_port = parse_advertised(settings.cluster.advertise) or ("", 0)
@@ -78,10 +72,15 @@ def broken_worker_rules(settings: Settings) -> Iterator[InvalidSetting]:
             yield InvalidSetting((path, "gateway.workers"), message)
 
 
+def machine_directory(settings: Settings, worker: Worker | None) -> Path:
+    """Return the state directory that the operator has chosen. For a worker, that is the parent of its own directory."""
+    directory = Path(settings.node.state_dir)
+    return directory if worker is None else directory.parent
+
+
 def rulings_file(settings: Settings, worker: Worker | None = None) -> Path:
     """Return the file with bans and token revocations. Workers share one file in the parent of their state directories."""
-    directory = Path(settings.node.state_dir)
-    return (directory if worker is None else directory.parent) / "rulings.sqlite"
+    return machine_directory(settings, worker) / "rulings.sqlite"
 
 
 def worker_port(settings: Settings, number: int) -> int:

@@ -13,13 +13,14 @@ import pytest
 from msgspec.structs import replace
 
 from palaver.cluster import Authority, read_invitation
-from palaver.core import KeyManager, node_id_of
+from palaver.core import KeyManager, PairwiseLinks, node_id_of
 from palaver.errors import SettingsError
 from palaver.gossip import authority as module
 from palaver.gossip.credential_keeper import NodeCredentialManager
-from palaver.gossip.identity import node_name
+from palaver.gossip.identity import Credentials, IdentityStore, check_invitation, node_name, workers_share_invitation
+from palaver.gossip.invitation import derive_worker_keys, is_signed
 from palaver.gossip.notice import AuthorityKeysUpdate, NoticeError, sign_notice
-from palaver.settings.groups import ClusterSettings, NodeSettings, Settings
+from palaver.settings.groups import ClusterSettings, GatewaySettings, NodeSettings, Settings
 
 YEAR = 31_536_000
 
@@ -412,3 +413,104 @@ def test_cluster_invitation_with_invalid_seeds_is_refused(authority: Authority, 
 
 def test_cluster_invitation_accepts_a_single_seed_as_a_string(authority: Authority) -> None:
     assert authority.invite(name="a", ttl_seconds=YEAR, seeds="host:7882").seeds == ("host:7882",)
+
+
+def admitted_worker(authority: Authority, machine: Path, number: int) -> NodeCredentialManager:
+    """Return the credentials with which a worker would start, after checking that the authority's keys admit the worker."""
+    directory = IdentityStore(machine).prepare_worker(number)
+    worker = NodeCredentialManager(ClusterSettings(admission="authorities"), directory)
+    tag = PairwiseLinks(worker.keys, cluster="test").hello[8:16]
+    assert is_signed(worker.admission()["ticket"], worker.keys.public_key, tag, authority.trusted, worker.keys)
+    return worker
+
+
+def with_workers(workers: int, token: str = "") -> Settings:
+    cluster = ClusterSettings(enabled=True, admission="authorities", invitation=token)
+    return Settings(gateway=GatewaySettings(workers=workers), cluster=cluster)
+
+
+def test_keys_of_workers_are_the_same_in_every_release() -> None:
+    second, third = derive_worker_keys(KeyManager(bytes(32)), 3)
+    assert (second.get_private_key().hex()[:16], third.get_private_key().hex()[:16]) == (
+        "8de6c0063227c78f",
+        "456ad96abd7929e1",
+    )
+
+
+def test_worker_that_did_not_run_during_a_key_rotation_starts_with_a_new_ticket(
+    authority: Authority, tmp_path: Path
+) -> None:
+    token = authority.invite(name="a", ttl_seconds=YEAR, workers=3).token()
+    first = NodeCredentialManager(ClusterSettings(invitation=token), tmp_path)
+    before = admitted_worker(authority, tmp_path, 3)
+    old = authority.ledger.keys[0].id
+    for notice in (*authority.rotate(), *authority.revoke_key(old)):
+        first.take(notice)
+    NodeCredentialManager(ClusterSettings(invitation=token), tmp_path)  # a restart with the old invitation
+    assert admitted_worker(authority, tmp_path, 3).keys.node_id == before.keys.node_id != first.keys.node_id
+    with pytest.raises(SettingsError, match="has no ticket for worker 4"):
+        admitted_worker(authority, tmp_path, 4)
+
+
+def test_inviting_the_key_of_a_machine_renews_all_its_workers_without_a_secret(
+    authority: Authority, tmp_path: Path
+) -> None:
+    first = authority.invite(name="a", ttl_seconds=YEAR, workers=3)
+    IdentityStore(tmp_path).adopt(first)
+    renewal = authority.invite(name="a", ttl_seconds=2 * YEAR, public_key=first.public_key)
+    IdentityStore(tmp_path).adopt(renewal)
+    worker = admitted_worker(authority, tmp_path, 3)
+    assert worker.credentials is not None
+    assert (renewal.private_key, worker.credentials.not_after) == (b"", renewal.not_after)
+    assert [node.not_after for node in authority.ledger.nodes] == [renewal.not_after] * 3
+    with pytest.raises(SettingsError, match=f"belongs to the machine {node_id_of(first.public_key)}"):
+        authority.invite(name="a", ttl_seconds=YEAR, public_key=worker.keys.public_key)
+
+
+def test_single_node_needs_a_new_invitation_for_workers_and_keeps_its_key(authority: Authority, tmp_path: Path) -> None:
+    single = authority.invite(name="a", ttl_seconds=YEAR)
+    with pytest.raises(
+        SettingsError, match=r"invited for 1 of its 2 workers .* `palaver cluster invite --workers auto`"
+    ):
+        check_invitation(with_workers(2, single.token()), tmp_path)
+    store = IdentityStore(tmp_path / "cluster")
+    store.adopt(single)
+    with pytest.raises(SettingsError, match=r"invited for 1 of its 2 workers .* `palaver cluster id --workers auto`"):
+        check_invitation(with_workers(2), tmp_path)
+    with pytest.raises(SettingsError, match="cannot be derived from a public key"):
+        authority.invite(name="a", ttl_seconds=YEAR, public_key=single.public_key, workers=2)
+    keys = [worker.public_key for worker in derive_worker_keys(store.keys(), 2)]
+    store.adopt(authority.invite(name="a", ttl_seconds=YEAR // 2, public_key=single.public_key, worker_keys=keys))
+    check_invitation(with_workers(2), tmp_path)
+    admitted_worker(authority, store.directory, 2)
+
+
+def test_workers_that_were_invited_one_by_one_keep_their_keys_until_their_machine_is_invited(
+    authority: Authority, tmp_path: Path
+) -> None:
+    for directory in (tmp_path, tmp_path / "node-1"):
+        invited(authority, directory / "cluster")
+    assert not workers_share_invitation(with_workers(2).cluster, tmp_path)
+    IdentityStore(tmp_path / "cluster").save(Credentials.of(authority.invite(name="a", ttl_seconds=YEAR, workers=2)))
+    assert workers_share_invitation(with_workers(2).cluster, tmp_path)
+    assert not workers_share_invitation(ClusterSettings(admission="keys"), tmp_path)
+
+
+def test_id_of_any_worker_stands_for_its_whole_machine_and_no_other(authority: Authority) -> None:
+    other = node_id_of(authority.invite(name="a", ttl_seconds=YEAR).public_key)
+    machine = authority.invite(name="b", ttl_seconds=YEAR, workers=3)
+    ids = [node_id_of(key) for key in (machine.public_key, *machine.worker_tickets)]
+    assert [authority.ids_of_machine(id.upper()) for id in ids] == [ids] * 3
+    assert (authority.ids_of_machine(other), authority.ids_of_machine("ab" * 16)) == ([other], ["ab" * 16])
+    authority.ban(ids[2])
+    with pytest.raises(SettingsError, match="is banned"):
+        authority.invite(name="b", ttl_seconds=YEAR, public_key=machine.public_key)
+
+
+def test_invitation_with_a_damaged_ticket_of_a_worker_is_refused(authority: Authority) -> None:
+    invitation = authority.invite(name="a", ttl_seconds=YEAR, workers=64, seeds=[f"{n:070}:7882" for n in range(64)])
+    assert read_invitation(invitation.token()) == invitation
+    for ticket in (invitation.ticket, b""):
+        tickets = invitation.worker_tickets | {next(iter(invitation.worker_tickets)): ticket}
+        with pytest.raises(SettingsError, match="is damaged"):
+            read_invitation(replace(invitation, worker_tickets=tickets).token())

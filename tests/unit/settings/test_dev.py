@@ -30,7 +30,7 @@ def test_stored_cluster_credentials_enable_ticket_admission_except_in_developmen
     (tmp_path / CREDENTIALS).touch()
     on = {"PALAVER_CLUSTER__ENABLED": "true"}
     assert load(state=tmp_path, environ=on).cluster.admission == "authorities"
-    assert load(state=tmp_path, environ={**on, "PALAVER_GATEWAY__WORKERS": "2"}).cluster.admission == "open"
+    assert load(state=tmp_path, environ={**on, "PALAVER_GATEWAY__WORKERS": "2"}).cluster.admission == "authorities"
     assert dev_settings(state=tmp_path).cluster.admission == "open"
 
 
