@@ -12,6 +12,14 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           runbook: "Check whether the process runs, and read the end of its log. In a cluster, other nodes have taken over its rooms. Start the node again with the same state directory."
 
+      - alert: PalaverWorkerDown
+        expr: palaver_worker_up == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "Worker {{ $labels.worker }} of {{ $labels.instance }} does not answer"
+          runbook: "The worker keeps crashing, or its event loop stalls for seconds. The log of the machine says why. The supervisor restarts the worker, and the other workers continue its rooms that have a replica."
+
       - alert: PalaverNotReady
         expr: palaver_node_attention{kind=~"descriptors|disk|parted"} == 1
         for: 1m
@@ -82,7 +90,7 @@ groups:
           runbook: "New rooms and calls go to other nodes, if any has room. `palaver doctor` and palaver_node_resource_ratio name the resource. Add nodes, or raise the limit."
 
       - alert: PalaverSlowJoins
-        expr: histogram_quantile(0.95, sum by (job, instance, le) (rate(palaver_signaling_join_seconds_bucket[5m]))) > 1
+        expr: histogram_quantile(0.95, sum by (job, instance, worker, le) (rate(palaver_signaling_join_seconds_bucket[5m]))) > 1
         for: 5m
         labels: {severity: page}
         annotations:
@@ -203,7 +211,7 @@ groups:
           runbook: "`palaver members` names these members. Start them again, or remove them permanently with `palaver force-leave`."
 
       - alert: PalaverLinksMissing
-        expr: palaver_links_open < on (job, instance) palaver_cluster_members{status="alive"} - 1
+        expr: palaver_links_open < on (job, instance, worker) palaver_cluster_members{status="alive"} - 1
         for: 5m
         labels: {severity: page}
         annotations:

@@ -7,6 +7,7 @@ tests:
       # Healthy node: the counters grow, and no value causes an alert.
       - {series: 'up{job="palaver", instance="well"}', values: "1x90"}
       - {series: 'palaver_build_info{job="palaver", instance="well"}', values: "1x90"}
+      - {series: 'palaver_worker_up{job="palaver", instance="well", worker="1"}', values: "1x84 0 1x5"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="disk"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="draining"}', values: "0x50 1x20 0x18"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="state"}', values: "0x90"}
@@ -84,6 +85,7 @@ tests:
       - {series: 'palaver_tracing_spans_failed_total{job="palaver", instance="ill"}', values: "0+9x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="recording"}', values: "1x90"}
       - {series: 'palaver_agent_waiting_seconds{job="palaver", instance="ill"}', values: "0+60x90"}
+      - {series: 'palaver_worker_up{job="palaver", instance="ill", worker="2"}', values: "0x90"}
     promql_expr_test:
       - expr: 'count(ALERTS{alertstate="firing", instance="well"})'
         eval_time: 85m
@@ -92,6 +94,7 @@ tests:
         eval_time: 85m
         exp_samples:
           - {labels: '{alertname="PalaverDown"}', value: 2}
+          - {labels: '{alertname="PalaverWorkerDown"}', value: 1}
           - {labels: '{alertname="PalaverNotReady"}', value: 1}
           - {labels: '{alertname="PalaverCertificateEnded"}', value: 1}
           - {labels: '{alertname="PalaverCertificateEnds"}', value: 2}

@@ -21,8 +21,10 @@ MINUTES = 90
 """Simulated time in minutes, longer than the `for` duration of every alert."""
 
 
-def promtool(*command: str | Path) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(["promtool", *command], capture_output=True, text=True, cwd=RULES.parent, check=False)
+def promtool(*command: str | Path, page: str | None = None) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        ["promtool", *command], input=page, capture_output=True, text=True, cwd=RULES.parent, check=False
+    )
 
 
 def firing_alerts(directory: Path, before: str, after: str = "") -> set[str]:

@@ -36,7 +36,7 @@ async def numbers(tmp_path: Path) -> str:
         "turn": {"enabled": True, "port": 0},
     }
     async with running_node(state_dir=str(tmp_path), **parts) as node:
-        return (await node.ask("/metrics")).text
+        return (await node.ask("/metrics?workers=all")).text
 
 
 async def test_node_exports_all_metrics_that_dashboard_and_alerts_query(numbers: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import signal
 import socket
 import ssl
@@ -19,7 +20,10 @@ from typing import Any
 import pytest
 import trustme
 from aiohttp import WSServerHandshakeError
+from prometheus_client.parser import text_string_to_metric_families
+from typer.testing import CliRunner
 
+from harness.alerts import firing_alerts, needs_promtool, promtool
 from harness.cluster import ClusterNode, process_cluster
 from harness.command import palaver
 from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask, metrics
@@ -28,9 +32,12 @@ from harness.raw_client import RawClient, connected_client
 from harness.settings import KEY_ID, SECRET
 from harness.tls import certificate, trusting_anybody
 from harness.waiting import poll_until, wait_until
+from palaver.cli.app import build_app
 from palaver.cli.workers import reserve_port
 from palaver.client import Client, ConnectionLost, RequestRefused, connect
 from palaver.cluster import Authority, IdentityStore
+from palaver.errors import PalaverError
+from palaver.settings.workers import auto_workers
 from palaver.signaling.tokens import mint
 
 pytestmark = [pytest.mark.timeout(180)]
@@ -373,6 +380,42 @@ def test_workers_end_when_their_supervisor_is_killed(tmp_path: Path) -> None:
         poll_until(lambda: all(gone(worker["pid"]) for worker in node.where["workers"]))
 
 
+@needs_promtool
+@pytest.mark.skipif(auto_workers() < 2, reason="needs two cores")
+def test_auto_starts_a_worker_for_each_core_and_one_side_port_has_the_metrics_of_all(tmp_path: Path) -> None:
+    cores = ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))
+    flags = [f"--set=http.{name}={path}" for name, path in certificate(tmp_path, trustme.CA()).items()]
+    get = partial(ask, headers={}, trust=trusting_anybody())
+
+    def series(page: str, **labels: str) -> set[tuple[str, ...]]:
+        samples = (sample for family in text_string_to_metric_families(page) for sample in family.samples)
+        return {(sample.name, *sorted((sample.labels | labels).items())) for sample in samples}
+
+    with serving_process(tmp_path, "", "--workers", "auto", *flags, before=("taskset", "-c", cores)) as node:
+        _, second = workers = node.where["workers"]
+        scrape = partial(get, node.http, "/metrics?workers=all")
+        poll_until(lambda: 'palaver_links_open{worker="2"} 1.0' in scrape().text)
+        page = scrape().text
+        for worker in workers:
+            own, number = get(worker["http"], "/metrics").text, str(worker["worker"])
+            assert "worker=" not in own
+            assert series(own, worker=number) <= series(page)
+            assert f'\npalaver_worker_up{{worker="{number}"}} 1\n' in page
+        names = re.findall(r"^# TYPE (\S+)", page, re.MULTILINE)
+        assert len(names) == len(set(names))
+        assert promtool("check", "metrics", page=page).returncode == 0
+        assert firing_alerts(tmp_path, page) <= {"PalaverBusy"}  # the tests beside this one may delay a worker
+        assert get(node.http, "/metrics?workers=2").status == 400
+
+        node.process.send_signal(signal.SIGSTOP)  # so that the worker is not replaced
+        for signal_number in (signal.SIGSTOP, signal.SIGKILL):
+            os.kill(second["pid"], signal_number)
+            page = scrape().text
+            assert [line for line in page.splitlines() if 'worker="2"' in line] == ['palaver_worker_up{worker="2"} 0']
+            assert 'palaver_node_draining{worker="1"} 0.0' in page
+        assert "PalaverWorkerDown" in firing_alerts(tmp_path, page)
+
+
 def test_in_a_cluster_workers_and_other_nodes_have_the_same_bans(tmp_path: Path) -> None:
     flags = ("--workers", "2", "--set", "cluster.enabled=true", "--set", "cluster.port=0")
     with serving_process(tmp_path, ADMIN_SETTINGS, *flags) as node:
@@ -391,23 +434,36 @@ def test_in_a_cluster_workers_and_other_nodes_have_the_same_bans(tmp_path: Path)
                 )
 
 
+def command(*arguments: str, code: int = 0) -> str:
+    """Run `palaver` in this process, which saves the start of Python. Return the output and the error."""
+    result = CliRunner().invoke(build_app(), arguments)
+    assert result.exit_code == code, (result.output, result.exception)
+    return result.stdout + (str(result.exception) if isinstance(result.exception, PalaverError) else "")
+
+
 def test_one_invitation_admits_any_number_of_workers_through_a_key_rotation_until_one_ban(tmp_path: Path) -> None:
     authority, token, machine = tmp_path / "authority", tmp_path / "b.token", tmp_path / "b"
     ours = ("--authority", str(authority))
     old_key = Authority.create(authority, "test").ledger.keys[0].id
-    settings = f"{ADMIN_SETTINGS}[cluster]\nenabled = true\nport = 0\ninvitation = 'file:{token}'\n"
+    settings = (
+        f"{ADMIN_SETTINGS}[cluster]\nenabled = true\nport = 0\nleave_seconds = 0.5\ninvitation = 'file:{token}'\n"
+    )
     machine.mkdir()
     with process_cluster(tmp_path) as cluster:
         a = cluster.invite("a", authority)
         through_a = (*ours, "--url", a.http, "--admin-token", ADMIN_TOKEN)
-        token.write_text(palaver("cluster", "invite", "--name", "b", "--workers", "auto", "--seed", a.gossip, *ours))
+        token.write_text(command("cluster", "invite", "--name", "b", "--workers", "auto", "--seed", a.gossip, *ours))
+        assert command("cluster", "keys", "list", *ours).splitlines()[2].endswith("b (up to 64 workers)")
 
         with serving_process(machine, settings, "--workers", "2") as b:
             first_ids = [worker["nodeId"] for worker in b.where["workers"]]
             poll_until(lambda: a.statuses() == dict.fromkeys(("a", "b-1", "b-2"), "alive"))
             token.unlink()
-            palaver("cluster", "keys", "rotate", *through_a)
-            palaver("cluster", "keys", "revoke", old_key, *through_a)
+            keys = command("cluster", "id", "--workers", "auto", "--state-dir", str(machine / "state")).strip()
+            renewal = json.loads(command("cluster", "invite", "--key", keys, "--json", *ours))
+            assert (renewal["nodeId"], renewal["workers"], renewal["holdsKey"]) == (first_ids[0], 64, False)
+            command("cluster", "keys", "rotate", *through_a)
+            command("cluster", "keys", "revoke", old_key, *through_a)
             poll_until(lambda: IdentityStore(machine / "state/cluster").credentials().serial == 3)
             b.stop()
 
@@ -417,14 +473,15 @@ def test_one_invitation_admits_any_number_of_workers_through_a_key_rotation_unti
             poll_until(lambda: a.statuses() == dict.fromkeys(("a", "b-1", "b-2", "b-3"), "alive"))
             refused = ask(b.http, "/v1/cluster/leave", "POST")
             assert (refused.status, "drain or stop the machine" in refused.text) == (409, True)
-            said = palaver("force-leave", "b", *through_a[2:], code=1)
+            said = command("force-leave", "b", *through_a[2:], code=1)
             assert said.splitlines() == [f"b-{number} is alive" for number in (1, 2, 3)]
 
             ban = ("cluster", "keys", "revoke", workers[1].node_id)
-            assert "through another machine" in palaver(*ban, *ours, "--state-dir", str(machine / "state"), code=1)
-            palaver(*ban, *through_a)
+            assert "through another machine" in command(*ban, *ours, "--state-dir", str(machine / "state"), code=1)
+            command(*ban, *through_a)
             poll_until(lambda: {worker.view()["state"] for worker in workers} == {"banned"})
             assert Counter(member["status"] for member in a.members()) == {"alive": 1, "banned": 64}
+            assert len(command("members", *through_a[2:]).splitlines()) == 2
 
 
 @pytest.mark.parametrize(

@@ -24,11 +24,13 @@ from palaver.gateway.page_source import PageRequest
 from palaver.http.connections import HttpAcceptor, HttpConnection, track_activity
 from palaver.http.page_server import CONFIG_PATH, DEFAULT_HEADERS, PageConfig, PageServer
 from palaver.http.pages import CONSOLE_FILES, PAGE_FILES, gateway_url_for
+from palaver.http.worker_metrics import WorkerMetrics
 from palaver.net.listening import explain_bind_error
 from palaver.observe import Metric, MetricsExporter
 from palaver.settings.addresses import url_host
 from palaver.settings.groups import GatewaySettings, HttpSettings
 from palaver.settings.tls import read_certificate, server_tls
+from palaver.settings.workers import Worker
 
 CLOSE_SECONDS = 1.0
 """Time that pending requests may take when the port closes, in seconds. Normal responses take milliseconds."""
@@ -110,17 +112,20 @@ class SidePortHttpServer:
         remark: Callable[[], str | None] = lambda: None,
         gateway: ClientGateway | None = None,
         is_late: Callable[[], bool] = lambda: False,
+        worker: Worker | None = None,
     ) -> None:
         """Create a server without opening the port.
 
         `ready` returns why this node should get no new clients, or None. `page_config` receives the requested host (None if
         there was none) and returns the configuration of the page: `gateway` (WebSocket URL), `iceServers`, and `alternatives`
         (URLs of other gateways). `admin` is served only if `settings.admin_token` is set. `remark` returns a sentence that
-        /readyz appends to "ok", or None. `is_late` returns whether the event loop lags.
+        /readyz appends to "ok", or None. `is_late` returns whether the event loop lags. `worker` names the side ports
+        whose metrics /metrics?workers=all includes.
         """
         self._settings = settings
         self._ready = ready
         self._exporter = exporter
+        self._worker_metrics = WorkerMetrics(exporter, worker)
         self._remark = remark
         self._is_late = is_late
         self._gateway = gateway
@@ -207,6 +212,7 @@ class SidePortHttpServer:
             self._acceptor.close()
         if runner is not None:
             await runner.cleanup()
+            await self._worker_metrics.close()
             # This global cache of aiohttp refers to request handlers, and would keep the closed node in memory.
             web_app._cached_build_middleware.cache_clear()
 
@@ -265,7 +271,13 @@ class SidePortHttpServer:
         return "\r\n".join([*lines, "", ""]).encode() + body
 
     async def _metrics(self, request: web.Request) -> web.StreamResponse:
-        body = self._exporter.export()
+        match request.query.get("workers"):
+            case None:
+                body = self._exporter.export()
+            case "all":
+                body = await self._worker_metrics.export(self.address[0], self._tls is not None)
+            case _:
+                raise web.HTTPBadRequest(text="workers must be all\n")
         return web.Response(body=body, headers={"Content-Type": self._exporter.content_type})
 
     async def _page(self, request: web.Request) -> web.StreamResponse:

@@ -364,6 +364,7 @@ class NodeComponents(NodeParts):
             remark=self.health.summary,
             is_late=lambda: self.lag.seconds > PROBE_LAG_SECONDS,
             gateway=gateway,
+            worker=worker,
         )
         self.reloader = SettingsReloader(self, source)
 
