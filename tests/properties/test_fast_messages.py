@@ -258,3 +258,26 @@ def test_room_messages_on_the_fast_path_wait_when_their_room_has_used_its_share_
     while next_turn:
         next_turn.pop()()
     assert [event["data"] for event in bob.take("message")] == [*range(10)]
+    assert count_native_messages(stage.plane.sessions.rooms["r"].log) == 10, "waiting messages keep the fast path"
+
+
+def test_single_message_of_a_quiet_room_does_not_wait_for_a_round_of_busy_rooms() -> None:
+    stage, next_turn = Stage(), []
+    turns = TurnScheduler(lambda: sum(len(client.raw) for client in receivers) * SHARE_SECONDS * 0.3, next_turn.append)
+    stage.plane, receivers = make_plane(stage, turns=turns), []
+    rooms = [
+        (stage.enter("sender", f"room {number}"), stage.enter("receiver", f"room {number}")) for number in range(9)
+    ]
+    receivers += [receiver for _, receiver in rooms]
+    for sender, _ in rooms[:-1]:
+        for number in range(10):
+            sender.request("sendMessage", topic="t", data=number)
+    quiet = rooms[-1][0]
+    request = quiet.request("sendMessage", topic="t", data=0)
+    assert request not in quiet.replies
+    next_turn.pop()()
+    assert request in quiet.replies and not receivers[-2].take("message")
+    while next_turn:
+        next_turn.pop()()
+    for receiver in receivers[:-1]:
+        assert [event["data"] for event in receiver.take("message")] == [*range(10)]

@@ -27,7 +27,7 @@ from palaver.client.pending_requests import SOCKET_BOUND_METHODS, PendingRequest
 from palaver.client.reconnector import UNAUTHENTICATED, Reconnector, join_retry_seconds
 from palaver.client.room import Room
 from palaver.client.websocket import SessionSocket
-from palaver.protocol.close_codes import RESET_METHOD, CloseCode
+from palaver.protocol.close_codes import KEEPALIVE_METHOD, RESET_METHOD, CloseCode
 from palaver.protocol.methods.session import KEEP_WAITING_SECONDS
 
 if TYPE_CHECKING:
@@ -456,7 +456,7 @@ class Session:
                     return
                 if message.method == RESET_METHOD:
                     self._on_reset(connection, ConnectionLost(CloseCode.STATE_GAP, (message.params or {})["reason"]))
-                else:
+                elif message.method != KEEPALIVE_METHOD:
                     self._handle_message(message)
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             _log.warning("%s sent a message that breaks the protocol: %r", self.url, error)

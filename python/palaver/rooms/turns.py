@@ -45,6 +45,9 @@ class TurnScheduler:
     Further work of a room waits in its queue, in order, and the waiting rooms take turns. Heartbeats of clients and links run in
     between, so that busy rooms do not make the node seem dead. The name None stands for the timers that belong to no room.
 
+    A *sparse* room is one whose waiting clients have sent a single message each. Sparse rooms go first for SHARE_SECONDS of the
+    next turn, so that they do not wait for a whole round of busy rooms (as in FQ-CoDel, RFC 8290 § 4.2).
+
     *Background work* is work that no client waits for, such as the aftermath of a lost node. It has BACKGROUND_SECONDS per turn.
     Once urgent work is queued for a room, the room's earlier background work is urgent, too.
 
@@ -67,9 +70,13 @@ class TurnScheduler:
         """Waiting work by room. A room has a queue, which may be empty, as long as new work for the room must wait."""
         self.operations: dict[str, _BulkOperation] = {}
         """Unfinished bulk operations by room."""
+        self.sparse_rooms: dict[str, None] = {}
+        """Sparse rooms whose queues began in this turn, oldest first. The caller adds and removes them."""
         self.is_budget_spent = False
         """Whether the urgent work of all rooms must wait for the next turn."""
         self.is_paused = False
+        self.served_room: str | None = None
+        """Room whose waiting work is running now."""
         self.delay_seconds = 0.0
         """Longest wait of a room that the latest turn has skipped for lack of budget, in seconds."""
         self._soon = soon
@@ -83,6 +90,8 @@ class TurnScheduler:
         self._urgent_seconds = self._background_seconds = 0.0
         self._now = 0.0
         """Latest reading of `clock`."""
+        self._share_ends_at = 0.0
+        """Reading of `clock` at which the running steps have used up their room's share."""
         self._is_scheduled = False
 
     @property
@@ -94,6 +103,10 @@ class TurnScheduler:
         """Return whether new work for a room has to wait for a later turn."""
         is_spent = self.is_budget_spent if is_urgent else self._background_seconds >= BACKGROUND_SECONDS
         return is_spent or room in self.queues
+
+    def is_share_spent(self) -> bool:
+        """Return whether the waiting work that is running now must yield, because its room has used up its share."""
+        return self.clock() >= self._share_ends_at
 
     def charge(self, room: str | None, began: float, is_urgent: bool = True) -> None:
         """Count the time since the reading `began` of `clock` against a room's share and the budget of this turn."""
@@ -193,10 +206,12 @@ class TurnScheduler:
 
     def _advance(self, room: str | None, steps: Steps, is_urgent: bool) -> bool:
         """Run at least one step, and more until the room's share is used up. Return whether the steps have ended."""
-        spent, began = self._spent.get(room, 0.0), self.clock()
+        began, outer_ends_at = self.clock(), self._share_ends_at  # a step may start a bulk operation
+        self._share_ends_at = began + SHARE_SECONDS - self._spent.get(room, 0.0)
         try:
-            return all(spent + self.clock() - began < SHARE_SECONDS for _ in steps)
+            return all(not self.is_share_spent() for _ in steps)
         finally:
+            self._share_ends_at = outer_ends_at
             self.charge(room, began, is_urgent)
 
     def _schedule(self) -> None:
@@ -213,7 +228,11 @@ class TurnScheduler:
         if not self.queues or not self._may_run():
             self._is_scheduled = False
             return
+        sparse_rooms, self.sparse_rooms = self.sparse_rooms, {}
         try:
+            for name in sparse_rooms:
+                if self._urgent_seconds < SHARE_SECONDS and name in self._urgent:
+                    self._drain(name, is_urgent=True)
             for room, since in [*self._urgent.items()]:
                 if self.is_budget_spent:
                     self.delay_seconds = self._now - since
@@ -226,11 +245,12 @@ class TurnScheduler:
                     break
                 self._drain(room, is_urgent=False)
         finally:
+            self.served_room = None
             # Scheduled last, so that the writes which this work has scheduled precede the next share.
             self._schedule()
 
     def _drain(self, room: str | None, *, is_urgent: bool) -> None:
-        queue = self.queues[room]
+        queue, self.served_room = self.queues[room], room
         while self._spent.get(room, 0.0) < SHARE_SECONDS:
             if not queue:
                 del self.queues[room]

@@ -99,8 +99,6 @@ MAX_BACKLOG_BYTES: Final = 4 << 20
 pause, such as one at another node, can reach the limit."""
 MESSAGE_OVERHEAD_BYTES: Final = 64
 """Memory that a waiting message needs besides its content, in bytes."""
-PAUSE_BACKLOG_BYTES: Final = 16 << 10
-"""Size of one client's waiting messages above which its socket is not read, in bytes. Exceeds a browser's offer."""
 MAX_HEARTBEAT_BYTES: Final = 256
 """Size of the longest message that is examined for being a heartbeat while other messages wait, in bytes."""
 
@@ -123,7 +121,7 @@ def answer_heartbeat(connection: Connection, heartbeat: Request, last_seq: int, 
 class ClientBacklog:
     """Input of one client that waits because the current turn of the event loop has no time left for the client's room."""
 
-    __slots__ = ("_size", "close_code", "last_seq", "messages", "room")
+    __slots__ = ("_size", "close_code", "is_running", "last_seq", "messages", "room")
 
     def __init__(self, room: str, last_seq: int | None = None) -> None:
         self.room = room
@@ -132,11 +130,9 @@ class ClientBacklog:
         self.messages: deque[bytes] = deque()
         self.close_code: int | None = None
         """Close code, if the connection has ended after the messages."""
+        self.is_running = False
+        """Whether the messages are being handled now, so that no later input can overtake them on the fast path."""
         self._size = 0
-
-    @property
-    def is_long(self) -> bool:
-        return self._size > PAUSE_BACKLOG_BYTES
 
     def add(self, messages: list[bytes]) -> bool:
         """Append messages. Drop all messages and return False if they exceed MAX_BACKLOG_BYTES."""
@@ -190,6 +186,11 @@ class ClientConnectionState:
     """Requests that need a seat and have followed a join that waits for admission. None if no join waits."""
     backlog: ClientBacklog | None = None
     """Input that waits for a later turn of the event loop, or None."""
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the client has input that waits for a later turn."""
+        return self.backlog is not None and not self.backlog.is_running
 
     def has_outdated_nodes(self, nodes: Sequence[str]) -> bool:
         """Return whether the client's list of nodes for failover is outdated: a node has gone, or more are available."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import math
+from collections import OrderedDict
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -16,7 +17,7 @@ from msgspec import UNSET, Raw, Struct
 from palaver.observe import Histogram
 from palaver.observe.histogram import JOIN_SECONDS
 from palaver.observe.logs import trace_context
-from palaver.protocol.close_codes import CloseCode
+from palaver.protocol.close_codes import KEEPALIVE_METHOD, CloseCode
 from palaver.protocol.codec import JSON, MSGPACK, Codec
 from palaver.protocol.errors import NodeBusyError, ProtocolError
 from palaver.protocol.methods.conversation import SendMessage
@@ -69,6 +70,12 @@ MAX_REQUESTS_BEHIND_JOIN: Final = 32
 """Maximum number of one client's requests that wait with its join, which is the size of a batch."""
 MAX_BYTES_BEHIND_JOIN: Final = 64 << 10
 """Maximum total size of one client's requests that wait with its join, in bytes. Exceeds two offers of a browser."""
+KEEPALIVE_SECONDS: Final = 0.75
+"""Interval between two keepalive notifications to a client whose socket is not read, in seconds. Clients suspect a node that
+sends nothing for 1.5 s after a heartbeat."""
+_KEEPALIVE: Final = {"jsonrpc": "2.0", "method": KEEPALIVE_METHOD, "params": {}}
+_KEEPALIVE_JSON: Final = msgspec.json.encode(_KEEPALIVE)
+_KEEPALIVE_MSGPACK: Final = msgspec.msgpack.encode(_KEEPALIVE)
 
 _MessageOrCaller = Message | ClientConnectionState | None
 
@@ -81,7 +88,8 @@ class SignalingMessageHandler:
     for a media node; `clock` returns monotonic seconds, `wall` seconds since the Unix epoch.
 
     Input for which this turn of the event loop has no time left waits in the client's backlog (`TurnScheduler`). Heartbeats do
-    not wait, so that clients can tell a busy node from a dead one.
+    not wait, so that clients can tell a busy node from a dead one. A client with several waiting messages is not read until they
+    are handled, and gets keepalive notifications instead.
     """
 
     router: SignalingRouter
@@ -107,6 +115,8 @@ class SignalingMessageHandler:
         """Durations from connecting to having joined a room."""
         self._turns = self.sessions.turns
         self._callers: dict[int, ClientConnectionState] = {}
+        self._keepalives: OrderedDict[ClientConnectionState, float] = OrderedDict()
+        """Clients whose sockets were paused for a backlog, with the times of their next keepalives, earliest first."""
         self._entry_points: dict[str, Callable[[Message], Outcome]] = {
             "join": self.handle_join,
             "sdpOffer": self.handle_offer,
@@ -323,16 +333,34 @@ class SignalingMessageHandler:
         return backlog
 
     def _add_to_backlog(self, caller: ClientConnectionState, room: str, messages: list[bytes]) -> None:
+        turns = self._turns
+        if caller.backlog is not None or len(messages) > 1:
+            turns.sparse_rooms.pop(room, None)
+        elif caller.session.room is not None and room not in turns.queues:
+            turns.sparse_rooms[room] = None
         connection, backlog = caller.connection, caller.backlog or self._start_backlog(caller, room)
-        self._turns.prioritize(backlog.room)
+        turns.prioritize(backlog.room)
         if not backlog.add(messages):
             connection.close(CloseCode.RATE_LIMITED, "the client sends faster than its room can receive")
-        elif is_pausable(connection) and (backlog.is_long or not connection.authenticated):
-            connection.pause_reading()  # not sooner, because the client's heartbeats would wait, too
+        elif is_pausable(connection) and (len(backlog.messages) > 1 or not connection.authenticated):
+            # A read costs more than handling its message, so reading ahead would starve the handlers. The kernel collects the
+            # rest for one read. A client that only awaits one reply is still read, so that its heartbeats are answered.
+            connection.pause_reading()
+            if connection.authenticated:
+                self._keepalives.setdefault(caller, self.clock() + KEEPALIVE_SECONDS)
+
+    def send_keepalives(self) -> None:
+        """Show the clients whose heartbeats may wait unread that this node is alive. Must be called at least every 100 ms."""
+        now, keepalives = self.clock(), self._keepalives
+        while keepalives and next(iter(keepalives.values())) <= now:
+            caller, _ = keepalives.popitem(last=False)
+            caller.connection.send(_KEEPALIVE_MSGPACK if caller.connection.binary else _KEEPALIVE_JSON)
+            if caller.backlog is not None:
+                keepalives[caller] = now + KEEPALIVE_SECONDS
 
     def _handle_backlog(self, caller: ClientConnectionState, backlog: ClientBacklog) -> Steps:
         """Handle a client's waiting messages, including those sent just before the connection ended, and then that end."""
-        connection = caller.connection
+        connection, backlog.is_running = caller.connection, True
         try:
             if backlog.last_seq is not None:
                 self._attach_to_moved_session(caller, backlog.last_seq)
@@ -347,8 +375,10 @@ class SignalingMessageHandler:
                     break
                 if was_open and not connection.is_open:
                     break
-                if backlog.messages:
+                if backlog.messages and self._turns.is_share_spent():
+                    backlog.is_running, connection.fast_path = False, None
                     yield
+                    backlog.is_running = True
         except Exception:
             log.exception("the message handler failed; connection %d is closed with 1011", connection.id)
             connection.close(CloseCode.INTERNAL_ERROR, "internal error")
@@ -356,6 +386,8 @@ class SignalingMessageHandler:
         if backlog.close_code is None:
             if is_pausable(connection):
                 connection.resume_reading()
+                if connection.queued_bytes:  # otherwise the client may have heard nothing, and its heartbeat be unread
+                    self._keepalives.pop(caller, None)
         elif self._callers.get(connection.id) is caller:
             del self._callers[connection.id]
             self._release_session(caller, backlog.close_code)
@@ -479,7 +511,7 @@ class SignalingMessageHandler:
 
     def _enable_fast_path_early(self, caller: ClientConnectionState) -> None:
         """Give a connection the fast path for its first chat message, unless Python has yet to see a request succeed."""
-        if self.tracer is None and not (caller.backlog or caller.refusals or caller.session.previous_ticket):
+        if self.tracer is None and not (caller.is_waiting or caller.refusals or caller.session.previous_ticket):
             self.fast_paths.enable(caller)
 
     def _handle_envelopes(self, caller: ClientConnectionState, codec: Codec, message: bytes) -> None:
@@ -701,7 +733,7 @@ class SignalingMessageHandler:
         caller.refusals = 0
         if self.forwarding is not None and self._methods[message.method].copied == "soon":
             caller.session.mark_changed()
-        if message.method in FAST_PATH_METHODS and self.tracer is None and not (caller.backlog or message.finish):
+        if message.method in FAST_PATH_METHODS and self.tracer is None and not (caller.is_waiting or message.finish):
             # With a tracer, every request must take the slow path to be traced. A program may read its client's socket itself.
             self.fast_paths.enable(caller)
         if message.span is not None:

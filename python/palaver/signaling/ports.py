@@ -104,6 +104,9 @@ class Connection(Protocol):
 class PausableConnection(Connection, Protocol):
     """Connection with a socket at this node, from which the node can stop reading."""
 
+    @property
+    def queued_bytes(self) -> int: ...
+
     def pause_reading(self) -> None: ...
 
     def resume_reading(self) -> None: ...

@@ -95,7 +95,10 @@ class ConversationHandler:
         Return None, with nothing changed, if `send` or the path to it would do more than reply, log the event and deliver it.
         """
         room, sender, turns = session.room, session.participant, self.sessions.turns
-        if room is None or sender is None or turns.is_budget_spent or room.id in turns.queues:
+        if room is None or sender is None:
+            return None
+        must_wait = turns.is_budget_spent or room.id in turns.queues
+        if must_wait and (room.id != turns.served_room or room.id in turns.operations):
             return None
         grants, reported_topics = sender.grants, self.settings.events.messages
         if sender.role == "observer" or sender.is_listed_for_chat or grants.hidden or not grants.can_publish_data:
