@@ -79,7 +79,10 @@ class Firefox:
 
 @asynccontextmanager
 async def firefox(
-    directory: Path, preferences: Mapping[str, int] = MappingProxyType({}), before: Sequence[str] = ()
+    directory: Path,
+    preferences: Mapping[str, int] = MappingProxyType({}),
+    before: Sequence[str] = (),
+    **capabilities: object,
 ) -> AsyncIterator[Firefox]:
     """Run a Firefox whose profile is `directory`. `preferences` replace those of all tests, and `before` prefixes the command."""
     chosen = {**PREFERENCES, **preferences}
@@ -105,7 +108,7 @@ async def firefox(
         rest = asyncio.create_task(process.stderr.read())  # keeps the pipe from filling up
         async with aiohttp.ClientSession() as http, http.ws_connect(f"{where[1]}/session") as socket:
             browser = Firefox(socket)
-            await browser.do("session.new", capabilities={})
+            await browser.do("session.new", capabilities={"alwaysMatch": capabilities})
             await browser.do("script.addPreloadScript", functionDeclaration=f"() => {{ {SMALL_CAMERA} }}")
             yield browser
     finally:

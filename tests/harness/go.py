@@ -11,6 +11,7 @@ from pathlib import Path
 
 GO = shutil.which("go")
 PROGRAMS = Path(__file__).parents[2] / "target/go"
+TLS_TUNNEL = Path(__file__).parent / "tls_tunnel"
 QUICK_BUILD = ("-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w")
 """Flags that leave out optimizations and debug information. Compiling takes far longer than the tests that use the programs."""
 

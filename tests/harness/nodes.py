@@ -103,6 +103,7 @@ class Node:
             answer=lambda request, reply: self.answer(request, reply),
             hand_off=self._hand_over if name in stage.workers else None,
             is_sibling=lambda member: name in stage.workers and member.node in map(_id, stage.workers),
+            is_routed=lambda connection: stage.is_routed(connection),
             is_running=lambda member: stage.gives_sign_of_life(member, name),
             name=name,
         )
@@ -282,6 +283,8 @@ class Cluster(Stage):
     """Nodes that are workers on one machine and hand clients to each other."""
     handed_over = 0
     """Number of clients handed to another worker."""
+    is_routed: Callable[[Connection], bool] = staticmethod(lambda connection: False)
+    """Function that returns whether a client has come through a load balancer that hashes its room."""
 
     def __init__(
         self, *names: str, seed: int = 1, locations: Mapping[str, tuple[str, str]] | None = None, **options: Any

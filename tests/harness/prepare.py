@@ -12,7 +12,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from harness.go import GO, go_program
+from harness.go import GO, TLS_TUNNEL, go_program
 from harness.npm import installed
 from harness.venvs import python_with
 
@@ -29,7 +29,7 @@ def install_packages() -> None:
 
 def build_programs() -> None:
     if GO is not None:
-        for module in (HERE / "helm", HERE / "livekit/go"):
+        for module in (HERE / "helm", HERE / "livekit/go", TLS_TUNNEL):
             go_program(module)
 
 

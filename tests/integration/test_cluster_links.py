@@ -6,6 +6,7 @@ import asyncio
 import logging
 import socket
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,7 @@ from palaver.core import CoreError, KeyManager
 from palaver.links.handshake import Handshaker, configure_socket
 from palaver.links.port import NodeIncarnation
 from palaver.links.tcp import MAX_HANDSHAKES, ClusterLinks
+from palaver.net.platform import IS_LINUX
 from palaver.settings.groups import ClusterSettings
 
 
@@ -71,6 +73,33 @@ async def world(tmp_path: Path) -> AsyncIterator[SocketWorld]:
 
 class TestClusterLinks(LinkContractTests):
     pass
+
+
+class RingWorld(SocketWorld):
+    """Nodes whose links continue in shared memory, as between workers."""
+
+    async def start(self, node: str) -> RecordingListener:
+        listener = await super().start(node)
+        links = self.running[node][1]
+        links.has_rings, links.on_open = True, partial(self._exchange_rings, links)
+        return listener
+
+    def _exchange_rings(self, links: ClusterLinks, member: NodeIncarnation) -> None:
+        here = links.link(member)
+        for _, other in self.running.values():
+            there = other.link(links.me) if other.me == member else None
+            if here is not None and there is not None and there.outgoing_number == here.incoming_number:
+                here.offer_ring(lambda descriptors, there=there: there.accept_ring(*descriptors) or True)
+                there.offer_ring(lambda descriptors: here.accept_ring(*descriptors) or True)
+
+
+@pytest.mark.skipif(not IS_LINUX, reason="needs Linux")
+class TestLinksInSharedMemory(LinkContractTests):
+    @pytest.fixture
+    async def world(self, tmp_path: Path) -> AsyncIterator[SocketWorld]:
+        world = RingWorld(tmp_path)
+        yield world
+        await world.close()
 
 
 def test_inter_node_links_pass_the_delivery_flush_and_close_contract_tests_on_uvloop(tmp_path: Path) -> None:

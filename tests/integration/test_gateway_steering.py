@@ -8,17 +8,21 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
 import msgspec
 import pytest
+import trustme
 
 from harness.clock import Clock
+from harness.tls import certificate, trusting_anybody
 from harness.waiting import is_readable, wait_until
 from palaver.gateway import ClientGateway, upgrade
 from palaver.links.port import NodeIncarnation
-from palaver.node.worker_handoff import MAX_CLIENTS_PER_TURN, WorkerHandoff
+from palaver.node import worker_handoff
+from palaver.node.worker_handoff import CROWDED_PARTICIPANTS, MAX_CLIENTS_PER_TURN, WorkerHandoff
 from palaver.settings import Worker
 from palaver.sharing.wire import ClientAttached
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, ask, frame, request, serving
@@ -34,6 +38,7 @@ class Workers:
 
     gateways: list[ClientGateway] = field(default_factory=list)
     handoffs: list[WorkerHandoff] = field(default_factory=list)
+    rooms: dict[str, Any] = field(default_factory=dict)
 
     @property
     def upgrades(self) -> list[int]:
@@ -51,9 +56,11 @@ async def two_workers(clock: Clock | None = None, **settings: Any) -> AsyncItera
             handoff = WorkerHandoff(Worker(number, 0, (), (), inboxes=inboxes), gateway.settings)
             for inbox in handoff._inboxes.values():
                 stack.enter_context(inbox)
-            handoff.start(member, gateway, Mock())
+            handoff.start(member, gateway, Mock(sessions=Mock(rooms=workers.rooms)))
             stack.callback(handoff.stop)
-            gateway.steer_by_room(partial(handoff.steer, lambda room: SECOND if room == "far" else FIRST))
+            gateway.steer_by_room(
+                partial(handoff.steer, lambda room: SECOND if room == "far" else FIRST), with_tls=True
+            )
             workers.gateways.append(gateway)
             workers.handoffs.append(handoff)
         await wait_until(lambda: all(handoff._workers for handoff in workers.handoffs))
@@ -122,14 +129,65 @@ async def test_worker_refuses_a_socket_passed_by_another_worker_if_only_reserved
         assert workers.gateways[1].counters.refused[0] == 1
 
 
-async def test_accepting_worker_keeps_a_socket_if_the_handoff_queue_of_the_room_owner_is_full() -> None:
-    async with two_workers() as workers:
+@pytest.mark.parametrize("has_tls", [False, True], ids=["plain", "TLS"])
+async def test_accepting_worker_keeps_a_socket_if_the_handoff_queue_of_the_room_owner_is_full(
+    has_tls: bool, tmp_path: Path
+) -> None:
+    async with two_workers(workers=2, **certificate(tmp_path, trustme.CA()) if has_tls else {}) as workers:
         workers.handoffs[1].stop()
         with suppress(BlockingIOError):
             while True:
                 workers.handoffs[0]._inboxes[2].send(bytes(1000))
+        tls = trusting_anybody() if has_tls else None
+        async with RawWebSocket.open(workers.gateways[0], request("/v1?room=far"), ssl=tls) as client:
+            (connection,) = workers.gateways[0].table.sockets
+            attached = ClientAttached(connection.id, "far", connection.address, connection.host, False, "s", None, None)
+            assert not workers.handoffs[0].hand_over(SECOND, attached, connection, [])
+            client.send(frame(TEXT, b"hello"))
+            assert (await client.message(), workers.upgrades) == (b"hello", [1, 0])
+
+
+async def test_tls_sockets_move_in_a_burst_with_large_requests_but_not_to_a_worker_of_an_earlier_release(
+    tmp_path: Path,
+) -> None:
+    head, tls = request("/v1?room=far", extra=[("Cookie", "c" * 12_000)]), trusting_anybody()
+    async with two_workers(workers=2, **certificate(tmp_path, trustme.CA())) as workers, AsyncExitStack() as stack:
+        openings = [RawWebSocket.open(workers.gateways[0], head, frame(TEXT, b"hello"), ssl=tls) for _ in range(10)]
+        for client in await asyncio.gather(*map(stack.enter_async_context, openings)):
+            assert await client.message() == b"hello"
+        assert workers.upgrades == [0, 10]
+        workers.handoffs[1]._inboxes[1].send(msgspec.msgpack.encode(["Hello", 2, SECOND, True, True, None, True]))
+        await wait_until(lambda: not workers.handoffs[0]._workers[SECOND].tls_format)
+        await stack.enter_async_context(RawWebSocket.open(workers.gateways[0], head, ssl=tls))
+        assert workers.upgrades == [1, 10]
+
+
+async def test_silent_and_unfinished_tls_handshakes_at_a_worker_end_after_the_handshake_timeout(tmp_path: Path) -> None:
+    clock = Clock()
+    async with two_workers(clock, workers=2, **certificate(tmp_path, trustme.CA())) as workers:
+        first = workers.gateways[0]
+        answers = asyncio.gather(ask(first, b""), ask(first, b"\x16\x03\x01\x01"))
+        await wait_until(lambda: first.counters.half_open == 2)
+        clock.now += first.settings.handshake_seconds + 1
+        first.table.tick()
+        assert ([answer.status for answer in await answers], first.counters.half_open) == ([0, 0], 0)
+
+
+async def test_sockets_of_a_crowded_room_stay_at_any_worker_until_the_room_has_shrunk(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(worker_handoff, "CROWD_CHECK_SECONDS", 0.01)
+    async with two_workers() as workers:
+        first = workers.handoffs[0]
+        workers.rooms["far"] = Mock(participants=range(CROWDED_PARTICIPANTS))
         async with RawWebSocket.open(workers.gateways[0], request("/v1?room=far")):
-            assert workers.upgrades == [1, 0]
+            await wait_until(lambda: first._workers[SECOND].crowded_rooms == {"far"})
+        async with RawWebSocket.open(workers.gateways[0], request("/v1?room=far")):
+            (connection,) = workers.gateways[0].table.sockets
+            attached = ClientAttached(connection.id, "far", connection.address, connection.host, False, "s", None, None)
+            assert (first.hand_over(SECOND, attached, connection, []), workers.upgrades) == (False, [1, 1])
+        del workers.rooms["far"]
+        await wait_until(lambda: not first._workers[SECOND].crowded_rooms)
 
 
 async def test_no_client_socket_is_passed_to_a_worker_process_of_an_earlier_release() -> None:

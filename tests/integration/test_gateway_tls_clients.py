@@ -152,12 +152,15 @@ def probe(gateway: ClientGateway, trust: ssl.SSLContext, session: ssl.SSLSession
         return tls.session, tls.session_reused, tls.selected_alpn_protocol()
 
 
+@pytest.mark.parametrize("workers", [1, 2])
 @pytest.mark.parametrize("version", VERSIONS, ids=["1.2", "1.3"])
-async def test_client_resumes_its_tls_session_and_may_offer_http_2(version: ssl.TLSVersion, tmp_path: Path) -> None:
+async def test_client_resumes_its_tls_session_and_may_offer_http_2(
+    version: ssl.TLSVersion, workers: int, tmp_path: Path
+) -> None:
     trust = trusting(ROOT)
     trust.maximum_version = version
     trust.set_alpn_protocols(["h2", "http/1.1"])
-    async with serving(Recorder(), **certificate(tmp_path, ROOT)) as gateway:
+    async with serving(Recorder(), workers=workers, **certificate(tmp_path, ROOT)) as gateway:
         session, *first = await asyncio.to_thread(probe, gateway, trust)
         _, *second = await asyncio.to_thread(probe, gateway, trust, session)
     assert (first, second) == ([False, None], [True, None])
@@ -178,13 +181,21 @@ async def test_curl_gets_the_health_of_a_gateway_with_tls(tmp_path: Path) -> Non
         assert await asyncio.wait_for(curl.communicate(), TIMEOUT_SECONDS) == (b"ok\n", b"")
 
 
-async def test_openssl_client_keeps_its_websocket_after_a_key_update(tmp_path: Path) -> None:
-    async with serving(Recorder(), **certificate(tmp_path, ROOT)) as gateway, asyncio.timeout(TIMEOUT_SECONDS):
-        openssl = await start("openssl", "s_client", "-brief", "-connect", "{}:{}".format(*gateway.address))
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("suite", ["AES_128_GCM_SHA256", "AES_256_GCM_SHA384", "CHACHA20_POLY1305_SHA256"])
+async def test_openssl_client_keeps_its_websocket_after_key_updates_before_and_after_a_move(
+    suite: str, workers: int, tmp_path: Path
+) -> None:
+    settings = certificate(tmp_path, ROOT)
+    async with serving(Recorder(), workers=workers, **settings) as gateway, asyncio.timeout(TIMEOUT_SECONDS):
+        options = ("-brief", "-ciphersuites", f"TLS_{suite}", "-record_padding", "256")
+        openssl = await start("openssl", "s_client", *options, "-connect", "{}:{}".format(*gateway.address))
         assert openssl.stdin and openssl.stdout and openssl.stderr
-        openssl.stdin.write(request())
-        assert (await openssl.stdout.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101")
         openssl.stdin.write(b"K\n")  # the command that updates the keys of both sides
+        await openssl.stderr.readuntil(b"KEYUPDATE")
+        openssl.stdin.write(request("/v1?room=r"))
+        assert (await openssl.stdout.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101")
+        openssl.stdin.write(b"K\n")
         await openssl.stderr.readuntil(b"KEYUPDATE")
         for message in (b"first", b"second"):
             openssl.stdin.write(frame(message))
@@ -216,7 +227,7 @@ def handshake(gateway: ClientGateway, trust: ssl.SSLContext) -> None:
         trust.wrap_socket(tcp, server_hostname="127.0.0.1")
 
 
-@pytest.mark.parametrize("library", ["rustls", "ssl"])
+@pytest.mark.parametrize("library", ["rustls", "rustls at a worker", "ssl"])
 @pytest.mark.parametrize(
     ("client", "advice"),
     [
@@ -238,7 +249,8 @@ async def test_both_tls_libraries_give_the_same_advice_about_a_failed_handshake(
 ) -> None:
     if library == "ssl":
         monkeypatch.setenv("SSLKEYLOGFILE", str(tmp_path / "keys.log"))
-    async with serving(Recorder(), **certificate(tmp_path, ROOT)) as gateway:
+    workers = 2 if library == "rustls at a worker" else 1
+    async with serving(Recorder(), workers=workers, **certificate(tmp_path, ROOT)) as gateway:
         if isinstance(client, bytes):
             await ask(gateway, client)
         else:

@@ -10,7 +10,7 @@ import ssl
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import pytest
 import trustme
@@ -31,9 +31,9 @@ T = TypeVar("T")
 VERSIONS = pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3], ids=["1.2", "1.3"])
 
 
-@pytest.fixture
-def tls(tmp_path: Path) -> dict[str, str]:
-    return certificate(tmp_path, trustme.CA())
+@pytest.fixture(params=[1, 2], ids=["rustls", "moved"])
+def tls(request: pytest.FixtureRequest, tmp_path: Path) -> dict[str, Any]:
+    return certificate(tmp_path, trustme.CA()) | {"workers": request.param}
 
 
 class RecordClient:
@@ -115,7 +115,7 @@ async def connected(
             client.tls.do_handshake()
         await client.send_raw(in_small_records(client.encrypt(), hello_bytes))
         await client.complete(client.tls.do_handshake)
-        await client.send(request())
+        await client.send(request("/v1?room=r"))
         head = b""
         while not head.endswith(b"\r\n\r\n"):
             head += await client.read(1)

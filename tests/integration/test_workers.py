@@ -13,25 +13,26 @@ import time
 from collections import Counter
 from contextlib import AsyncExitStack, ExitStack
 from functools import partial
-from itertools import count, cycle
+from itertools import count, cycle, product
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trustme
-from aiohttp import WSServerHandshakeError
+from aiohttp import ClientSession, WSServerHandshakeError
 from prometheus_client.parser import text_string_to_metric_families
 from typer.testing import CliRunner
 
 from harness.alerts import firing_alerts, needs_promtool, promtool
 from harness.cluster import ClusterNode, process_cluster
 from harness.command import palaver
+from harness.livekit import raw_client as livekit
 from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask, metrics
 from harness.process import NodeProcess, serving_process
 from harness.raw_client import RawClient, connected_client
 from harness.settings import KEY_ID, SECRET
 from harness.tls import certificate, trusting_anybody
-from harness.waiting import poll_until, wait_until
+from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.cli.app import build_app
 from palaver.cli.workers import reserve_port
 from palaver.client import Client, ConnectionLost, RequestRefused, connect
@@ -104,20 +105,96 @@ async def test_clients_join_the_same_room_through_any_worker_process(tmp_path: P
             assert sum(metrics(worker["http"])["palaver_rooms_decided"] for worker in workers) == len(ROOMS)
 
 
-async def test_clients_join_the_same_room_through_any_worker_process_over_tls(tmp_path: Path) -> None:
-    paths = certificate(tmp_path, trustme.CA())
-    anybody = ssl.create_default_context()
-    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
-    flags = [part for name, path in paths.items() for part in ("--set", f"gateway.{name}={path}")]
-    with serving_process(tmp_path, "", "--workers", "2", *flags) as node:
+def tls_flags(directory: Path) -> list[str]:
+    return [f"--set=gateway.{name}={path}" for name, path in certificate(directory, trustme.CA()).items()]
+
+
+def total(node: NodeProcess, metric: str) -> float:
+    return sum(metrics(worker["http"])[metric] for worker in node.where["workers"])
+
+
+async def test_sockets_with_tls_1_3_move_to_the_worker_of_their_room_and_others_are_forwarded(tmp_path: Path) -> None:
+    current, old = trusting_anybody(), trusting_anybody()
+    old.maximum_version = ssl.TLSVersion.TLSv1_2
+    with serving_process(tmp_path, "[doors]\nlivekit = true\n", "--workers", "2", *tls_flags(tmp_path)) as node:
         async with AsyncExitStack() as stack:
-            clients = []
-            for number, worker in enumerate(node.where["workers"]):
-                client = connect(worker["ownGateway"], node.token(f"{number}"), tls=anybody)
-                clients.append(await stack.enter_async_context(client))
-                await client.join("room")
-            await wait_until(lambda: all(len(each.room.peers) == 1 for each in clients), "they meet")
-            assert sum(metrics(each["http"])["palaver_rooms_visitors"] for each in node.where["workers"]) == 1
+            urls, clients = [worker["ownGateway"] for worker in node.where["workers"]], []
+
+            async def join_at_both(query: str, tls: ssl.SSLContext) -> tuple[float, float]:
+                """Return the numbers of new upgrades and of all forwarded clients. A socket that moves later has two upgrades."""
+                before = total(node, "palaver_gateway_connections_accepted_total")
+                for url in urls:
+                    client = connect(url + query, node.token(f"{len(clients)}"), tls=tls)
+                    clients.append(await stack.enter_async_context(client))
+                    await client.join("room")
+                await wait_until(lambda: all(len(client.room.peers) == len(clients) - 1 for client in clients))
+                upgrades = total(node, "palaver_gateway_connections_accepted_total") - before
+                return upgrades, total(node, "palaver_rooms_visitors")
+
+            assert await join_at_both("?room=", current) == (3, 0)
+            assert await join_at_both("?room=room", current) == (2, 0)
+            assert await join_at_both("?room=room", old) == (2, 1)
+
+            http = await stack.enter_async_context(ClientSession())
+            for number, (url, in_header) in enumerate(product(urls, (False, True))):
+                grants = {"roomJoin": True, "room": "room"}
+                token = mint(KEY_ID, SECRET, identity=f"lk {number}", ttl_seconds=600, grants=grants, now=time.time())
+                credentials = (
+                    {"headers": {"Authorization": f"Bearer {token}"}}
+                    if in_header
+                    else {"params": {"access_token": token}}
+                )
+                socket = await stack.enter_async_context(
+                    http.ws_connect(url.replace("/v1", "/rtc"), ssl=current, **credentials)
+                )
+                assert (await livekit.receive(socket, "join")).join.room.name == "room"
+            assert total(node, "palaver_rooms_visitors") == 1
+            assert not [line for line in node.logs if line["level"] == "error"]
+
+
+@pytest.mark.default_timeouts
+async def test_killed_and_frozen_workers_lose_no_seat_and_no_message_of_busy_rooms(tmp_path: Path) -> None:
+    with serving_process(
+        tmp_path, ADMIN_SETTINGS, "--workers", "3", *tls_flags(tmp_path), tolerates_stalls=False
+    ) as node:
+        async with AsyncExitStack() as stack:
+            workers, tls, rooms = node.where["workers"], trusting_anybody(), ROOMS[:9]
+            received: dict[str, list[Any]] = {room: [] for room in rooms}
+            sent, clients, left = dict.fromkeys(rooms, 0), [], []
+            for room in rooms:
+                for name in ("listener", "speaker"):
+                    clients.append(
+                        await stack.enter_async_context(connect(f"{node.url}?room={room}", node.token(name), tls=tls))
+                    )
+                    await clients[-1].join(room)
+                    clients[-1].on("peerLeft", left.append)
+                clients[-2].on("message", lambda event, room=room: received[room].append(event["data"]))
+            seats = [client.room.you.id for client in clients]
+            for worker in workers:
+                assert Path(f"/proc/{worker['pid']}/maps").read_text().count("memfd:palaver") == 4
+
+            async def talk(room: str, speaker: Client) -> None:
+                for _ in range(10):
+                    await speaker.call("sendMessage", topic="t", data=sent[room])
+                    sent[room] += 1
+
+            async def talk_through(signal_number: int) -> int:
+                """Send ten messages in each room, and signal the first room's owner meanwhile. Return its process id."""
+                await wait_until(lambda: all("successor" in ask(node.http, f"/v1/rooms/{room}").json for room in rooms))
+                owner = workers[homes(node, rooms[:1])[rooms[0]]]["pid"]
+                goal, talks = sent[rooms[0]] + 3, asyncio.gather(*map(talk, rooms, clients[1::2]))
+                while sent[rooms[0]] < goal and not talks.done():
+                    await asyncio.sleep(0)
+                os.kill(owner, signal_number)
+                await asyncio.wait_for(talks, TIMEOUT_SECONDS)
+                await wait_until(lambda: all(len(received[room]) >= sent[room] for room in rooms))
+                return owner
+
+            await talk_through(signal.SIGKILL)
+            await wait_until(lambda: node.logged(AGAIN))
+            os.kill(await talk_through(signal.SIGSTOP), signal.SIGCONT)
+            assert received == {room: [*range(20)] for room in rooms}
+            assert (left, [client.room.you.id for client in clients]) == ([], seats)
 
 
 def homes(node: NodeProcess, rooms: list[str]) -> dict[str, int]:
@@ -293,7 +370,7 @@ async def test_without_replicas_a_stopping_worker_hands_its_rooms_over_and_a_cra
 
 async def test_shared_port_refuses_all_clients_during_a_drain_and_none_while_one_worker_stops(tmp_path: Path) -> None:
     tls = trusting_anybody()
-    flags = [f"--set=gateway.{name}={path}" for name, path in certificate(tmp_path, trustme.CA()).items()]
+    flags = tls_flags(tmp_path)
     with serving_process(
         tmp_path, ADMIN_SETTINGS, "--workers", "2", "--set=gateway.drain_seconds=3600", *flags
     ) as node:

@@ -64,6 +64,7 @@ class History(Cluster):
         locations = {name: (rng.choice(regions), "") for name in names}
         super().__init__(*names, seed=seed, locations=locations, settings=rng.choice(SETTINGS))
         self.skews = {name: rng.uniform(0, 100) for name in names}
+        self.is_routed = lambda connection: (seed + connection.id) % 3 > 0
 
     # --- invariants ---
 
@@ -214,7 +215,7 @@ class History(Cluster):
             # A surplus name must be harmless. It lets a claim to all members race with a reservation.
             self.random_node().router.ownership.census.record(room)
             for _ in range(2):
-                self.random_node().router.ownership.find(room, lambda owner: None)
+                self.random_node().router.ownership.find(room, lambda owner: None, is_routed=self.rng.random() < 0.5)
                 self.advance(0.01)
         self.advance(1.0)
         for node in self.nodes.values():

@@ -39,6 +39,7 @@ copies
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
+from mmap import mmap
 from os import PathLike
 from typing import Any, Final, Generic, Literal, Self, TypedDict, TypeVar, final, overload, type_check_only
 
@@ -821,6 +822,20 @@ class EncryptedLinkPipe:
         """Number of queued bytes that have not been written to the socket yet."""
     def put(self, message: bytes, /) -> None:
         """Queue a message, or drop it after ``end``. A full packet is sent immediately."""
+    def write_to_ring(self, memory: mmap, bell: int, /) -> None:
+        """Write all further bytes to the shared memory that the other process has passed to ``read_from_ring``.
+
+        ``bell`` is an eventfd, which the pipe duplicates. It becomes readable after ``put`` and ``write``, but for heartbeats
+        and the messages of a ``RelayReplicationQueue`` only once 128 KiB are unread. Raise OSError.
+        """
+    def read_from_ring(self, memory: mmap, bell: int, /) -> None:
+        """Continue to read in zeroed shared memory once the other process has called ``write_to_ring``. Raise OSError.
+
+        The caller must reset the eventfd ``bell`` and ``read`` whenever it is readable, and also regularly if ``has_unread``.
+        """
+    @property
+    def has_unread(self) -> bool:
+        """Whether ``read`` would take bytes from the ring."""
     def beat(self) -> None:
         """Queue a heartbeat if the queue is empty."""
     def write(self) -> bool:
@@ -1696,10 +1711,11 @@ class ProcessStallDetector:
 class TlsServerConfig:
     """Certificate chain, private key and ticket keys of a gateway, for TLS 1.2 and 1.3 with rustls."""
 
-    def __new__(cls, chain: bytes, key: bytes) -> Self:
+    def __new__(cls, chain: bytes, key: bytes, is_movable: bool = False) -> Self:
         """Read the certificates in ``chain`` and the first private key in ``key``, both PEM.
 
-        Raise CoreError if rustls cannot use them, or if the core was built without TLS.
+        With ``is_movable``, streams of TLS 1.3 can be exported after their handshake. Raise CoreError if rustls cannot use the
+        files, or if the core was built without TLS.
         """
 
 @disjoint_base
@@ -1713,7 +1729,10 @@ class TlsStream:
     - ``_close_notify_received()`` is called after the last plaintext of the peer was delivered.
     """
 
-    def __new__(cls, config: TlsServerConfig, buffer: memoryview, /, *_arguments: Any) -> Self: ...
+    def __new__(
+        cls, config: TlsServerConfig | tuple[bytes, bytes, bytes], buffer: memoryview, /, *_arguments: Any
+    ) -> Self:
+        """Begin a handshake, or continue from the state that ``_export`` has passed on. Raise CoreError."""
     _protocol: Any
     """asyncio.BufferedProtocol that gets the plaintext, or None."""
     _direct_descriptor: int
@@ -1730,6 +1749,24 @@ class TlsStream:
     @property
     def _has_unread(self) -> bool:
         """Whether plaintext or the peer's close_notify waits for ``_deliver``."""
+
+    @property
+    def _has_unsent(self) -> bool:
+        """Whether ciphertext waits for ``_encrypt``."""
+
+    def _negotiate(self, descriptor: int, /) -> bytes | None:
+        """Read once from a socket that has no transport yet, and answer the handshake.
+
+        Return None if the caller must call again when the socket is readable. Otherwise the stream needs a transport, and the
+        result is a copy of the waiting plaintext, which may be empty. Raise OSError, or CoreError with the reason for ``_fail``.
+        """
+
+    def _export(self, transfer: Callable[[tuple[bytes, bytes, bytes]], bool], /) -> bool:
+        """Call ``transfer`` with the secret state, the waiting plaintext and the unsent ciphertext, and return its result.
+
+        After True or an exception, the stream neither reads nor writes. Return False without the call if the stream is not
+        movable.
+        """
 
     def _deliver(self) -> None:
         """Pass the waiting plaintext to the protocol, until that pauses the stream."""
@@ -1933,6 +1970,8 @@ class RelayReplicationQueue:
 
     def __new__(cls, link: ClientTrafficLink, /) -> RelayReplicationQueue:
         """Create the queue. Events enter the link's EncryptedLinkPipe at once, or wait for ``leave`` if the link has no pipe."""
+    def put(self, message: bytes, /) -> bool:
+        """Queue an encoded replica change on the link's pipe, which the caller must flush. Return False without a pipe."""
     def leave(self) -> bool:
         """Send the queued offers, answers and candidates to the replicas' node, in batches of about 64 KiB.
 

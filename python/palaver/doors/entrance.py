@@ -58,3 +58,5 @@ class SocketEntrance(Entrance):
 
     handler: Callable[[AdmittedUpgrade], Awaitable[None]]
     """Function that accepts the WebSocket and serves it to its end. May raise like the handler of an HttpEntrance until then."""
+    joins_room: bool = False
+    """Whether the WebSocket joins the room that its token names, so that the socket should move to that room's worker."""

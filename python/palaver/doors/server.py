@@ -15,7 +15,7 @@ from aiohttp import web
 from palaver.doors.entrance import Entrance, HttpEntrance, SocketEntrance
 from palaver.doors.guard import EntranceGuard
 from palaver.doors.http_connection import SERVER, DoorHttpConnection
-from palaver.doors.requests import RequestHead
+from palaver.doors.requests import RequestHead, claims_of
 from palaver.doors.websocket import PendingSocket
 from palaver.gateway.handshake import parse_request
 from palaver.gateway.refusal import HttpRefusal
@@ -26,6 +26,8 @@ MAX_QUERY_PARAMETERS: Final = 100
 """Maximum number of parameters in the URL of a WebSocket, which is parsed before the token is checked."""
 CLOSE_SECONDS: Final = 1.0
 """Time that pending requests may take when the node closes, in seconds."""
+_TOKEN: Final = re.compile(rb"(?:[?&]access_token=|\n(?i:authorization: *+(?:bearer ++)?))([\w-]++\.[\w-]++\.[\w-]++)")
+"""Pattern of the JWT in a request, without the resume state that may follow."""
 
 
 class AdapterHttpServer:
@@ -63,6 +65,12 @@ class AdapterHttpServer:
     def serves(self, head: bytes) -> bool:
         """Return whether the request's path belongs to an enabled protocol adapter, such as WHIP."""
         return b"/" + _path_of(_without_double_slash(head))[1:].partition(b"/")[0] in self._paths
+
+    def room_hint(self, start: bytes) -> str | None:
+        """Return the room in the unverified token of a request for a WebSocket that joins a room, or else None."""
+        entrance = self._socket_entrances.get(_path_of(_without_double_slash(start)))
+        token = _TOKEN.search(start) if entrance is not None and entrance.joins_room else None
+        return None if token is None else claims_of(token[1].decode()).video.room or None
 
     def handle_request(
         self, transport: asyncio.Transport, peer: str, head: bytes, rest: bytes, release: Callable[[], None]

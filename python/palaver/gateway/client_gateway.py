@@ -11,6 +11,7 @@ from typing import Final, TypeVar, cast
 
 from msgspec.structs import replace
 
+from palaver.core import CoreError
 from palaver.errors import StartError
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, Socket, log
@@ -21,8 +22,8 @@ from palaver.gateway.inbox import MAX_PENDING_CONNECTIONS, ClosableQueue, Inbox
 from palaver.gateway.message_handler import Message, MessageHandler, batch_receiver
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import HttpRefusal
-from palaver.gateway.tls import GatewayTls
-from palaver.gateway.upgrade import PendingUpgrade, capacity_refusal
+from palaver.gateway.tls import GatewayTls, TlsState
+from palaver.gateway.upgrade import PendingUpgrade, Steering, capacity_refusal
 from palaver.net.acceptor import Acceptor, open_transport
 from palaver.net.listening import Address, explain_bind_error, open_listener
 from palaver.net.platform import has_peer_closed
@@ -40,10 +41,6 @@ SHUTDOWN_REASON: Final = "the node shuts down"
 _TRY_AGAIN_LATER: Final = 1013
 
 Item = TypeVar("Item")
-
-Steering = Callable[[str, socket.socket, str], bool]
-"""Function (room, socket, peer address) that passes an unread socket to the process that probably owns the room, and closes the
-socket in this process. Returns False if the socket stays."""
 
 
 def redirect_reason(alternatives: Sequence[str], rotation: int) -> str:
@@ -74,15 +71,12 @@ async def run_staggered(items: Sequence[Item], action: Callable[[Item], None], s
 class AdoptedSocketProtocol(asyncio.BufferedProtocol):
     """Temporary asyncio protocol for a socket that another process has handed over. Calls `on_open` before any data is read."""
 
-    def __init__(
-        self, table: ConnectionTable, client: socket.socket, on_open: Callable[[asyncio.Transport], None]
-    ) -> None:
+    def __init__(self, table: ConnectionTable, on_open: Callable[[asyncio.Transport], None]) -> None:
         self._table = table
         self._on_open = on_open
-        open_transport(table.loop, client, self, self._opening_failed)
 
-    def _opening_failed(self, error: BaseException) -> None:
-        log.debug("a socket handed over by another process was already closed: %s", error)
+    def opening_failed(self, error: BaseException) -> None:
+        log.debug("a socket handed over by another process could not be opened: %s", error)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._on_open(cast(asyncio.Transport, transport))
@@ -183,6 +177,7 @@ class ClientGateway:
         self._local_acceptor = Acceptor(self._accepted_locally)
         self._local_listener: socket.socket | None = None
         self._steering: Steering | None = None
+        self._steers_tls = False
         self._divert: Callable[[socket.socket, str], bool] = lambda client, peer: False
         self._address: tuple[str, int] | None = None
         self._closed = asyncio.Event()
@@ -195,6 +190,10 @@ class ClientGateway:
     def policy(self) -> HandshakePolicy:
         """Current rules for origins and proxies."""
         return self._policy
+
+    @property
+    def has_tls(self) -> bool:
+        return self._tls is not None
 
     @property
     def paused(self) -> bool:
@@ -372,37 +371,55 @@ class ClientGateway:
         host: str,
         binary: bool,
         adopted: Callable[[WebSocketConnection], None],
+        tls: TlsState | None = None,
     ) -> None:
-        """Take over an open WebSocket, without TLS, from another process that has authenticated the client.
+        """Take over an open WebSocket from another process that has authenticated the client, with its TLS state if it has one.
 
         `adopted` is called with the new connection. The gateway does not call the handler's `connected`; `adopted` must do so.
         """
         if self.table.closing:
             client.close()
             return
-        descriptor = client.fileno()
+        descriptor = client.fileno() if tls is None else -1
 
         def adopt(transport: asyncio.Transport) -> None:
             connection = WebSocketConnection(self.table, transport, address, None, host)
             connection.adopt(descriptor, binary)
             adopted(connection)
 
-        AdoptedSocketProtocol(self.table, client, adopt)
+        protocol = AdoptedSocketProtocol(self.table, adopt)
+        if tls is None or self._tls is None:
+            open_transport(self.table.loop, client, protocol, protocol.opening_failed)
+            return
+        try:
+            self._tls.new_layer(self.table, client, tls).open(client, protocol, protocol.opening_failed)
+        except CoreError as error:  # this process has been restarted with a core without TLS
+            client.close()
+            protocol.opening_failed(error)
 
-    def steer_by_room(self, steering: Steering) -> None:
-        """Offer each new socket without TLS whose URL has `?room=` to `steering`, before anything is read."""
-        self._steering = steering
+    def steer_by_room(self, steering: Steering, *, with_tls: bool = False) -> None:
+        """Offer each new socket to `steering` whose request names a room, by `?room=` or in the token of a LiveKit client.
+
+        Sockets with TLS are only offered `with_tls`, and if they use TLS 1.3 and the settings have several workers.
+        """
+        self._steering, self._steers_tls = steering, with_tls
+
+    def is_routed(self, connection: Connection) -> bool:
+        """Return whether a load balancer may have chosen this node by the client's room."""
+        has_hint = isinstance(connection, WebSocketConnection) and connection.has_room_hint
+        return has_hint or bool(self.settings.trusted_proxies)
 
     def divert_while_draining(self, divert: Callable[[socket.socket, str], bool]) -> None:
         """During a drain, offer each new socket to `divert(socket, peer address)`, which returns False if the socket stays."""
         self._divert = divert
 
-    def accept_steered(self, client: socket.socket, peer: str) -> None:
-        """Start the handshake on an unread socket that has been steered, and do not steer the socket again."""
+    def accept_steered(self, client: socket.socket, peer: str, tls: TlsState | None = None) -> None:
+        """Answer a socket that has been steered, and do not steer it again. Without a TLS state, the socket must be unread."""
         if self.table.closing:
             client.close()
         else:
-            PendingUpgrade(self.table, self._policy, self._connected, peer).open_steered(client, self._current_tls())
+            upgrade = PendingUpgrade(self.table, self._policy, self._connected, peer)
+            upgrade.open_steered(client, self._current_tls(), tls)
 
     def client_address(self, peer: str, forwarded_for: Sequence[str]) -> str:
         """Return a client's address, given the peer address of its socket and the values of X-Forwarded-For."""
@@ -453,11 +470,11 @@ class ClientGateway:
         peer, steering = address[0], self._steering
         if self.table.draining and self._divert(client, peer):
             return
-        upgrade = PendingUpgrade(self.table, self._policy, self._connected, peer)
-        if steering is None or self._tls is not None:
-            upgrade.open(client, self._current_tls())
+        upgrade, tls = PendingUpgrade(self.table, self._policy, self._connected, peer), self._current_tls()
+        if steering is not None and (tls is None or (self._steers_tls and tls.is_movable and tls.challenge is None)):
+            upgrade.open_or_steer(client, tls, steering)
         else:
-            upgrade.open_or_steer(client, lambda room: steering(room, client, peer))
+            upgrade.open(client, tls)
 
     def _accepted_locally(self, client: socket.socket, address: Address) -> None:
         policy = HandshakePolicy(self.settings.path, is_local=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from enum import Enum, auto
+from functools import partial
 from typing import Final, Self
 
 import msgspec
@@ -303,6 +304,7 @@ class WebSocketConnection(Outbox):
         "authenticated",
         "bearer",
         "fast_path",
+        "has_room_hint",
         "host",
         "id",
         "inbox",
@@ -333,6 +335,8 @@ class WebSocketConnection(Outbox):
         self.authenticated = False
         self.is_local = False
         """Whether the client is one of the node's own processes, which stays through a drain and with its worker."""
+        self.has_room_hint = False
+        """Whether the URL had `?room=`, by which a load balancer may have chosen this node."""
         self.may_reset = False
         """Whether the client can resume on this socket, so that a close with STATE_GAP only resets the socket."""
         self.fast_path: FastPathHandler | None = None
@@ -428,20 +432,22 @@ class WebSocketConnection(Outbox):
         self.attach(descriptor)
         self._reader.restore(binary)
 
-    def hand_over(self, transfer: Callable[[int], bool]) -> bool:
+    def hand_over(self, transfer: Callable[..., bool], *, with_tls: bool = False) -> bool:
         """Hand the socket over to another process by calling `transfer(descriptor)`. Return False if the socket must stay.
 
         A socket must stay if this process has state that cannot be transferred: part of a frame, unsent data, or TLS.
+        `with_tls` lets a worker's socket with TLS 1.3 move, too, by calling `transfer(descriptor, TLS state)`.
         """
+        tls = self.tls if with_tls else None
         if (
-            self.is_secure
+            (self.is_secure and tls is None)
             or not self.is_open
             or self.is_slow
             or self._is_reading_paused
             or self.queued_bytes
             or self._transport.get_protocol() is not self._reader
             or not self._reader.is_between_messages
-            or not transfer(self.descriptor)
+            or not (transfer(self.descriptor) if tls is None else tls.move(partial(transfer, tls.descriptor)))
         ):
             return False
         self._transition(ConnectionEvent.HANDOVER)

@@ -140,6 +140,9 @@ class HttpRequestHandler(Protocol):
     def serves(self, head: bytes) -> bool:
         """Return whether this handler is responsible for an HTTP request, given its request line and headers."""
 
+    def room_hint(self, start: bytes) -> str | None:
+        """Return the room that the first bytes of a request for a WebSocket name, or None. The name is not authenticated."""
+
     def handle_request(
         self, transport: asyncio.Transport, peer: str, head: bytes, rest: bytes, release: Callable[[], None]
     ) -> HttpRefusal | None:

@@ -23,8 +23,6 @@ MAX_HEAD_BYTES = 16 * 1024
 """Maximum size of request line and headers, in bytes. Most servers allow 8 KiB; here the headers can also contain a token
 (`bearer.<jwt>`), beside cookies and the headers of proxies."""
 MAX_HEADERS = 100
-MAX_HINT_BYTES: Final = 4096
-"""Size of the start of a request that is searched for `?room=`, in bytes. An escaped room name has up to 1,536 bytes."""
 
 SUBPROTOCOL = "palaver.v1"
 _PLAIN_OFFERS = frozenset({SUBPROTOCOL, f"{SUBPROTOCOL}, {RESET_SUBPROTOCOL}"})
@@ -125,6 +123,11 @@ def room_hint(start: bytes, path: str) -> str | None:
     if match is None or match[1].decode("latin-1") != path:
         return None
     return unquote_plus(match[2].decode("latin-1"))
+
+
+def names_room(head: bytes) -> bool:
+    """Return whether the URL of a request has a value for `?room=`."""
+    return _ROOM_HINT.match(head) is not None
 
 
 def head_too_large(reason: str) -> HttpRefusal:

@@ -7,7 +7,7 @@ import codecs
 import socket
 import ssl
 from collections.abc import Callable, Iterable
-from typing import Any, cast
+from typing import Any, Final, cast
 
 from palaver.core import CoreError
 from palaver.gateway.connection_table import READ_BYTES, ConnectionTable, log
@@ -17,6 +17,10 @@ from palaver.settings import GatewaySettings
 from palaver.settings.tls import read_chain, read_pem, server_tls
 
 FailureCallback = Callable[[BaseException], None]
+TlsState = tuple[bytes, bytes, bytes]
+"""State with which another process continues a TLS connection. The state contains the connection's secrets."""
+TLS_STATE_FORMAT: Final = 1
+"""Version of the contents of a TlsState. Workers of different releases can run together."""
 
 
 class GatewayTls:
@@ -25,8 +29,10 @@ class GatewayTls:
     OpenSSL always loads the files, so the same files are valid, with the same errors, whichever library serves the clients.
     """
 
-    def __init__(self, context: ssl.SSLContext, config: TlsServerConfig | None) -> None:
+    def __init__(self, context: ssl.SSLContext, config: TlsServerConfig | None, is_movable: bool = False) -> None:
         self.context = context
+        self.is_movable = is_movable
+        """Whether connections with TLS 1.3 can move to another process."""
         self.has_certificate = True
         """False until the first certificate has arrived by ACME."""
         self.challenge: ssl.SSLContext | None = None
@@ -42,7 +48,8 @@ class GatewayTls:
         if context is None:
             return None
         try:
-            return cls(context, _native_config(settings, context))
+            is_movable = settings.workers != 1
+            return cls(context, _native_config(settings, context, is_movable), is_movable)
         except (CoreError, OSError) as error:
             log.info("the gateway uses Python's TLS, which costs more CPU and memory", extra={"reason": str(error)})
             return cls(context, None)
@@ -74,12 +81,22 @@ class GatewayTls:
                 ssl_handshake_timeout=2 * table.settings.handshake_seconds,  # must not expire before the caller's limit
                 ssl_shutdown_timeout=table.linger_seconds,
             )
-        layer = TlsTransport(self._config, self._ciphertext, self.context, table, client.fileno())
-        layer.serve(protocol, on_failure)
-        return open_transport(table.loop, client, layer, on_failure)
+        return self.new_layer(table, client).open(client, protocol, on_failure)
+
+    def new_layer(self, table: ConnectionTable, client: socket.socket, state: TlsState | None = None) -> TlsTransport:
+        """Return the native TLS layer for a new socket, or for one with the `state` from another process. Raises CoreError."""
+        origin = state or self._config
+        assert origin is not None, "only rustls begins connections with a native layer"
+        return TlsTransport(origin, self._ciphertext, self.context, table, client.fileno())
 
 
-def _native_config(settings: GatewaySettings, context: ssl.SSLContext) -> TlsServerConfig:
+def _tls_error(reason: str) -> ssl.SSLError:
+    error = ssl.SSLError(ssl.SSL_ERROR_SSL, reason)
+    error.reason = reason
+    return error
+
+
+def _native_config(settings: GatewaySettings, context: ssl.SSLContext, is_movable: bool) -> TlsServerConfig:
     """Return the configuration for rustls. Raises CoreError if rustls cannot serve these files as OpenSSL does, and OSError."""
     if context.keylog_filename:
         raise CoreError("SSLKEYLOGFILE is set")
@@ -87,7 +104,7 @@ def _native_config(settings: GatewaySettings, context: ssl.SSLContext) -> TlsSer
     if not all(entry.startswith(b"-----BEGIN CERTIFICATE") for entry in chain):  # rustls would skip the other entries
         raise CoreError("the chain has a TRUSTED CERTIFICATE or an X509 CERTIFICATE")
     key = read_pem(settings.tls_key or settings.tls_certificate).replace(codecs.BOM_UTF8, b"")
-    return TlsServerConfig(b"\n".join(chain), key)
+    return TlsServerConfig(b"\n".join(chain), key, is_movable)
 
 
 class TlsTransport(TlsStream, asyncio.BufferedProtocol):
@@ -101,19 +118,19 @@ class TlsTransport(TlsStream, asyncio.BufferedProtocol):
     __slots__ = (
         "_close_timer",
         "_context",
-        "_descriptor",
         "_has_sent_eof",
         "_is_blocked",
         "_on_failure",
         "_plain",
         "_table",
+        "descriptor",
     )
 
     _plain: asyncio.Transport
 
     def __init__(
         self,
-        config: TlsServerConfig,
+        origin: TlsServerConfig | TlsState,
         buffer: memoryview,
         context: ssl.SSLContext,
         table: ConnectionTable,
@@ -121,31 +138,50 @@ class TlsTransport(TlsStream, asyncio.BufferedProtocol):
     ) -> None:
         self._context = context
         self._table = table
-        self._descriptor = descriptor
+        self.descriptor = descriptor
         self._is_blocked = False
         """Whether the plain transport buffers data, so that nothing else may write to the socket."""
         self._has_sent_eof = False
         self._on_failure: FailureCallback | None = None
         self._close_timer: asyncio.TimerHandle | None = None
 
-    def serve(self, protocol: asyncio.BufferedProtocol, on_failure: FailureCallback) -> None:
-        """Set the first protocol, and the function that gets the error if the handshake fails."""
+    def negotiate(self) -> bytes | None:
+        """Continue the handshake before `open`, which saves a socket that will move the cost of a transport. Raises OSError.
+
+        Return None until the socket needs a transport, and then the first plaintext, if any. The protocol gets that, too.
+        """
+        try:
+            return self._negotiate(self.descriptor)
+        except CoreError as error:
+            raise _tls_error(str(error)) from None
+
+    def move(self, transfer: Callable[[TlsState], bool]) -> bool:
+        """Pass the state to another process by `transfer`. Return False if the connection stays, as with TLS 1.2."""
+        return self._export(transfer)
+
+    def open(
+        self, client: socket.socket, protocol: asyncio.BufferedProtocol, on_failure: FailureCallback
+    ) -> asyncio.Future[Any] | None:
+        """Connect the socket to the first protocol, like `open_transport`. `on_failure` also gets a handshake's error."""
         self._protocol, self._on_failure = protocol, on_failure
+        return open_transport(self._table.loop, client, self, on_failure)
 
     # --- what the plain transport calls ---
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._plain = cast(asyncio.Transport, transport)
         self._plain.set_write_buffer_limits(high=0, low=0)
-        self._direct_descriptor = self._descriptor
+        self._direct_descriptor = self.descriptor
         self._protocol.connection_made(self)
+        if self._has_unread or self._has_unsent:  # not at once, because uvloop ignores a pause until this call returns
+            self._table.loop.call_soon(self._catch_up)
 
     def pause_writing(self) -> None:
         self._is_blocked, self._direct_descriptor = True, -1
         self._protocol.pause_writing()
 
     def resume_writing(self) -> None:
-        self._is_blocked, self._direct_descriptor = False, -1 if self._has_sent_eof else self._descriptor
+        self._is_blocked, self._direct_descriptor = False, -1 if self._has_sent_eof else self.descriptor
         self._protocol.resume_writing()
 
     def eof_received(self) -> None:
@@ -166,9 +202,7 @@ class TlsTransport(TlsStream, asyncio.BufferedProtocol):
         self.write(b"")
 
     def _fail(self, reason: str) -> None:
-        error = ssl.SSLError(ssl.SSL_ERROR_SSL, reason)
-        error.reason = reason
-        self._report_failure(error)
+        self._report_failure(_tls_error(reason))
         self.abort()
 
     def _close_notify_received(self) -> None:
@@ -249,15 +283,25 @@ class TlsTransport(TlsStream, asyncio.BufferedProtocol):
 
     # --- internal ---
 
+    def _catch_up(self) -> None:
+        """Pass on the plaintext and the ciphertext that `negotiate` or another process has left."""
+        protocol = self._protocol
+        self._deliver_safely()
+        if self._protocol is protocol:  # otherwise the next protocol's response takes the ciphertext along
+            self.send_pending()
+
     def _deliver_unread(self) -> None:
         """Pass on the plaintext that has waited during a pause. The socket stays paused until then, which bounds the memory."""
+        self._deliver_safely()
+        if not (self._is_paused or self.is_closing()):
+            self._plain.resume_reading()
+
+    def _deliver_safely(self) -> None:
         try:
             self._deliver()
         except Exception:
             self.abort()  # as a plain transport does if its protocol raises
             raise
-        if not (self._is_paused or self.is_closing()):
-            self._plain.resume_reading()
 
     def _may_write(self) -> bool:
         return not (self._has_sent_eof or self._is_closing or self._plain.is_closing())

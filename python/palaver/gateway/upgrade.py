@@ -12,6 +12,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, cast
 
+from palaver.core import CoreError
 from palaver.gateway import handshake_advice
 from palaver.gateway.client_hello import MAX_HELLO_BYTES, examine_hello
 from palaver.gateway.connection import WebSocketConnection
@@ -20,7 +21,6 @@ from palaver.gateway.discard_protocol import DiscardProtocol
 from palaver.gateway.handshake import (
     CONNECTION_ALLOWED,
     MAX_HEAD_BYTES,
-    MAX_HINT_BYTES,
     STUN_PREFIX_BYTES,
     AcceptedUpgrade,
     HealthProbe,
@@ -29,18 +29,24 @@ from palaver.gateway.handshake import (
     client_address,
     head_too_large,
     may_be_stun,
+    names_room,
     room_hint,
 )
 from palaver.gateway.page_transfer import PIECE_BYTES, PageTransfer, encode_head, limit_buffers, parse_page_request
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import ONE_PROXY_ADDRESS, HttpRefusal
-from palaver.gateway.tls import GatewayTls
+from palaver.gateway.tls import GatewayTls, TlsState, TlsTransport
 from palaver.net.acceptor import RESERVED_DESCRIPTORS, lowest_reserved_descriptor, open_transport
 
 _NO_RESPONSE: Final = 0
 _PEEK: Final = int(socket.MSG_PEEK | socket.MSG_DONTWAIT)
 DOOR_SECONDS: Final = 20.0
 """Time limit for a WHIP or other HTTP request at the gateway's port, in seconds. Exceeds the media node's time to answer."""
+
+Steering = Callable[..., bool]
+"""Function (room, socket, peer address) that passes a socket with an unanswered request to the process that probably owns the
+room, and closes the socket in this process. Returns False if the socket stays. A socket with TLS has its TlsState as a fourth
+argument; any other is unread."""
 
 
 class PendingUpgrade(asyncio.BufferedProtocol):
@@ -92,32 +98,58 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         if self._admit(client):
             self._open(client, tls)
 
-    def open_or_steer(self, client: socket.socket, steer: Callable[[str], bool]) -> None:
-        """Offer a socket without TLS to `steer(room)` if its URL names a room. Start the handshake if the socket stays.
+    def open_or_steer(self, client: socket.socket, tls: GatewayTls | None, steer: Steering) -> None:
+        """Offer a socket to `steer` if its request names a room, and answer the request if the socket stays.
 
-        A socket that has sent nothing yet waits as a half-open one. TCP_DEFER_ACCEPT would hide it from the limits.
+        `tls` must be movable. A socket that has sent nothing yet waits as a half-open one. TCP_DEFER_ACCEPT would hide it from
+        the limits.
         """
-        start = _peek(client)
-        if start is None:
+        if tls is not None:
+            if self._admit(client):
+                self._silent_socket = client
+                self._table.loop.add_reader(client.fileno(), self._negotiate, tls.new_layer(self._table, client), steer)
+        elif (start := _peek(client)) is None:
             if self._admit(client):
                 self._silent_socket = client
                 self._table.loop.add_reader(client.fileno(), self._first_bytes_arrived, steer)
-        elif not self._is_steered(start, steer):
+        elif not self._is_steered(client, start, steer):
             self.open(client, None)
 
-    def open_steered(self, client: socket.socket, tls: GatewayTls | None) -> None:
-        """Start the handshake on a socket that another process has accepted, within the limits of this process."""
+    def open_steered(self, client: socket.socket, tls: GatewayTls | None, state: TlsState | None) -> None:
+        """Continue the handshake on a socket that another process has accepted, within the limits of this process."""
         if client.fileno() >= lowest_reserved_descriptor(RESERVED_DESCRIPTORS):
             self._close_refused(client, "descriptors", handshake_advice.NO_FILE_DESCRIPTORS)
-        else:
+        elif tls is None or state is None:
             self.open(client, tls)
+        elif self._admit(client):
+            try:
+                self._opening = tls.new_layer(self._table, client, state).open(client, self, self._opening_failed)
+            except CoreError as error:  # this process has been restarted with a core without TLS
+                client.close()
+                self._opening_failed(error)
 
-    def _first_bytes_arrived(self, steer: Callable[[str], bool]) -> None:
+    def _first_bytes_arrived(self, steer: Steering) -> None:
         client = self._take_silent_socket()
-        if self._is_steered(_peek(client) or b"", steer):
+        if self._is_steered(client, _peek(client) or b"", steer):
             self.clean_up()
         else:
             self._open(client, None)
+
+    def _negotiate(self, layer: TlsTransport, steer: Steering) -> None:
+        """Continue the TLS handshake, and steer the socket by the request that follows."""
+        try:
+            start = layer.negotiate()
+        except OSError as error:
+            self._take_silent_socket().close()
+            self._opening_failed(error)
+            return
+        if start is None:
+            return
+        client, room = self._take_silent_socket(), self._room_hint(start)
+        if room is not None and layer.move(partial(steer, room, client, self._peer)):
+            self.clean_up()
+        else:
+            self._opening = layer.open(client, self, self._opening_failed)
 
     def _take_silent_socket(self) -> socket.socket:
         client, self._silent_socket = self._silent_socket, None
@@ -125,9 +157,13 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._table.loop.remove_reader(client.fileno())
         return client
 
-    def _is_steered(self, start: bytes, steer: Callable[[str], bool]) -> bool:
-        room = room_hint(start, self._policy.path)
-        return room is not None and steer(room)
+    def _is_steered(self, client: socket.socket, start: bytes, steer: Steering) -> bool:
+        room = self._room_hint(start)
+        return room is not None and steer(room, client, self._peer)
+
+    def _room_hint(self, start: bytes) -> str | None:
+        room, door = room_hint(start, self._policy.path), self._table.door
+        return door.room_hint(start) if room is None and door is not None else room
 
     def _admit(self, client: socket.socket) -> bool:
         """Count the socket as half-open and start its time limit. Close the socket and return False if there are too many."""
@@ -285,7 +321,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         elif isinstance(answer, HealthProbe):
             self._respond_and_close(_health_response(self._table).response(with_body=answer.wants_body))
         else:
-            self._upgrade(answer, rest)
+            self._upgrade(answer, rest, names_room(head))
 
     def _serve_page(self, head: bytes, rest: bytes) -> bool:
         """Answer a request for a page or a script. Return False for any other request.
@@ -317,7 +353,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._transfer.start()
         return True
 
-    def _upgrade(self, upgrade: AcceptedUpgrade, rest: bytes) -> None:
+    def _upgrade(self, upgrade: AcceptedUpgrade, rest: bytes, has_room_hint: bool) -> None:
         self._is_answered = True
         self.clean_up()
         if self._policy.is_proxy(self._peer) and upgrade.address == self._peer:
@@ -328,6 +364,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._table, self._open_transport(), upgrade.address, upgrade.bearer, upgrade.host
         )
         connection.is_local, connection.may_reset = self._policy.is_local, upgrade.may_reset
+        connection.has_room_hint = has_room_hint
         connection.push_frame(upgrade.response())  # sent with all other frames of this loop turn
         reader = connection.attach(self._descriptor)
         self._on_connected(connection)
@@ -379,7 +416,7 @@ def _set_low_water_mark(client: socket.socket, size: int) -> None:
         client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size)
 
 
-def _peek(client: socket.socket, size: int = MAX_HINT_BYTES) -> bytes | None:
+def _peek(client: socket.socket, size: int = MAX_HEAD_BYTES) -> bytes | None:
     """Return the first bytes from a socket and leave them unread. Return None if nothing has arrived yet."""
     try:
         return client.recv(size, _PEEK)

@@ -1,11 +1,19 @@
-"""Link between two processes over a pair of TCP sockets."""
+"""Link between two processes over a pair of TCP sockets.
+
+Between workers, each direction continues in a *ring* of shared memory. Replica changes wait there without waking the receiver,
+which reads them with its next heartbeat, and to their end before the link ends. The sockets then only show the end of a process.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import mmap
+import os
 import socket
 import struct
 import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Final, Protocol
 
@@ -13,9 +21,16 @@ from palaver.core import CoreError, PairwiseLinks
 from palaver.links.handshake import LinkConnection
 from palaver.links.port import MAX_MESSAGE_BYTES, SILENCE_SECONDS, LinkTrafficStats, is_timed_out
 from palaver.native import EncryptedLinkPipe
+from palaver.net.platform import create_shared_memory
 
 RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 """Value of SO_LINGER (socket(7)) that makes `close` reset the connection."""
+RING_BYTES: Final = 4 << 20
+"""Size of a ring, in bytes: about what TCP buffers for a frozen reader. Only as much as the longest backlog takes memory."""
+FULL_RING_SECONDS: Final = 0.005
+"""Interval between attempts to write to a full ring, in seconds."""
+MAX_RING_READS: Final = RING_BYTES // (256 << 10)
+"""Number of reads that empty a full ring."""
 
 
 class TcpLinkListener(Protocol):
@@ -49,6 +64,11 @@ class Link:
         self._owner = owner
         self._max_waiting = max_waiting
         self._loop = asyncio.get_running_loop()
+        self.outgoing_number, self.incoming_number = outgoing.number, incoming.number
+        """Numbers of the first outgoing and the first incoming packet, which tell this link from others with the member."""
+        self._bell: int | None = None
+        """Eventfd by which the other process announces urgent messages in the incoming ring."""
+        self._has_outgoing_ring = False
         self._out = outgoing.socket
         self._in = incoming.socket
         self.pipe = EncryptedLinkPipe(
@@ -83,6 +103,49 @@ class Link:
             self.member, self._since, pipe.bytes_in, pipe.bytes_out, pipe.messages_in, pipe.messages_out, pipe.waiting
         )
 
+    # --- rings ---
+
+    def offer_ring(self, send: Callable[[list[int]], bool]) -> bool:
+        """Create the incoming ring unless it exists, and `send` its descriptors to the other process. Return False if that fails.
+
+        Needs Linux. Raises OSError.
+        """
+        if self._bell is not None or self.end_reason:
+            return True
+        with ExitStack() as stack:
+            stack.callback(os.close, memory := create_shared_memory(RING_BYTES))
+            stack.callback(os.close, bell := os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK))
+            self.pipe.read_from_ring(mmap.mmap(memory, RING_BYTES), bell)
+            self._bell = os.dup(bell)
+            if send([memory, bell]):
+                self._loop.add_reader(self._bell, self._bell_rang, self._bell)
+                return True
+            os.close(self._bell)
+            self._bell = None
+            return False
+
+    def accept_ring(self, memory: int, bell: int) -> None:
+        """Write to the ring that the other process has offered. The caller closes the descriptors. Raises OSError."""
+        if not (self._has_outgoing_ring or self.end_reason or self._is_peer_closed):
+            self.pipe.write_to_ring(mmap.mmap(memory, 0), bell)
+            self._has_outgoing_ring = True
+            if self._is_write_blocked:
+                self._is_write_blocked = False
+                self._loop.remove_writer(self._out)
+                self._write()
+
+    def read_ring(self) -> None:
+        """Handle the messages that wait in the incoming ring."""
+        for _ in range(MAX_RING_READS):
+            if self.end_reason or not self.pipe.has_unread:
+                return
+            self._read()
+
+    def _bell_rang(self, bell: int) -> None:
+        with suppress(BlockingIOError):
+            os.read(bell, 8)
+        self._read()
+
     # --- sending ---
 
     def send(self, message: bytes) -> None:
@@ -111,8 +174,15 @@ class Link:
             self._reset(f"the member reads too slowly: {self.pipe.waiting} bytes are queued")
         elif not self._is_write_blocked:
             self._is_write_blocked = True
-            self._loop.add_writer(self._out, self._write)
+            if self._has_outgoing_ring:
+                self._loop.call_later(FULL_RING_SECONDS, self._write_to_full_ring)
+            else:
+                self._loop.add_writer(self._out, self._write)
         return is_written
+
+    def _write_to_full_ring(self) -> None:
+        self._is_write_blocked = False
+        self._write()
 
     def _report_drained(self) -> None:
         if self._is_write_blocked:
@@ -143,6 +213,8 @@ class Link:
 
     def _read(self) -> None:
         self._owner.check_stall()
+        if self.end_reason:
+            return
         try:
             messages = self.pipe.read()
         except ConnectionResetError:
@@ -175,6 +247,7 @@ class Link:
         Must be called every HEARTBEAT_SECONDS. Silence is measured in calls, so that a stall of this process does not end
         links.
         """
+        self.read_ring()
         self._silent_heartbeats += 1
         if self._silent_heartbeats > 1 and not is_timed_out(self._silent_heartbeats, timeout_seconds):
             self._read_unannounced()
@@ -204,6 +277,9 @@ class Link:
             return
         self.end_reason = reason
         self._close(self._in)
+        if self._bell is not None:
+            self._loop.remove_reader(self._bell)
+            os.close(self._bell)
         if not self._is_peer_closed:
             self._close(self._out)
         self.pipe.end()

@@ -16,6 +16,7 @@ import random
 import secrets
 import socket
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -66,6 +67,11 @@ class ClusterLinks(OpenLinks[Link]):
         """`pings_quiet_members` keeps `is_running` up to date, with empty gossip messages that the members see as events."""
         super().__init__(NodeIncarnation(cluster.node_id, cluster.driver.incarnation), max_waiting)
         self._cluster = cluster
+        self.on_open: Callable[[NodeIncarnation], None] = lambda member: None
+        """Function that is called for each new link, after the listener."""
+        self.has_rings = False
+        """Whether any link may have a ring. Whoever offers one must set this."""
+        self._is_reading_rings = False
         self._pings_quiet_members = pings_quiet_members
         self._pings_until: dict[str, float] = {}
         """Time until which a member's gossip thread is pinged, by node id, for members whose link is quiet or broken."""
@@ -118,6 +124,9 @@ class ClusterLinks(OpenLinks[Link]):
     def refuse(self, member: NodeIncarnation, why: str) -> None:
         self.refused.add(member)
         self.close(member, why)
+
+    def link(self, member: NodeIncarnation) -> Link | None:
+        return self._link(member)
 
     def is_running(self, member: NodeIncarnation) -> bool:
         """Return whether the member's gossip thread has just answered, which it also does while the event loop stalls."""
@@ -184,6 +193,7 @@ class ClusterLinks(OpenLinks[Link]):
             dialler.task.cancel()
         link = self._links.get(node)
         if link is not None:
+            link.read_ring()
             link.close(f"the member is {status or 'forgotten'} according to the cluster")
 
     def _send_heartbeats(self) -> None:
@@ -303,13 +313,25 @@ class ClusterLinks(OpenLinks[Link]):
         log.info("opened a link to a member", extra={"member": node, "life": link.member.life})
         link.start()  # must come first: the listener may send immediately and find that the link has already ended
         self._notify(self._listener.linked, link.member)
+        self._notify(self.on_open, link.member)
         return link
 
     def check_stall(self) -> None:
         self._notify(self._listener.check_stall)
 
     def received(self, link: Link, messages: list[bytes]) -> None:
+        if self.has_rings and not self._is_reading_rings:
+            self._read_other_rings(link)
         self._notify(self._listener.received, link.member, messages)
+
+    def _read_other_rings(self, link: Link) -> None:
+        """Apply the waiting replica changes, because a member may be asking for a room whose owner has just died."""
+        self._is_reading_rings = True
+        try:
+            for other in [other for other in self._links.values() if other is not link and other.pipe.has_unread]:
+                other.read_ring()
+        finally:
+            self._is_reading_rings = False
 
     def drained(self, link: Link) -> None:
         if not link.end_reason:

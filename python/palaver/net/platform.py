@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import resource
 import select
@@ -21,6 +22,7 @@ TCP_NOTSENT_LOWAT: Final = 0x201 if sys.platform == "darwin" else 25
 """Socket option for the maximum of unsent bytes in the kernel. Some builds of Python lack the name."""
 RECEIVE_CLOSE_ON_EXEC: Final = int(socket.MSG_CMSG_CLOEXEC) if IS_LINUX else 0
 """Flag of `recvmsg` that keeps received descriptors from child processes."""
+MFD_CLOEXEC: Final = 1
 MACOS_OPEN_MAX: Final = 10_240
 """Limit for open files that macOS accepts where the hard limit is infinite (setrlimit(2))."""
 
@@ -44,6 +46,25 @@ def has_peer_closed(descriptor: int) -> bool:
         return not isinstance(error, BlockingIOError)
     finally:
         connection.detach()
+
+
+def create_shared_memory(size: int) -> int:
+    """Return the descriptor of new, zeroed memory that other processes can map (memfd_create(2)). Needs Linux. Raise OSError."""
+    if hasattr(os, "memfd_create"):
+        descriptor = os.memfd_create("palaver")
+    else:  # conda's Python is built for a C library without the call
+        import ctypes
+
+        create = getattr(ctypes.CDLL(None, use_errno=True), "memfd_create", None)
+        if create is None or (descriptor := create(b"palaver", MFD_CLOEXEC)) < 0:
+            code = errno.ENOSYS if create is None else ctypes.get_errno()
+            raise OSError(code, os.strerror(code))
+    try:
+        os.ftruncate(descriptor, size)
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor
 
 
 def is_running(pid: int) -> bool:

@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 from palaver.core import events
 from palaver.gateway import ClientGateway
 from palaver.links.port import NO_OWNER, NodeIncarnation
+from palaver.links.tcp import ClusterLinks
 from palaver.node.membership import InterNodeLinks, Membership, host_of, links_of, machines_of
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe.load import Load
@@ -86,6 +87,8 @@ class RoomRouterDriver:
         self._cluster = cluster
         self.links = links_of(cluster)
         if self._worker_handoff is not None:
+            if isinstance(self.links, ClusterLinks):
+                self._worker_handoff.share_memory(self.links)
             self._worker_handoff.start(self.links.me, gateway, plane.messages)
         router = RoomRouter(
             plane=plane,
@@ -103,6 +106,7 @@ class RoomRouterDriver:
             answer=handler,
             hand_off=None if self._worker_handoff is None else self._worker_handoff.hand_over,
             is_sibling=self.is_sibling,
+            is_routed=gateway.is_routed,
             is_running=self.links.is_running,
             client_url=client_url(self._settings, gateway.address[1], cluster.advertised),
             name=cluster.name,
@@ -111,7 +115,7 @@ class RoomRouterDriver:
         self.forwarding.start(router, plane.messages)
         gateway.table.may_read = router.native_may_read
         if self._worker_handoff is not None:
-            gateway.steer_by_room(partial(self._worker_handoff.steer, router.ownership.likely_owner))
+            gateway.steer_by_room(partial(self._worker_handoff.steer, router.ownership.likely_owner), with_tls=True)
             gateway.divert_while_draining(partial(self._worker_handoff.divert, lambda: router.roster.eligible))
         self.announce_capacity()
         cluster.on_event(self._handle_event)

@@ -3,29 +3,36 @@
 This avoids an extra hop between processes, and clients only need the shared port. Each worker has an inbox, a pair of Unix
 sockets from the supervisor, which no other process can write to.
 
-A socket whose URL has `?room=` is *steered*: it moves unread, before any work is done. The name is only a hint from a client that
-is not authenticated, so it neither creates nor claims a room. A client without a correct hint moves when it joins.
+A socket whose request names a room is *steered*: it moves before the request is answered. The name is only a hint from a client
+that is not authenticated, so it neither creates nor claims a room. A client without a correct hint moves when it joins.
 A worker that stops while others serve passes all new sockets on unread, because the kernel still gives it a share of the port.
 
-TLS state cannot be moved between processes. Clients with TLS are redirected to the other worker if gateway.worker_url is set.
-Otherwise they stay, and a link connects them to their room.
+A socket with TLS 1.3 moves with its secrets, which pass only through the inbox and must not be logged. A client with other TLS is
+redirected to the other worker if gateway.worker_url is set. Otherwise it stays, and a link connects it to its room.
+
+The inboxes also carry the shared memory in which the links between workers continue (`links/link.py`).
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import random
 import socket
 from array import array
-from collections.abc import Callable, Container
-from typing import Final, Protocol
+from collections.abc import Callable, Container, Sequence
+from functools import partial
+from itertools import repeat
+from typing import Final, NamedTuple, Protocol
 
 import msgspec
 from msgspec import Struct
 
 from palaver.gateway import ClientGateway, WebSocketConnection
+from palaver.gateway.tls import TLS_STATE_FORMAT, TlsState
 from palaver.links.port import NodeIncarnation
+from palaver.links.tcp import ClusterLinks
 from palaver.net.acceptor import accepted_socket
 from palaver.net.platform import RECEIVE_CLOSE_ON_EXEC
 from palaver.protocol.close_codes import CloseCode
@@ -44,6 +51,10 @@ MAX_CLIENTS_PER_TURN: Final = 64
 in one message, of which Linux allows 253."""
 ANNOUNCE_RETRY_SECONDS: Final = 0.1
 """Delay before an announcement is repeated that did not fit into a worker's inbox, in seconds."""
+CROWDED_PARTICIPANTS: Final = 500
+"""Number of a room's participants from which further sockets stay at any worker, so that all cores share the room's writes."""
+CROWD_CHECK_SECONDS: Final = 5.0
+"""Interval at which a worker checks whether its crowded rooms have shrunk, in seconds."""
 _ANCILLARY_BYTES: Final = socket.CMSG_SPACE(array("i").itemsize * MAX_CLIENTS_PER_TURN)
 
 
@@ -82,6 +93,12 @@ class WorkerAnnouncement(Struct, frozen=True, tag="Hello", array_like=True):
     """State of the worker's drain; None from release 0.3 and earlier."""
     accepts_tls: bool = False
     """Whether the worker starts TLS on `SteeredSockets` if its gateway has a certificate."""
+    tls_format: int = 0
+    """Format of the TLS states that the worker can continue; 0 if there is none."""
+    accepts_rings: bool = False
+    """Whether the worker understands `RingOffer`."""
+    crowded_rooms: frozenset[str] = frozenset()
+    """Rooms of the worker whose clients should stay at the workers that have accepted them."""
 
 
 class TransferredClient(Struct, frozen=True, tag="Client", array_like=True):
@@ -90,17 +107,37 @@ class TransferredClient(Struct, frozen=True, tag="Client", array_like=True):
     attached: wire.ClientAttached
     messages: list[bytes]
     may_reset: bool = False
+    tls: TlsState | None = None
 
 
 class SteeredSockets(Struct, frozen=True, tag="Steered", array_like=True):
-    """Accepted sockets from which nothing has been read. The sockets are attached to the message."""
+    """Accepted sockets whose requests have not been answered. The sockets are attached to the message."""
 
     peers: list[str]
     """IP address of each socket's peer."""
+    tls: list[TlsState | None] = []
+    """TLS state of each socket, with the request; None for a socket from which nothing has been read."""
+    rooms: list[str] = []
+    """Rooms that the requests name."""
+
+
+class RingOffer(Struct, frozen=True, tag="Ring", array_like=True):
+    """Shared memory in which the sender wants to receive the messages of a link. The memory and an eventfd are attached."""
+
+    member: NodeIncarnation
+    link: int
+    """Number of the first packet that the sender has received on the link."""
+
+
+class _SteeredSocket(NamedTuple):
+    client: socket.socket
+    peer: str
+    tls: TlsState | None = None
+    room: str = ""
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(WorkerAnnouncement | TransferredClient | SteeredSockets).decode
+_decode = msgspec.msgpack.Decoder(WorkerAnnouncement | TransferredClient | SteeredSockets | RingOffer).decode
 
 
 class WorkerHandoff:
@@ -122,8 +159,12 @@ class WorkerHandoff:
         self._unannounced: set[int] = set()
         """Numbers of the workers for which a repeated announcement is scheduled."""
         self._workers: dict[NodeIncarnation, WorkerAnnouncement] = {}
-        self._steered: dict[int, list[tuple[socket.socket, str]]] = {}
-        """Sockets and peer addresses that leave at the end of this turn of the event loop, by the number of the receiver."""
+        self._crowded_rooms: frozenset[str] = frozenset()
+        self._links: ClusterLinks | None = None
+        self._ring_offers: dict[str, tuple[RingOffer, Sequence[int]]] = {}
+        """Offers that have arrived before their link was open, with their descriptors, by node id."""
+        self._steered: dict[int, list[_SteeredSocket]] = {}
+        """Sockets that leave at the end of this turn of the event loop, by the number of the receiver."""
         self._buffer = bytearray(2 * MAX_CLIENT_BYTES)
         self._own_member: NodeIncarnation
         self._gateway: ClientGateway
@@ -135,6 +176,10 @@ class WorkerHandoff:
         self._is_running = True
         self.announce()
 
+    def share_memory(self, links: ClusterLinks) -> None:
+        """Let the links with the other workers continue in shared memory. Must be called before `start`."""
+        self._links, links.has_rings, links.on_open = links, True, self._exchange_rings
+
     def announce(self) -> None:
         """Send this worker's current announcement to all others, which answer with their own."""
         for number in self.other_workers:
@@ -144,6 +189,8 @@ class WorkerHandoff:
         """Stop receiving clients from other workers. Sockets that are already queued wait until this worker is restarted."""
         self._is_running = False
         asyncio.get_running_loop().remove_reader(self._inboxes[self._number])
+        while self._ring_offers:
+            _close_all(self._ring_offers.popitem()[1][1])
 
     def is_sibling(self, member: NodeIncarnation) -> bool:
         """Return whether a member is another worker of the same supervisor, and so certainly runs on this machine."""
@@ -153,26 +200,40 @@ class WorkerHandoff:
         self, owner: NodeIncarnation, attached: wire.ClientAttached, connection: Connection, messages: list[bytes]
     ) -> bool:
         """Hand a client over to the worker that owns its room. Return False if the client must stay with this worker."""
-        if owner not in self._workers or not isinstance(connection, WebSocketConnection) or connection.is_local:
+        worker = self._workers.get(owner)
+        if worker is None or not isinstance(connection, WebSocketConnection) or connection.is_local:
+            return False
+        if attached.room in worker.crowded_rooms:
             return False
         if self.drain is not None and self.drain.report().order.seconds is not None:
             return False  # the owner's drain only disconnects the clients that it had at its start
-        number = self._workers[owner].number
-        if connection.is_secure and self._settings.worker_url:
-            url = worker_url(self._settings, self._worker, number)
-            connection.close(CloseCode.SHUTDOWN, f"go to {url}")
-            return True
-        client = _encode(TransferredClient(attached, messages, connection.may_reset))
-        return len(client) <= MAX_CLIENT_BYTES and connection.hand_over(
-            lambda descriptor: self._send(number, client, [descriptor])
-        )
 
-    def steer(self, owner_of: Callable[[str], NodeIncarnation], room: str, client: socket.socket, peer: str) -> bool:
-        """Pass an unread socket to the worker `owner_of(room)`. Return False if the room's owner is no other worker."""
+        def transfer(descriptor: int, tls: TlsState | None = None) -> bool:
+            client = _encode(TransferredClient(attached, messages, connection.may_reset, tls))
+            return len(client) <= MAX_CLIENT_BYTES and self._send(worker.number, client, [descriptor])
+
+        if connection.hand_over(transfer, with_tls=worker.tls_format == TLS_STATE_FORMAT):
+            return True
+        if connection.is_secure and self._settings.worker_url:
+            connection.close(CloseCode.SHUTDOWN, f"go to {worker_url(self._settings, self._worker, worker.number)}")
+            return True
+        return False
+
+    def steer(
+        self,
+        owner_of: Callable[[str], NodeIncarnation],
+        room: str,
+        client: socket.socket,
+        peer: str,
+        tls: TlsState | None = None,
+    ) -> bool:
+        """Pass a new socket to the worker `owner_of(room)`. Return False if the socket must stay with this worker."""
         worker = self._workers.get(owner_of(room))
-        if worker is None or not worker.accepts_steered:
+        if worker is None or not worker.accepts_steered or room in worker.crowded_rooms:
             return False
-        self._queue_steered(worker, client, peer)
+        if tls is not None and worker.tls_format != TLS_STATE_FORMAT:
+            return False
+        self._queue_steered(worker, _SteeredSocket(client, peer, tls, room))
         return True
 
     def divert(self, serving: Callable[[], Container[str]], client: socket.socket, peer: str) -> bool:
@@ -181,33 +242,48 @@ class WorkerHandoff:
             worker for member, worker in self._workers.items() if worker.accepts_tls and member.node in serving()
         ]
         if workers:
-            self._queue_steered(random.choice(workers), client, peer)
+            self._queue_steered(random.choice(workers), _SteeredSocket(client, peer))
         return bool(workers)
 
-    def _queue_steered(self, worker: WorkerAnnouncement, client: socket.socket, peer: str) -> None:
+    def _queue_steered(self, worker: WorkerAnnouncement, steered: _SteeredSocket) -> None:
         if not self._steered:
             asyncio.get_running_loop().call_soon(self._send_steered)
-        self._steered.setdefault(worker.number, []).append((client, peer))
+        self._steered.setdefault(worker.number, []).append(steered)
 
     def _send_steered(self) -> None:
         steered, self._steered = self._steered, {}
-        for number, clients in steered.items():
-            for start in range(0, len(clients), MAX_CLIENTS_PER_TURN):
-                batch = clients[start : start + MAX_CLIENTS_PER_TURN]
-                message = _encode(SteeredSockets([peer for _, peer in batch]))
-                is_sent = self._send(number, message, [client.fileno() for client, _ in batch])
-                for client, peer in batch:
-                    if is_sent:
-                        client.close()
-                    else:
-                        self._gateway.accept_steered(client, peer)
+        for number, batch in steered.items():
+            self._send_batch(number, batch)
+
+    def _send_batch(self, number: int, batch: list[_SteeredSocket]) -> None:
+        """Send sockets to a worker, in several messages if necessary, and keep those that cannot be sent."""
+        clients, peers, states, rooms = map(list, zip(*batch, strict=True))
+        message = _encode(SteeredSockets(peers, states, rooms))
+        fits = len(message) <= MAX_CLIENT_BYTES and len(batch) <= MAX_CLIENTS_PER_TURN
+        if not fits and len(batch) > 1:
+            self._send_batch(number, batch[: len(batch) // 2])
+            self._send_batch(number, batch[len(batch) // 2 :])
+        elif fits and self._send(number, message, [client.fileno() for client in clients]):
+            for client in clients:
+                client.close()
+        else:
+            for client, peer, tls, _ in batch:
+                self._gateway.accept_steered(client, peer, tls)
 
     def _announce(self, number: int, is_answer: bool) -> None:
         if not self._is_running or number in self._unannounced:
             return
         drain = None if self.drain is None else self.drain.report()
         announcement = WorkerAnnouncement(
-            self._number, self._own_member, is_answer, accepts_steered=True, drain=drain, accepts_tls=True
+            self._number,
+            self._own_member,
+            is_answer,
+            accepts_steered=True,
+            drain=drain,
+            accepts_tls=True,
+            tls_format=TLS_STATE_FORMAT if self._gateway.has_tls else 0,
+            accepts_rings=self._links is not None,
+            crowded_rooms=self._crowded_rooms,
         )
         if not self._send(number, _encode(announcement), []):
             self._unannounced.add(number)
@@ -224,6 +300,55 @@ class WorkerHandoff:
             log.debug("a message to worker %d failed: %s", number, error)
             return False
         return True
+
+    # --- crowded rooms ---
+
+    def _is_crowded(self, name: str) -> bool:
+        room = self._signaling.sessions.rooms.get(name)
+        return room is not None and len(room.participants) >= CROWDED_PARTICIPANTS
+
+    def _check_crowd(self, room: str) -> None:
+        """Announce that a room is crowded, if it has just become so."""
+        if room not in self._crowded_rooms and self._is_crowded(room):
+            self._crowded_rooms |= {room}
+            self.announce()
+            self._watch_crowd(room)
+
+    def _watch_crowd(self, room: str) -> None:
+        if self._is_running and self._is_crowded(room):
+            asyncio.get_running_loop().call_later(CROWD_CHECK_SECONDS, self._watch_crowd, room)
+        else:
+            self._crowded_rooms -= {room}
+            self.announce()
+
+    # --- rings ---
+
+    def _exchange_rings(self, member: NodeIncarnation) -> None:
+        """Offer a ring to a member, and accept its offer, once the member is known as a worker and has a link."""
+        worker, link = self._workers.get(member), None if self._links is None else self._links.link(member)
+        if not self._is_running or worker is None or link is None or not worker.accepts_rings:
+            return
+        offer, descriptors = self._ring_offers.get(member.node, (None, ()))
+        try:
+            if offer == RingOffer(member, link.outgoing_number):
+                del self._ring_offers[member.node]
+                try:
+                    link.accept_ring(*descriptors)
+                finally:
+                    _close_all(descriptors)
+            own_offer = _encode(RingOffer(self._own_member, link.incoming_number))
+            if not link.offer_ring(partial(self._send, worker.number, own_offer)):
+                asyncio.get_running_loop().call_later(ANNOUNCE_RETRY_SECONDS, self._exchange_rings, member)
+        except OSError as error:
+            log.warning("the link with worker %d stays on TCP, which costs more CPU: %s", worker.number, error)
+
+    def _keep_ring_offer(self, offer: RingOffer, descriptors: Sequence[int]) -> None:
+        _close_all(self._ring_offers.pop(offer.member.node, (None, ()))[1])
+        if len(descriptors) < 2:  # this process has had too few free descriptors
+            _close_all(descriptors)
+        else:
+            self._ring_offers[offer.member.node] = offer, descriptors
+            self._exchange_rings(offer.member)
 
     # --- messages from other workers ---
 
@@ -243,11 +368,16 @@ class WorkerHandoff:
             received += len(descriptors) or 1
             message = _decode(memoryview(self._buffer)[:size])
             if isinstance(message, SteeredSockets):
-                for descriptor, peer in zip(descriptors, message.peers, strict=False):
-                    self._gateway.accept_steered(accepted_socket(descriptor, peer), peer)
+                for descriptor, peer, tls in zip(descriptors, message.peers, message.tls or repeat(None), strict=False):
+                    self._gateway.accept_steered(accepted_socket(descriptor, peer), peer, tls)
+                for room in message.rooms:
+                    self._check_crowd(room)
             elif isinstance(message, TransferredClient):
                 for descriptor in descriptors:
                     self._adopt(message, socket.socket(fileno=descriptor))
+                self._check_crowd(message.attached.room)
+            elif isinstance(message, RingOffer):
+                self._keep_ring_offer(message, descriptors)
             else:
                 self._register(message)
 
@@ -258,6 +388,7 @@ class WorkerHandoff:
             self.drain.handle_report(worker.number, worker.drain)
         if not worker.is_answer:
             self._announce(worker.number, is_answer=True)
+        self._exchange_rings(worker.member)
 
     def _adopt(self, client: TransferredClient, connected: socket.socket) -> None:
         attached = client.attached
@@ -270,4 +401,9 @@ class WorkerHandoff:
             self._signaling.connected(connection, attached.session, attached.last_seq, attached.room)
             self._gateway.handle_messages(connection, client.messages)
 
-        self._gateway.adopt_socket(connected, attached.address, attached.host, attached.binary, begin)
+        self._gateway.adopt_socket(connected, attached.address, attached.host, attached.binary, begin, client.tls)
+
+
+def _close_all(descriptors: Sequence[int]) -> None:
+    for descriptor in descriptors:
+        os.close(descriptor)

@@ -8,6 +8,8 @@ agree on whom to ask. An owner keeps the room whoever joins the cluster, so part
 The *first member* for a room is the first of all nodes in the order of `rendezvous`, whatever their region and load. The
 first member knows from the `census` which of its names are unused, so the claim of a new room asks no other member.
 
+A *routed* client may have come through a load balancer that sends all clients of a room to one machine. Its new room opens there.
+
 tests/soak/rooms.py checks the rules with thousands of random histories of nodes that are killed, frozen or isolated.
 """
 
@@ -87,6 +89,8 @@ class _Search(Struct):
     """Whether an owner must be elected if there is none, which a mere query must not cause."""
     is_claimant: bool = False
     """Whether this node claims the room itself, and does not ask the node that it would choose."""
+    is_routed: bool = False
+    """Whether a new room should open on this node's machine."""
     passes: int = 0
     """Number of claimants that have passed the room on before this node."""
 
@@ -125,6 +129,7 @@ class Ownership:
     clock: Callable[[], float]
     """Function that returns monotonic seconds."""
     roster: NodeRoster
+    is_sibling: Callable[[NodeIncarnation], bool] = lambda member: False
 
     def __post_init__(self) -> None:
         self._me = self.links.me
@@ -149,6 +154,8 @@ class Ownership:
         self._searches: dict[str, _Search] = {}
         self._candidates: tuple[placement.Statuses, str, placement.Candidates] = {}, "", {}
         """Arguments and result of the last call of `placement.owner_candidates`."""
+        self._nearby_candidates: tuple[placement.Candidates, placement.Candidates] = {}, {}
+        """First argument and result of the last call of `placement.nearby_candidates`."""
         self.census = RoomCensus(
             links=self.links,
             roster=self.roster,
@@ -179,20 +186,20 @@ class Ownership:
         return self._first_member(room) == self._me
 
     def likely_owner(self, room: str) -> NodeIncarnation:
-        """Return the room's known owner, or else the member that would claim the room. Asks nobody and changes nothing.
+        """Return the room's known owner, or else the member that would get it for a routed client. Asks nobody.
 
         An owner that drains is skipped, because it accepts no new connections.
         """
         owner = self._owner(room)
         if owner is not None and owner.node in self._weights:
             return owner
-        return self._preferred_owner(room, self.roster.own_status.region, self._first_member(room))
+        return self._preferred_owner(room, self.roster.own_status.region, self._first_member(room), is_routed=True)
 
     def term(self, room: str) -> int:
         """Return this node's ownership term for the room, which increases with each new owner, or 0 if it is not the owner."""
         return self._owned_terms.get(room, 0)
 
-    def find(self, room: str, on_owner: OwnerCallback, is_wanted: bool = True) -> None:
+    def find(self, room: str, on_owner: OwnerCallback, is_wanted: bool = True, *, is_routed: bool = False) -> None:
         """Call `on_owner` with the room's owner, immediately if known, or else within FIND_TIMEOUT_SECONDS.
 
         If there is none, a member becomes the owner, unless `is_wanted` is False: a mere query must not create a room.
@@ -201,6 +208,7 @@ class Ownership:
         if owner is not None:
             on_owner(owner)
         elif self._join_search(room, on_owner, is_wanted, self.roster.own_status.region):
+            self._searches[room].is_routed = is_routed
             self._search_owner(room)
 
     def claim_locally(self, room: str) -> bool:
@@ -411,9 +419,9 @@ class Ownership:
             if known.owner == member and not known.term:  # a rival claimant
                 self._yield_claim(room, member)
                 continue
-            if known.owner == member:
+            if known.owner is not None and (known.owner == member or self._trusts(room, claim, known.owner)):
                 del self._claims[room]
-                self._set_owner(room, member)
+                self._set_owner(room, known.owner)
                 continue
             if claim.scope != "all" and not reply.is_unused:
                 self._start_claim(room, "all", self._members)
@@ -430,6 +438,12 @@ class Ownership:
                 claim.newest_version, claim.holder, claim.region = known.version, member, known.region
             claim.has_unreachable_owner |= known.owner is not None and not self._is_reachable(known.owner)
             self._complete_claim(room)
+
+    def _trusts(self, room: str, claim: _Claim, owner: NodeIncarnation) -> bool:
+        """Return whether an owner that the first member has named ends a claim, which was made in place of an `OwnerQuery`."""
+        search = self._searches.get(room)
+        is_query = search is not None and search.is_routed and not search.is_claimant
+        return is_query and claim.scope != "all" and owner in self._members
 
     def send_replica(self, member: NodeIncarnation, room: str) -> None:
         """Send the latest replica of a room to the member that takes over the room."""
@@ -497,9 +511,15 @@ class Ownership:
             self._candidates = nodes, region, placement.owner_candidates(nodes, region)
         return self._candidates[2]
 
-    def _preferred_owner(self, room: str, region: str, first: NodeIncarnation) -> NodeIncarnation:
+    def _preferred_owner(self, room: str, region: str, first: NodeIncarnation, *, is_routed: bool) -> NodeIncarnation:
         """Return the member that should get a new room that somebody in `region` asks for. `first` is the room's first member."""
-        node = placement.choose(room, self._owner_candidates(region), first.node)
+        candidates = self._owner_candidates(region)
+        if is_routed:
+            if self._nearby_candidates[0] is not candidates:
+                machine = {member.node for member in (self._me, *filter(self.is_sibling, self._members))}
+                self._nearby_candidates = candidates, placement.nearby_candidates(candidates, machine)
+            candidates = self._nearby_candidates[1]
+        node = placement.choose(room, candidates, first.node)
         return first if node is None else self._members_by_node[node]
 
     def _is_reachable(self, member: NodeIncarnation) -> bool:
@@ -527,7 +547,9 @@ class Ownership:
     def _choose_claimant(self, room: str, search: _Search, first: NodeIncarnation) -> NodeIncarnation:
         replica = self.replicas.get(room)
         has_orphan = replica is not None and replica.owner not in self._members and self._me.node in self._weights
-        return self._me if search.is_claimant or has_orphan else self._preferred_owner(room, search.region, first)
+        if search.is_claimant or has_orphan:
+            return self._me
+        return self._preferred_owner(room, search.region, first, is_routed=search.is_routed)
 
     def _search_owner(self, room: str) -> None:
         search = self._searches.get(room)
@@ -590,6 +612,8 @@ class Ownership:
             self._notify_callbacks(room, NO_OWNER)
         else:
             self._become_owner(room, replica, claim.newest_version[0])
+            if replica is None and self.owns(room) and (first := self._first_member(room)) != self._me:
+                self._send(first, wire.OwnerReply(room, self._me))  # for its cache, from which it answers other members
 
     def _pass_on(self, room: str, holder: NodeIncarnation | None, holder_region: str) -> bool:
         """Pass a claimed room without an owner on to a more suitable node. Return False if this node should keep the room.

@@ -30,6 +30,16 @@ def owner_candidates(nodes: Statuses, region: str) -> Candidates:
     return _best(nodes, lambda _, node: (not node.spare_sessions, node.is_full, node.region != region))
 
 
+def nearby_candidates(candidates: Candidates, nearby: Collection[str]) -> Candidates:
+    """Return the candidates for a new room whose clients a load balancer sends to the `nearby` nodes.
+
+    Different weights are the operator's order to distribute rooms in another way than the load balancer does.
+    """
+    if len(set(candidates.values())) > 1:
+        return candidates
+    return {id: weight for id, weight in candidates.items() if id in nearby} or candidates
+
+
 def takeover_candidates(nodes: Statuses, region: str) -> Candidates:
     """Return the best nodes to continue a room whose owner in `region` has failed.
 

@@ -84,6 +84,7 @@ class RoomRouter:
         hand_off: ProcessHandoff | None,
         is_sibling: Callable[[NodeIncarnation], bool] = lambda member: False,
         is_running: Callable[[NodeIncarnation], bool] = lambda member: False,
+        is_routed: Callable[[Connection], bool] = lambda connection: False,
         client_url: str = "",
         name: str = "",
     ) -> None:
@@ -93,7 +94,8 @@ class RoomRouter:
         that waited while `may_read` returned False, and `write` sends data that waited while `may_write` did. `answer` handles
         admin requests from other nodes. `hand_off` passes clients to other processes on this machine. `is_sibling` tells
         whether a member is a worker of the same supervisor, and `is_running` whether the process of a member without a link still
-        runs. `client_url` is the WebSocket URL that other nodes announce for this one.
+        runs. `is_routed` tells whether a load balancer may have chosen this node by a client's room. `client_url` is the
+        WebSocket URL that other nodes announce for this one.
         """
         self._plane = plane
         self._soon = soon
@@ -125,7 +127,7 @@ class RoomRouter:
             client_url=client_url,
             name=name,
         )
-        self.ownership = Ownership(links, plane.sessions, self.replicas, later, clock, self.roster)
+        self.ownership = Ownership(links, plane.sessions, self.replicas, later, clock, self.roster, is_sibling)
         self.client_links = ClientTrafficLinks(links, self.replicas)
         self.replica_sender = ReplicaSender(
             links=links,
@@ -160,6 +162,7 @@ class RoomRouter:
             soon=soon,
             caches=caches,
             hand_off=hand_off,
+            is_routed=is_routed,
         )
         self.owner_requests = OwnerRequestForwarder(self.ownership, answer, plane.room_queries.answer)
         self.bans = BanReplication(links, plane.administration, clock)

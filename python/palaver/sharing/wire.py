@@ -284,7 +284,7 @@ class OwnerQuery(Message, frozen=True, tag="Where", omit_defaults=True):
 
 
 class OwnerReply(Message, frozen=True, tag="There"):
-    """Answer to an `OwnerQuery`, which names the node that owns the room."""
+    """Name of the node that owns a room: the answer to an `OwnerQuery`, or a new owner's notice to the room's first member."""
 
     route = "claimant", "member"
     room: str

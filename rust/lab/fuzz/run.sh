@@ -3,7 +3,7 @@
 # inputs are stored in target/, and the paths of the latter are printed.
 set -eu
 cd "$(dirname "$0")"
-targets="datagram records log snapshot handshake dict_merge relay frames engine messages media framing srtp pipe turn"
+targets="datagram records log snapshot handshake dict_merge relay frames engine messages media framing srtp pipe tls turn"
 share=$((${INPUTS:-10000000} / $(echo $targets | wc -w)))
 cargo build -q --release
 for target in $targets; do

@@ -74,7 +74,7 @@ async def serving(
     close_seconds: float = 0.5,
     **settings: Any,
 ) -> AsyncIterator[ClientGateway]:
-    """A gateway on a free port, closed afterwards."""
+    """Yield a gateway on a free port. With `workers`, it steers each socket with `?room=` to itself, through an export."""
     arguments: dict[str, Any] = {} if clock is None else {"clock": clock}
     if clock is None:  # otherwise the timer for silent clients could close a connection that a test waits for
         settings.setdefault("ping_ms", 3_600_000)
@@ -87,6 +87,9 @@ async def serving(
         **arguments,
     )
     await gateway.start()
+    if gateway.settings.workers > 1:
+        soon = asyncio.get_running_loop().call_soon
+        gateway.steer_by_room(lambda room, *steered: bool(soon(gateway.accept_steered, *steered)), with_tls=True)
     try:
         yield gateway
     finally:

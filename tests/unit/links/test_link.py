@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -10,13 +11,16 @@ from contextlib import ExitStack
 import pytest
 from msgspec.msgpack import decode, encode
 
-from harness.waiting import TIMEOUT_SECONDS
+from harness.waiting import TIMEOUT_SECONDS, is_readable, wait_until
 from palaver.core import CoreError, KeyManager
 from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, configure_socket, with_length
-from palaver.links.link import Link
+from palaver.links.link import RING_BYTES, Link
 from palaver.links.port import MAX_QUEUED_BYTES, NodeIncarnation
+from palaver.native import ClientTrafficLink, RelayReplicationQueue
+from palaver.net.platform import IS_LINUX
 
 MAGIC = b"PLNK"
+needs_linux = pytest.mark.skipif(not IS_LINUX, reason="needs Linux")
 
 
 def greeter(keys: KeyManager | None = None, *, cluster: str = "test", life: int = 1) -> Handshaker:
@@ -170,3 +174,58 @@ async def test_heartbeats_keep_an_inter_node_link_open_and_silence_closes_it(
         await b_owner.is_over.wait()
     assert other.end_reason == "the other node has given up the link, or its machine has restarted"
     assert not other.is_complete, "it lives on, and decides what it has decided before"
+
+
+async def linked_by_a_ring(stack: ExitStack) -> tuple[Link, Link, Owner, RelayReplicationQueue]:
+    """Return a writer that has sent b"before" by TCP, its reader, the reader's listener, and the writer's queue for replicas."""
+    a, b, listener = greeter(), greeter(), Owner()
+    a_out, b_in = await Wire(stack).greet(a, b, is_outgoing=True)
+    a_in, b_out = await Wire(stack).greet(a, b, is_outgoing=False)
+    writer = Link(Owner(), a.pairwise, a_out, a_in, MAX_QUEUED_BYTES)
+    reader = Link(listener, b.pairwise, b_out, b_in, MAX_QUEUED_BYTES)
+    for link in (writer, reader):
+        link.start()
+        stack.callback(link.close, "the test has ended")
+    writer.send(b"before")
+    assert writer.flush()
+    assert reader.offer_ring(lambda descriptors: writer.accept_ring(*descriptors) or True)
+    return writer, reader, listener, RelayReplicationQueue(ClientTrafficLink(writer.member, print, writer.pipe, {}))
+
+
+@needs_linux
+async def test_replica_changes_wake_nobody_and_arrive_with_a_heartbeat_an_urgent_message_or_the_end_of_the_link(
+    stack: ExitStack,
+) -> None:
+    writer, reader, listener, replicas = await linked_by_a_ring(stack)
+    await wait_until(lambda: listener.heard == [b"before"])
+
+    def replicate(change: bytes) -> None:
+        assert replicas.put(change) and writer.flush()
+        assert not is_readable(reader._bell, within=0) and not is_readable(reader._in, within=0)
+
+    replicate(b"first")
+    reader.send_heartbeat()
+    assert listener.heard[1:] == [b"first"]
+    replicate(b"second")
+    writer.send(b"urgent")
+    await wait_until(lambda: listener.heard[2:] == [b"second", b"urgent"])
+    replicate(b"last")
+    writer.close("the process has ended")
+    await wait_until(listener.is_over.is_set)
+    assert (listener.heard[4:], reader.is_complete) == ([b"last"], True)
+
+
+@needs_linux
+async def test_full_ring_blocks_its_writer_and_loses_nothing_even_if_the_socket_has_unread_data(
+    stack: ExitStack,
+) -> None:
+    writer, _, listener, replicas = await linked_by_a_ring(stack)
+    rng = random.Random(1)
+    changes = [rng.randbytes(rng.choice([10, 3000, 100_000])) for _ in range(300)]
+    assert sum(map(len, changes)) > 2 * RING_BYTES
+    assert all(map(replicas.put, changes))
+    assert not writer.flush()
+    await wait_until(lambda: not writer.pipe.waiting)
+    writer.close("the process has ended")
+    await wait_until(listener.is_over.is_set)
+    assert listener.heard == [b"before", *changes]

@@ -138,6 +138,41 @@ def test_room_replicas_do_not_move_to_a_linked_node_whose_machine_gossip_has_not
 # --- regions ---
 
 
+def behind_a_load_balancer(*names: str, workers: tuple[str, ...] = ()) -> Cluster:
+    cluster = type("Machines", (DelayedCluster,), {"workers": workers})(*names, settings=CROWD)
+    cluster.is_routed = lambda connection: True
+    cluster.advance(1.0)  # for the census
+    return cluster
+
+
+def test_room_opens_at_the_node_of_its_first_routed_client_and_other_nodes_find_it_by_asking_one_member() -> None:
+    cluster, rooms = behind_a_load_balancer(*"abcd"), room_names(40)
+    for home in "abcd":
+        join_at_once(cluster, home, rooms)
+    assert {*map(cluster.owner, rooms)} == {"a"}
+    assert [node.router.ownership.claim_counts["all"] for node in cluster.nodes.values()] == [0] * 4
+    assert {len(room.participants) for room in cluster.nodes["a"].plane.sessions.rooms.values()} == {4}
+
+
+def test_workers_of_a_machine_agree_on_the_owner_of_a_new_room_with_routed_clients() -> None:
+    cluster, rooms = behind_a_load_balancer(*"abcd", workers=("a", "b")), room_names(40)
+    expected = [cluster.nodes["b"].router.ownership.likely_owner(room) for room in rooms]
+    join_at_once(cluster, "a", rooms)
+    assert [cluster.nodes[cluster.owner(room)].member for room in rooms] == expected
+    assert {*map(cluster.owner, rooms)} == {"a", "b"}
+
+
+@pytest.mark.parametrize(("change", "owners"), [({"is_full": True}, "bc"), ({"weight": 2}, "abc")])
+def test_full_node_and_different_weights_override_the_choice_of_a_load_balancer(
+    change: dict[str, int], owners: str
+) -> None:
+    cluster, rooms = behind_a_load_balancer(*"abc"), room_names(40)
+    cluster.nodes["a"].router.roster.set_status(**change)
+    cluster.advance(1.0)
+    join_at_once(cluster, "a", rooms)
+    assert {*map(cluster.owner, rooms)} == set(owners)
+
+
 def test_calls_open_in_the_region_of_their_first_client() -> None:
     cluster, rooms = cluster_of(TWO_REGIONS, DelayedCluster), room_names(80)
     for homes, own_rooms in ("ab", rooms[:40]), ("cd", rooms[40:]):
@@ -145,7 +180,7 @@ def test_calls_open_in_the_region_of_their_first_client() -> None:
             join_at_once(cluster, home, own_rooms)
         assert {*map(cluster.owner, own_rooms)} == {*map(cluster.successor, own_rooms)} == set(homes)
         steered = {cluster.nodes[homes[0]].router.ownership.likely_owner(f"new {room}") for room in own_rooms}
-        assert steered == {cluster.nodes[home].member for home in homes}
+        assert steered == {cluster.nodes[homes[0]].member}
 
 
 def test_room_id_last_used_in_another_region_opens_in_the_region_of_its_next_client() -> None:

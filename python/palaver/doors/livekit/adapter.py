@@ -61,7 +61,7 @@ class LiveKitAdapter:
         }
         validations = [(method, path) for method in ("GET", "HEAD") for path in ("/rtc/validate", "/rtc/v1/validate")]
         return [
-            SocketEntrance(routes=[("GET", "/rtc"), ("GET", "/rtc/v1")], handler=self._join, **rules),
+            SocketEntrance(routes=[("GET", "/rtc"), ("GET", "/rtc/v1")], handler=self._join, joins_room=True, **rules),
             HttpEntrance(routes=validations, handler=self._validate, **rules),
         ]
 

@@ -107,6 +107,7 @@ class ClientProxies:
     soon: CallSoon
     caches: HeartbeatReplyContext
     hand_off: ProcessHandoff | None
+    is_routed: Callable[[Connection], bool]
 
     def __post_init__(self) -> None:
         self._proxies: dict[int, _ProxiedClient] = {}
@@ -121,7 +122,8 @@ class ClientProxies:
     def forward(self, client: ForwardedClient) -> None:
         proxy = self._proxies[client.connection.id] = _ProxiedClient(client, self.caches)
         proxy.connection.fast_path = None  # the fast path led to peers in a previous room
-        find = partial(self.ownership.find, proxy.room, partial(self._owner_found, proxy))
+        is_routed = self.is_routed(proxy.connection)
+        find = partial(self.ownership.find, proxy.room, partial(self._owner_found, proxy), is_routed=is_routed)
         if self.hand_off is None:
             find()
         else:  # Messages received together with the request must arrive first.

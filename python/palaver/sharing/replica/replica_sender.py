@@ -19,7 +19,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.links.port import CallSoon, Links, NodeIncarnation
+from palaver.links.port import MAX_MESSAGE_BYTES, CallSoon, Links, NodeIncarnation
 from palaver.native import RelayReplicationQueue
 from palaver.rooms import replica
 from palaver.rooms.room import Room
@@ -521,6 +521,9 @@ class ReplicaSender:
         log = room.log
         log.settle()
         assert room.dirty_records is not None, "changes are tracked since `begin`"
+        relays = self._relays.get(state.successor)
+        if relays is None:
+            relays = self._relays[state.successor] = RelayReplicationQueue(self._client_links[state.successor])
         peers, connections, message_numbers, replies = room.dirty_records.take()
         transfer = self._transfers.get(room.id)
         if transfer is not None:
@@ -557,13 +560,21 @@ class ReplicaSender:
             last = messages.pop() if messages and isinstance(messages[-1], wire.ReplicatedEvents) else None
             events = last or wire.ReplicatedEvents(room.id, log.seq, log.old, [])
             messages.append(replace(events, undelivered_events=added, delivered=delivered, answers=replies))
-        wire.send_change(self._links, state.successor, messages)
-        relays = self._relays.get(state.successor)
-        if relays is None:
-            relays = self._relays[state.successor] = RelayReplicationQueue(self._client_links[state.successor])
+        if messages:
+            self._send_lazily(
+                state.successor, relays, wire.ReplicaBatch(messages) if len(messages) > 1 else messages[0]
+            )
         log.follow(relays, room.id)
         if is_new and state.former_successors:
             self.confirmations.wait(room.id, partial(self._drop_previous, room.id, state.former_successors))
+
+    def _send_lazily(self, successor: NodeIncarnation, relays: RelayReplicationQueue, change: wire.Message) -> None:
+        """Queue a change that need not wake a successor on this machine. `flush` writes it."""
+        encoded = wire.encode(change)
+        if len(encoded) > MAX_MESSAGE_BYTES:
+            wire.send(self._links, successor, change)
+        elif not relays.put(encoded):
+            self._links.send(successor, encoded)
 
 
 def is_large(room: Room) -> bool:

@@ -15,6 +15,7 @@ pub(crate) mod metadata;
 pub(crate) mod node_record;
 pub(crate) mod placement;
 pub(crate) mod replay;
+mod shared_ring;
 pub(crate) mod signed_vitals;
 pub(crate) mod state_store;
 pub(crate) mod wal;

@@ -32,7 +32,7 @@ impl RelayReplicationQueue {
         let Some(pipe) = &self.link.get().pipe else { return self.batcher.push(relay) };
         self.head.clear();
         relay.begin_message(&mut self.head);
-        pipe.borrow_mut(py).put_parts(py, &[&self.head, relay.frame]);
+        pipe.borrow_mut(py).put_lazily(py, &[&self.head, relay.frame]);
     }
 }
 
@@ -42,6 +42,12 @@ impl RelayReplicationQueue {
     #[pyo3(signature = (link, /))]
     fn new(link: Py<ClientTrafficLink>) -> Self {
         Self { link, batcher: signaling::RelayBatcher::default(), head: Vec::new(), has_news: false }
+    }
+
+    #[pyo3(signature = (message, /))]
+    fn put(&self, py: Python<'_>, message: &[u8]) -> bool {
+        let pipe = self.link.get().pipe.as_ref();
+        pipe.map(|pipe| pipe.borrow_mut(py).put_lazily(py, &[message])).is_some()
     }
 
     fn leave(slf: &Bound<'_, Self>) -> PyResult<bool> {

@@ -1,17 +1,26 @@
 //! Python classes for the TLS configuration of a gateway, and for the TLS layer between a socket's transport and its protocol.
 
-use std::os::fd::RawFd;
-use std::{mem, ptr};
+use std::os::fd::{BorrowedFd, RawFd};
+use std::{io, mem, ptr};
 
+use palaver_platform::send_flags;
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 use pyo3::{PyTraverseError, PyVisit, intern};
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, SendFlags, recv, send};
 
 use crate::error::CoreError;
 use crate::signaling::client_frames::bytes_of;
 use crate::tls::session::{Config, Session};
+
+/// Size of one read from a socket without a transport, in bytes. A ClientHello or a request mostly has less than 2 KiB.
+const HANDSHAKE_READ_BYTES: usize = 16 << 10;
+
+/// State of a stream that moves to another process: the session, the unread plaintext, and the unsent ciphertext.
+type ExportedStream<'py> = (Bound<'py, PyBytes>, Bound<'py, PyBytes>, Bound<'py, PyBytes>);
 
 /// Certificate chain, private key and ticket keys of a gateway.
 #[pyclass(frozen, module = "palaver.core")]
@@ -20,15 +29,16 @@ pub(crate) struct TlsServerConfig(Config);
 #[pymethods]
 impl TlsServerConfig {
     #[new]
-    fn new(chain: &[u8], key: &[u8]) -> PyResult<Self> {
-        Config::new(chain, key).map(Self).map_err(|error| CoreError::new_err(error.to_string()))
+    #[pyo3(signature = (chain, key, is_movable = false))]
+    fn new(chain: &[u8], key: &[u8], is_movable: bool) -> PyResult<Self> {
+        Config::new(chain, key, is_movable).map(Self).map_err(|error| CoreError::new_err(error.to_string()))
     }
 }
 
 /// Base class for the TLS layer of one socket. Decrypts what a plain transport reads, and passes the plaintext to another protocol.
 #[pyclass(subclass, module = "palaver.core")]
 pub(crate) struct TlsStream {
-    /// None after the TURN server has taken the connection over.
+    /// None after the TURN server or another process has taken the connection over.
     session: Option<Session>,
     /// Buffer into which the transport reads. All streams of an event loop can share one.
     buffer: Py<PyAny>,
@@ -118,11 +128,18 @@ impl TlsStream {
 impl TlsStream {
     #[new]
     #[pyo3(signature = (config, buffer, /, *_arguments))]
-    fn new(config: &TlsServerConfig, buffer: Py<PyAny>, _arguments: &Bound<'_, PyTuple>) -> PyResult<Self> {
+    fn new(config: &Bound<'_, PyAny>, buffer: Py<PyAny>, _arguments: &Bound<'_, PyTuple>) -> PyResult<Self> {
+        let (session, unread) = if let Ok(config) = config.cast::<TlsServerConfig>() {
+            (Session::new(&config.get().0).map_err(|error| CoreError::new_err(error.to_string()))?, Vec::new())
+        } else {
+            let (state, unread, unsent): ExportedStream<'_> = config.extract()?;
+            let session = Session::import(state.as_bytes(), unsent.as_bytes());
+            (session.ok_or_else(|| CoreError::new_err("the TLS state cannot be imported"))?, unread.as_bytes().to_vec())
+        };
         Ok(Self {
-            session: Some(Session::new(&config.0).map_err(|error| CoreError::new_err(error.to_string()))?),
+            session: Some(session),
             buffer,
-            unread: Vec::new(),
+            unread,
             unsent: Vec::new(),
             protocol: None,
             direct_descriptor: -1,
@@ -153,6 +170,51 @@ impl TlsStream {
         }
     }
 
+    #[pyo3(name = "_negotiate", signature = (descriptor, /))]
+    fn negotiate<'py>(&mut self, py: Python<'py>, descriptor: RawFd) -> PyResult<Option<Bound<'py, PyBytes>>> {
+        let (Some(session), 0..) = (&mut self.session, descriptor) else {
+            return Err(io::Error::from(Errno::BADF).into());
+        };
+        // SAFETY: the descriptor is only used during this call. If it is not open, the calls fail with EBADF.
+        let socket = unsafe { BorrowedFd::borrow_raw(descriptor) };
+        let mut received = [mem::MaybeUninit::uninit(); HANDSHAKE_READ_BYTES];
+        let result = match recv(socket, &mut received, RecvFlags::DONTWAIT) {
+            Ok((_, 0)) => return Err(io::Error::from(Errno::CONNRESET).into()),
+            Ok(((received, _), _)) => session.decrypt(received, &mut self.unread),
+            Err(Errno::AGAIN | Errno::INTR) => return Ok(None),
+            Err(error) => return Err(io::Error::from(error).into()),
+        };
+        // If the request has arrived already, the session tickets wait for the response.
+        if session.has_output() && (self.unread.is_empty() || result.is_err()) {
+            session.take_output(&mut self.unsent);
+            let sent = send(socket, &self.unsent, send_flags() | SendFlags::DONTWAIT).unwrap_or(0);
+            self.unsent = self.unsent.split_off(sent);
+        }
+        result.map_err(CoreError::new_err)?;
+        let is_finished = self.has_unread() || !self.unsent.is_empty();
+        Ok(is_finished.then(|| PyBytes::new(py, &self.unread)))
+    }
+
+    #[pyo3(name = "_export", signature = (transfer, /))]
+    fn export(slf: &Bound<'_, Self>, transfer: &Bound<'_, PyAny>) -> PyResult<bool> {
+        let (py, mut stream) = (slf.py(), slf.borrow_mut());
+        let session = stream.session.as_ref().filter(|_| !stream.is_closing);
+        let Some((state, outgoing)) = session.and_then(Session::export) else { return Ok(false) };
+        let unsent = PyBytes::new(py, &[&stream.unsent, outgoing].concat());
+        let exported: ExportedStream<'_> = (PyBytes::new(py, &state), PyBytes::new(py, &stream.unread), unsent);
+        // The session is absent during the call, and stays so after an exception, because no nonce may be used twice.
+        let session = stream.session.take();
+        drop(stream);
+        let is_moved = transfer.call1((exported,))?.is_truthy()?;
+        let mut stream = slf.borrow_mut();
+        if is_moved {
+            (stream.is_closing, stream.unread, stream.unsent) = (true, Vec::new(), Vec::new());
+        } else {
+            stream.session = session;
+        }
+        Ok(is_moved)
+    }
+
     #[pyo3(name = "_deliver")]
     fn deliver(slf: &Bound<'_, Self>) -> PyResult<()> {
         let py = slf.py();
@@ -178,6 +240,11 @@ impl TlsStream {
         !self.unread.is_empty() || self.has_peer_closed()
     }
 
+    #[getter(_has_unsent)]
+    fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty() || self.session.as_ref().is_some_and(Session::has_output)
+    }
+
     #[getter(_is_handshaking)]
     fn is_handshaking(&self) -> bool {
         self.session.as_ref().is_some_and(Session::is_handshaking)
@@ -185,10 +252,7 @@ impl TlsStream {
 
     #[pyo3(name = "_encrypt", signature = (plaintext, /))]
     fn encrypt<'py>(&mut self, py: Python<'py>, plaintext: &[u8]) -> Bound<'py, PyBytes> {
-        self.output(py, |session, output| {
-            session.take_output(output);
-            session.encrypt(plaintext, output);
-        })
+        self.output(py, |session, output| session.encrypt(plaintext, output))
     }
 
     #[pyo3(name = "_close_notify")]

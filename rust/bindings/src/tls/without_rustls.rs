@@ -5,7 +5,7 @@ use std::error::Error;
 pub(crate) enum Config {}
 
 impl Config {
-    pub(crate) fn new(_chain: &[u8], _key: &[u8]) -> Result<Self, Box<dyn Error>> {
+    pub(crate) fn new(_chain: &[u8], _key: &[u8], _is_movable: bool) -> Result<Self, Box<dyn Error>> {
         Err("this native core was built without TLS: `make setup` in the source tree adds it".into())
     }
 }
@@ -15,6 +15,14 @@ pub(crate) struct Session(Config);
 impl Session {
     pub(crate) fn new(config: &Config) -> Result<Self, Box<dyn Error>> {
         match *config {}
+    }
+
+    pub(crate) fn import(_state: &[u8], _outgoing: &[u8]) -> Option<Self> {
+        None
+    }
+
+    pub(crate) fn export(&self) -> Option<(Vec<u8>, &[u8])> {
+        match self.0 {}
     }
 
     pub(crate) fn is_handshaking(&self) -> bool {

@@ -1,0 +1,3 @@
+module palaver/tunnel
+
+go 1.22
