@@ -103,16 +103,12 @@ async def test_proxy_keeps_a_room_at_one_node_and_spreads_rooms_and_audiences(
             assert await site.nodes_of(f"/rtc/v1?access_token={token}" for token in tokens) == nodes[:8]
             assert [await site.node_of_encoder("/whip", token) for token in tokens] == nodes[:8]
 
-        for target in ("/v1", "/v1?room="):
-            assert set(await site.nodes_of([target] * 20)) == set(HOSTS.values()), target
+        for target in ("/v1", "/v1?room=", with_room_hint("/v1", "webinar", spreads=True)):
+            assert set(await site.nodes_of([target] * 24)) == set(HOSTS.values()), target
         if name in ("nginx", "haproxy"):
             audience = await site.nodes_of(["/v1?room=webinar"] * (HASHED_CONNECTIONS + 21))
             assert len(set(audience[:HASHED_CONNECTIONS])) == 1
             assert list(Counter(audience[HASHED_CONNECTIONS:]).values()) == [7, 7, 7]
-        else:
-            assert set(await site.nodes_of([with_room_hint("/v1", "webinar", spreads=True)] * 20)) == set(
-                HOSTS.values()
-            )
 
     async with AsyncExitStack() as stack:
         await start_proxy(stack)  # another load balancer agrees with the first, also while a node refuses

@@ -110,6 +110,8 @@ export class Palaver extends Emitter<ClientEvents> {
   /** Error of a silent socket closed with 4504 during a resume. Ends the client only if the session is gone. */
   #replacement: ConnectionLost | null = null;
   #reconnector: Reconnector | null = null;
+  /** Whether a node has failed the current join or resume, so that a load balancer should not select it by room again. */
+  #needsOtherNode = false;
   #requests = new PendingRequests();
   #room = new Room();
   #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
@@ -359,6 +361,7 @@ export class Palaver extends Emitter<ClientEvents> {
           this.#route.next();
         } else if (waitMs !== null) {
           if (error.retry !== "same" && error.reason !== "room_locked") this.#dropSocket(1000); // another node may answer
+          this.#needsOtherNode ||= error.retry === "elsewhere";
           this.#setState("waiting", { error });
           await this.#sleep(waitMs);
           [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
@@ -379,7 +382,7 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   #hint(room?: string): RoomHint {
-    return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) };
+    return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) || this.#needsOtherNode };
   }
 
   async #joinOrResume(keepWaiting = false): Promise<void> {
@@ -522,6 +525,7 @@ export class Palaver extends Emitter<ClientEvents> {
         const isFull = error.reason === "limit"; // another node may have space, or this one later
         const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
         if (isStopped()) return; // a listener has left the room
+        this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof ConnectionLost);
         if (error.retry === "same") await reconnector.pause(error.waitMs ?? undefined);
         else this.#dropSocket(1000);
         if (isFinal && this.#silent) await reconnector.pause(SILENCE_MS);
@@ -611,6 +615,7 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   #onJoined(reply: JoinResult): void {
+    this.#needsOtherNode = false;
     [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
     [this.#mayReplaceItself, this.#replacement] = [false, null];
     this.#takeSilent()?.close(4003);

@@ -118,6 +118,8 @@ class Session:
         self._socket: SessionSocket | None = None
         """Socket that has the session, or on which the client joins or resumes."""
         self._silent: SilentSocket | None = None
+        self._needs_other_node = False
+        """Whether a node has failed the current join or resume, so that a load balancer should not select it by room again."""
         self._may_replace_itself = False
         """Whether a resume was sent beside a silent socket. The node closes that socket with 4504, even if its reply is lost."""
         self._replacement: ConnectionLost | None = None
@@ -164,7 +166,8 @@ class Session:
     async def _open_socket(self, url: str, tls: ssl.SSLContext | None) -> SessionSocket:
         connection = SessionSocket(url, self._on_message, self._on_socket_closed)
         room = self.join_params.get("room") or self._credentials.room
-        spreads = self._credentials.is_viewer or (self.room is not None and self.room.audience > 0)
+        has_audience = self.room is not None and self.room.audience > 0
+        spreads = has_audience or self._credentials.is_viewer or self._needs_other_node
         factor = RECONNECT_TIMEOUT_FACTOR if self.is_waiting or self.room is not None else 1
         await connection.open(factor * min(CONNECT_SECONDS, self._timeout), tls, self._headers, room, spreads=spreads)
         self._sockets.add(connection)
@@ -208,6 +211,7 @@ class Session:
                         isinstance(error, RequestRefused) and (error.retry == "same" or error.reason == "room_locked")
                     ):
                         self._abandon_socket(CloseCode.NORMAL, "")  # another node may answer
+                    self._needs_other_node |= isinstance(error, RequestRefused) and error.retry == "elsewhere"
                     self.is_waiting = True
                     await self._sleep(delay)
                     deadline, redirects = now() + self._timeout, 0
@@ -343,6 +347,7 @@ class Session:
     def _on_joined(self, reply: dict[str, Any]) -> None:
         self._ticket, self._ticket_url = reply["session"]["ticket"], self.url
         self._may_replace_itself, self._replacement = False, None
+        self._needs_other_node = False
         if (previous := self._take_silent()) is not None:
             previous.socket.close(CloseCode.NO_PONG, SILENT_REASON)
             self._requests.fail(ConnectionLost(CloseCode.NO_PONG), only=frozenset({"heartbeat"}))
@@ -629,6 +634,7 @@ class Session:
             if isinstance(cause, RequestRefused) and cause.retry == "same":
                 await self._wait_on_socket(reconnector.next_backoff() if cause.wait is None else cause.wait)
                 continue
+            self._needs_other_node |= not isinstance(cause, ConnectionLost)
             connection, self._socket = self._socket, None
             if connection is not None:
                 connection.socket.close()

@@ -86,6 +86,18 @@ for (const [address, room, token, expected] of [
     await client.leave();
   });
 
+test("the client asks a load balancer for any node until a refused resume succeeds", async (context) => {
+  const [client, WebSocket] = await joined();
+  const refusal = { error: { code: -32031, message: "no", data: { reason: "unavailable", retry: "elsewhere" } } };
+  context.mock.method(answers, "join", () => refusal, { times: 1 });
+  for (const sockets of [3, 4]) {
+    WebSocket.made.at(-1).close(1006);
+    while (WebSocket.made.length < sockets || client.state !== "joined") await turn();
+  }
+  assert.deepEqual(WebSocket.made.map(({ url }) => url.endsWith("&spread=1")), [false, false, true, false]);
+  await client.leave();
+});
+
 test("the client converts an https node URL to wss", async () => {
   const client = new Palaver("HTTPS://node/v1", { WebSocket: sockets() });
   await client.join({ room: "r", token: "token" });

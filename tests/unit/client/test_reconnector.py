@@ -137,7 +137,9 @@ async def test_client_of_a_killed_node_skips_a_silent_node_and_resumes_at_the_ne
 ) -> None:
     # No timeout ends the attempt at the silent node, so the next attempt has to overlap with it.
     open_socket = SessionSocket.open
-    monkeypatch.setattr(SessionSocket, "open", lambda self, seconds, *options: open_socket(self, 3600, *options))
+    monkeypatch.setattr(
+        SessionSocket, "open", lambda self, seconds, *args, **hints: open_socket(self, 3600, *args, **hints)
+    )
     attempts: list[Event] = []
     with silent_address() as silent:
         async with scripted_node() as there, node.client() as client:

@@ -294,6 +294,20 @@ async def test_client_names_its_room_in_the_url_and_asks_to_be_spread_once_the_r
     assert node.targets == [b"/v1?room=r", b"/v1?room=r", b"/v1?room=r&spread=1"]
 
 
+async def test_client_asks_a_load_balancer_for_any_node_until_a_refused_resume_succeeds(node: ScriptedNode) -> None:
+    client = node.client()
+    await client.join("r")
+    async with client:
+        refusals = [Refusal("unavailable", "elsewhere")]
+        node.answers["join"] = lambda params: refusals.pop() if refusals else node.join()
+        node.sockets[0].cut()
+        await node.socket(2)
+        await client.call("echo")
+        node.sockets[2].cut()
+        await node.socket(3)
+    assert [target.endswith(b"&spread=1") for target in node.targets] == [False, False, True, False]
+
+
 async def test_client_heartbeats_report_the_last_seen_event_number_and_the_round_trip_time(node: ScriptedNode) -> None:
     node.join_reply = {"session": {"id": "s", "ticket": "t", "pingMs": 50, "graceMs": 10_000}}
     async with node.client() as client:

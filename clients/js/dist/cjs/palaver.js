@@ -40,6 +40,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #mayReplaceItself = false;
     #replacement = null;
     #reconnector = null;
+    #needsOtherNode = false;
     #requests = new palaver_requests_js_1.PendingRequests();
     #room = new palaver_room_js_1.Room();
     #peerRequests = new palaver_peer_requests_js_1.PeerRequests((params, options) => this.call("sendMessage", params, options));
@@ -230,6 +231,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 else if (waitMs !== null) {
                     if (error.retry !== "same" && error.reason !== "room_locked")
                         this.#dropSocket(1000);
+                    this.#needsOtherNode ||= error.retry === "elsewhere";
                     this.#setState("waiting", { error });
                     await this.#sleep(waitMs);
                     [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
@@ -249,7 +251,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         });
     }
     #hint(room) {
-        return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) };
+        return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) || this.#needsOtherNode };
     }
     async #joinOrResume(keepWaiting = false) {
         const [socket, ticket] = [this.#socket, this.#ticket];
@@ -400,6 +402,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
                 if (isStopped())
                     return;
+                this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof palaver_errors_js_1.ConnectionLost);
                 if (error.retry === "same")
                     await reconnector.pause(error.waitMs ?? undefined);
                 else
@@ -499,6 +502,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#dropSocket(4010, "moved to another room");
     }
     #onJoined(reply) {
+        this.#needsOtherNode = false;
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
         [this.#mayReplaceItself, this.#replacement] = [false, null];
         this.#takeSilent()?.close(4003);

@@ -61,6 +61,8 @@ export class Palaver extends Emitter {
     /** Error of a silent socket closed with 4504 during a resume. Ends the client only if the session is gone. */
     #replacement = null;
     #reconnector = null;
+    /** Whether a node has failed the current join or resume, so that a load balancer should not select it by room again. */
+    #needsOtherNode = false;
     #requests = new PendingRequests();
     #room = new Room();
     #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
@@ -298,6 +300,7 @@ export class Palaver extends Emitter {
                 else if (waitMs !== null) {
                     if (error.retry !== "same" && error.reason !== "room_locked")
                         this.#dropSocket(1000); // another node may answer
+                    this.#needsOtherNode ||= error.retry === "elsewhere";
                     this.#setState("waiting", { error });
                     await this.#sleep(waitMs);
                     [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
@@ -319,7 +322,7 @@ export class Palaver extends Emitter {
         });
     }
     #hint(room) {
-        return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) };
+        return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) || this.#needsOtherNode };
     }
     async #joinOrResume(keepWaiting = false) {
         const [socket, ticket] = [this.#socket, this.#ticket];
@@ -478,6 +481,7 @@ export class Palaver extends Emitter {
                 const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
                 if (isStopped())
                     return; // a listener has left the room
+                this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof ConnectionLost);
                 if (error.retry === "same")
                     await reconnector.pause(error.waitMs ?? undefined);
                 else
@@ -581,6 +585,7 @@ export class Palaver extends Emitter {
         this.#dropSocket(4010, "moved to another room");
     }
     #onJoined(reply) {
+        this.#needsOtherNode = false;
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
         [this.#mayReplaceItself, this.#replacement] = [false, null];
         this.#takeSilent()?.close(4003);
