@@ -92,7 +92,7 @@ Steps = Mapping[str, Sequence[Step]]
 
 class Effort(NamedTuple):
     rounds: int = 7
-    rooms: int = 200
+    rooms: int = 180
     """Number of rooms that a turn fills on imitated cores. Real cores are so much faster that they get five times as many."""
     message_ms: int = 750
     calls: int = 8
@@ -100,11 +100,11 @@ class Effort(NamedTuple):
     idle_seconds: float = 2
     """Time for which the CPU use of event loops without calls is measured."""
     burst_rooms: int = 510
-    """Number of rooms for a whole core, as in `make bench`. A part of a core gets fewer, so that each person sends as much."""
+    """Number of rooms in a burst, as in `make bench`. With half as many sockets to read, a node has a much easier task."""
     burst_ms: int = 2_000
 
 
-QUICK: Final = Effort(rounds=1, rooms=8, message_ms=200, calls=4, idle_seconds=0.2, burst_rooms=8, burst_ms=400)
+QUICK: Final = Effort(rounds=1, rooms=12, message_ms=200, calls=4, idle_seconds=0.2, burst_rooms=8, burst_ms=400)
 
 
 class Deployment(NamedTuple):
@@ -117,6 +117,10 @@ class Deployment(NamedTuple):
     def capacities(self) -> list[float]:
         """Number of real cores that each process may use."""
         return [cores * self.core_share for cores in self.servers.cores.values()]
+
+    def join(self, rooms: int, *arguments: int) -> Step:
+        """Fill new rooms. `arguments` follow the number of rooms in the command of the clients."""
+        return self.clients.run("join", rooms, *arguments, *islice(self.servers.room_numbers, rooms))
 
 
 class MachineRun:
@@ -146,18 +150,15 @@ class MachineRun:
         with isolated_network(), ExitStack() as stack:
             launcher = Launcher(stack, self.machine, self._flags)
             deployments = dict(self._deploy_rooms(launcher, part, clients))
-            growth = {
-                name: run_named(name, partial(warm_up, deployment.clients, rooms))
-                for name, deployment in deployments.items()
-            }
+            growth = {name: run_named(name, warm_up, deployment, rooms) for name, deployment in deployments.items()}
             for deployment in deployments.values():
                 launcher.limit(deployment.servers, deployment.core_share)
 
-            def turn(_: str, side: Side) -> list[Step]:
+            def turn(deployment: Deployment) -> list[Step]:
                 return [
-                    side.run("join", rooms, ROOM_SIZE),
-                    side.run("talk", self.effort.message_ms),
-                    side.run("leave", rooms, UNPACED),
+                    deployment.join(rooms, ROOM_SIZE),
+                    deployment.clients.run("talk", self.effort.message_ms),
+                    deployment.clients.run("leave", rooms, UNPACED),
                 ]
 
             joins, messages, leaves = self._take_turns(deployments, turn)
@@ -177,15 +178,14 @@ class MachineRun:
                 for name, servers in (NODE, launcher.separate_nodes(palaver, 1)), (WORKERS, launcher.workers(palaver)):
                     side = launcher.connect(servers, clients, servers.urls[0].removesuffix("/v1"))
                     deployments[name + suffix] = Deployment(servers, side, 1)
-            numbers = {name: deployment.servers.call_numbers() for name, deployment in deployments.items()}
 
-            def turn(name: str, side: Side, calls: int = effort.calls, size: int = ROOM_SIZE) -> list[Step]:
-                step = side.run("join", calls, size, CALLERS_PER_SECOND, SET_UP_PAUSE_MS, *islice(numbers[name], calls))
-                side.run("leave")
+            def turn(deployment: Deployment, calls: int = effort.calls, size: int = ROOM_SIZE) -> list[Step]:
+                step = deployment.join(calls, size, CALLERS_PER_SECOND, SET_UP_PAUSE_MS)
+                deployment.clients.run("leave")
                 return [step]
 
             for name, deployment in deployments.items():  # the first call of each worker imports modules
-                run_named(name, partial(turn, name, deployment.clients, SERVER_CORES, 2))
+                run_named(name, turn, deployment, SERVER_CORES, 2)
             idle = idle_loads(deployments, effort.idle_seconds)
             (joins,) = self._take_turns(deployments, turn)
         loops = {name: [loop_seconds(step, idle[name]) for step in steps] for name, steps in joins.items()}
@@ -210,14 +210,15 @@ class MachineRun:
             for suffix, palaver in self._programs.items():
                 servers = launcher.separate_nodes(palaver, 1)
                 side = launcher.connect(servers, clients, servers.protocol, *servers.urls)
-                side.run("join", round(effort.burst_rooms * core_share), ROOM_SIZE)
+                side.run("join", effort.burst_rooms, ROOM_SIZE)
                 side.run("send", effort.message_ms, 0)
                 launcher.limit(servers, core_share)
                 deployments[NODE + suffix] = Deployment(servers, side, core_share)
 
-            def turn(_: str, side: Side) -> list[Step]:
-                peak = side.run("talk", effort.message_ms)
-                return [peak, side.run("offer", effort.burst_ms, max(1, round(BURST_FACTOR * peak.reply["served"])))]
+            def turn(deployment: Deployment) -> list[Step]:
+                peak = deployment.clients.run("talk", effort.message_ms)
+                rate = max(1, round(BURST_FACTOR * peak.reply["served"]))
+                return [peak, deployment.clients.run("offer", effort.burst_ms, rate)]
 
             peaks, bursts = self._take_turns(deployments, turn)
         for name, deployment in deployments.items():
@@ -284,14 +285,14 @@ class MachineRun:
                 yield label, Deployment(servers, side, self.machine.core_share(sum(servers.cores.values())))
 
     def _take_turns(
-        self, deployments: Mapping[str, Deployment], turn: Callable[[str, Side], Sequence[Step]]
+        self, deployments: Mapping[str, Deployment], turn: Callable[[Deployment], Sequence[Step]]
     ) -> list[Steps]:
         """Give each deployment a turn in each round, in alternating order. Return the results of each step of a turn."""
         turns: dict[str, list[Sequence[Step]]] = {name: [] for name in deployments}
         for number in range(self.effort.rounds):
             print_progress(f"round {number + 1} of {self.effort.rounds}")
             for name in list(deployments)[:: -1 if number % 2 else 1]:
-                turns[name].append(run_named(name, partial(turn, name, deployments[name].clients)))
+                turns[name].append(run_named(name, turn, deployments[name]))
         by_step = (zip(*rounds, strict=True) for rounds in turns.values())
         return [dict(zip(turns, steps, strict=True)) for steps in zip(*by_step, strict=True)]
 
@@ -323,24 +324,24 @@ class MachineRun:
                 self._costs.setdefault(name, [cost.text(name) if name in cost.values else "" for cost in costs])
 
 
-def run_named(name: str, work: Callable[[], T]) -> T:
+def run_named(name: str, work: Callable[..., T], *arguments: object) -> T:
     """Return the result of a deployment's work. Raise WorkMissing with the name of the deployment."""
     try:
-        return work()
+        return work(*arguments)
     except WorkMissing as error:
         raise WorkMissing(f"{name}: {reason_of(error)}") from error
 
 
-def warm_up(side: Side, rooms: int) -> float:
+def warm_up(deployment: Deployment, rooms: int) -> float:
     """Run a turn at full speed, and return the growth of the servers' memory per session, in bytes.
 
     Only new processes grow. The first rooms stay open meanwhile, so that later sessions do not reuse their memory.
     """
     first_rooms = max(1, rooms // 4)
-    side.run("join", first_rooms, ROOM_SIZE)
-    joins = side.run("join", rooms, ROOM_SIZE)
-    side.run("talk", 0)
-    side.run("leave", first_rooms + rooms, UNPACED)
+    deployment.join(first_rooms, ROOM_SIZE)
+    joins = deployment.join(rooms, ROOM_SIZE)
+    deployment.clients.run("talk", 1)
+    deployment.clients.run("leave", first_rooms + rooms, UNPACED)
     return joins.memory / joins.units
 
 

@@ -71,25 +71,23 @@ class Servers(NamedTuple):
     urls: Sequence[str]
     cores: Mapping[int, int]
     """Number of cores of each process that serves clients, by process ID."""
+    room_numbers: Iterator[int]
+    """Source of the numbers in the names of new rooms."""
     supervisors: Sequence[int] = ()
     """IDs of the processes that only add their CPU time and memory."""
-    side_port: str = ""
-    """URL of the first worker's side port, if there are workers."""
 
-    def call_numbers(self) -> Iterator[int]:
-        """Generate the numbers of calls whose rooms belong to each worker in turn, as many random rooms do on average.
 
-        Raises OSError if the workers have no admin API.
-        """
-        numbers = count()
-        if not self.side_port:
-            yield from numbers
-        answer = ask(self.side_port, "/v1/cluster/members", headers={"Authorization": f"Bearer {ADMIN_TOKEN}"})
-        if answer.status != HTTPStatus.OK:
-            raise OSError(f"the names of calls need the workers' admin API, which answered with {answer.status}")
-        weights = {member["nodeId"]: 1 for member in answer.json["members"]}
-        for worker in cycle(weights):
-            yield next(number for number in numbers if rendezvous(f"call-{number}", weights)[0] == worker)
+def evenly_spread_rooms(side_port: str) -> Iterator[int]:
+    """Generate the numbers of rooms that belong to each worker in turn. Raise OSError if the workers have no admin API.
+
+    Many rooms spread evenly by themselves, but chance would give the busiest worker a tenth more of 200 rooms, and far more of 8.
+    """
+    answer = ask(side_port, "/v1/cluster/members", headers={"Authorization": f"Bearer {ADMIN_TOKEN}"})
+    if answer.status != HTTPStatus.OK:
+        raise OSError(f"the names of rooms need the workers' admin API, which answered with {answer.status}")
+    numbers, weights = count(), {member["nodeId"]: 1 for member in answer.json["members"]}
+    for worker in cycle(weights):
+        yield next(number for number in numbers if rendezvous(f"room-{number}", weights)[0] == worker)
 
 
 class Launcher:
@@ -124,11 +122,11 @@ class Launcher:
                 with suppress(ProcessLookupError):  # the thread has ended
                     os.sched_setaffinity(int(thread), {cpu})
         cores = {worker["pid"]: 1 for worker in workers}
-        return Servers("palaver", [node.url], cores, [node.pid], node.where["http"])
+        return Servers("palaver", [node.url], cores, evenly_spread_rooms(node.where["http"]), [node.pid])
 
     def centrifugo(self, program: Path, cores: int) -> Servers:
         pid, url = start_centrifugo(self._stack, program, self._machine.server_cpus[:cores])
-        return Servers("centrifugo", [url], {pid: cores})
+        return Servers("centrifugo", [url], {pid: cores}, count())
 
     def centrifugo_cluster(self, program: Path, size: int) -> Servers:
         """Start Centrifugos, and Redis on a further core. Raise OSError if Redis is not installed."""
@@ -140,7 +138,7 @@ class Launcher:
         broker.wait_for(port)
         engine = {"type": "redis", "redis": {"address": f"{HOST}:{port}"}}
         urls = dict(start_centrifugo(self._stack, program, [cpu], engine=engine) for cpu in cpus[:size])
-        return Servers("centrifugo", [*urls.values()], dict.fromkeys([*urls, broker.pid], 1))
+        return Servers("centrifugo", [*urls.values()], dict.fromkeys([*urls, broker.pid], 1), count())
 
     def connect(self, servers: Servers, *clients: str | Path) -> Side:
         """Start a program of clients for a deployment."""
@@ -158,4 +156,4 @@ class Launcher:
 
     @staticmethod
     def _servers_of(nodes: Sequence[LoadedNode]) -> Servers:
-        return Servers("palaver", [node.url for node in nodes], {node.pid: 1 for node in nodes})
+        return Servers("palaver", [node.url for node in nodes], {node.pid: 1 for node in nodes}, count())

@@ -2,7 +2,7 @@
 //
 //	join CALLS SIZE RATE PAUSE   lets RATE people a second join and publish, and waits until everybody receives all tracks;
 //	                             until `play`, a track sends a frame only every PAUSE milliseconds;
-//	                             CALLS further numbers, if given, name the calls: 7 stands for the room call-7
+//	                             CALLS further numbers, if given, name the rooms: 7 stands for room-7
 //	play MILLISECONDS            sends all frames for a time and then none, and counts the packets that arrive
 //	leave                        ends all calls
 package main
@@ -126,7 +126,7 @@ func join(arguments []int) commands.Reply {
 		if numbers := arguments[4:]; len(numbers) > 0 {
 			number = numbers[index/size]
 		}
-		call := fmt.Sprint("call-", number)
+		call := fmt.Sprint("room-", number)
 		info := lksdk.ConnectInfo{APIKey: key, APISecret: secret, RoomName: call, ParticipantIdentity: fmt.Sprint(call, "-person-", index)}
 		joining.Go(func() {
 			asked := time.Now()

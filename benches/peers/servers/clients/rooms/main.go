@@ -2,9 +2,10 @@
 //
 //	rooms [-random] palaver|centrifugo URL[,URL…] KEY SECRET
 //
-// A hash of the room selects one of the URLs, as at a load balancer. With -random, each person selects any URL. The commands are:
+// The rooms get the URLs in turn, which is how a load balancer's hash spreads many rooms. With -random, each person selects any URL.
 //
-//	join ROOMS SIZE          fills new rooms as fast as the server admits people
+//	join ROOMS SIZE          fills new rooms as fast as the server admits people;
+//	                         ROOMS further numbers, if given, name the rooms: 7 stands for room-7
 //	send MILLISECONDS RATE   sends RATE messages a second to the rooms, or with 0 as many as the server takes
 //	talk MILLISECONDS        keeps one message of each room in flight, and measures how many the server delivers
 //	offer MILLISECONDS RATE  sends RATE messages a second without waiting for replies, and measures how many the server delivers
@@ -19,13 +20,11 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"encoding/base64"
-	"encoding/binary"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -108,7 +107,7 @@ var (
 
 type room struct {
 	name string
-	// url is the server that the hash of the room selects.
+	// url is the server to which the room's people connect.
 	url    string
 	people []*person
 	// answered signals a reply to any of the room's messages.
@@ -213,13 +212,6 @@ func token(room, name string) string {
 	return signed + "." + encode(mac.Sum(nil))
 }
 
-// newRoom returns a room whose name no other process uses. The hash omits the process, so all servers get an equally even load.
-func newRoom(number int) *room {
-	hash := sha256.Sum256([]byte(strconv.Itoa(number)))
-	url := urls[binary.BigEndian.Uint64(hash[:])%uint64(len(urls))]
-	return &room{name: fmt.Sprint("room-", os.Getpid(), "-", number), url: url, answered: make(chan struct{}, 1)}
-}
-
 func (r *room) addPerson() {
 	url := r.url
 	if *isRandom {
@@ -246,9 +238,14 @@ func join(arguments []int) commands.Reply {
 	count, size := arguments[0], arguments[1]
 	// A room gets one person at a time and then queues again, so that consecutive joins are in different rooms.
 	queue := make(chan *room, count)
-	for range count {
+	for index := range count {
 		roomCount++
-		rooms = append(rooms, newRoom(roomCount))
+		number := roomCount
+		if numbers := arguments[2:]; len(numbers) > 0 {
+			number = numbers[index]
+		}
+		url := urls[roomCount%len(urls)]
+		rooms = append(rooms, &room{name: fmt.Sprint("room-", number), url: url, answered: make(chan struct{}, 1)})
 		queue <- rooms[len(rooms)-1]
 	}
 	var unfilled sync.WaitGroup
