@@ -423,7 +423,8 @@ class Ownership:
                 del self._claims[room]
                 self._set_owner(room, known.owner)
                 continue
-            if claim.scope != "all" and not reply.is_unused:
+            # A replica may have overtaken the answer to a query, which reserves nothing.
+            if claim.scope != "all" and (not reply.is_unused or room in self.replicas):
                 self._start_claim(room, "all", self._members)
                 continue
             if claim.scope == "query" and self._is_wanted(room):
