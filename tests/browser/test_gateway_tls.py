@@ -119,8 +119,9 @@ async def test_sockets_of_chromium_firefox_openssl_and_go_move_between_workers_a
                 await stack.enter_async_context(await browser.new_context(ignore_https_errors=True))
             ).new_page()
             fox = await stack.enter_async_context(firefox(profile, acceptInsecureCerts=True))
-            fox_page = await fox.open(f"{node.http}/readyz")
-            await page.goto(f"{node.http}/readyz")
+            origin = node.url.replace("wss:", "https:").removesuffix("v1")
+            fox_page = await fox.open(origin)
+            await page.goto(origin)
 
             async def call(exchange: Exchange, method: str, **params: Any) -> Any:
                 reply = await exchange(json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": params}))
@@ -146,7 +147,7 @@ async def test_sockets_of_chromium_firefox_openssl_and_go_move_between_workers_a
                         await stack.enter_async_context(tunnelled(url, tunnel, SSL_CERT_FILE=str(authority_file))),
                     ):
                         joined = await call(exchange, "join", room="room", token=node.token(f"{len(clients)}"))
-                        assert len(joined["snapshot"]["peers"]) == len(clients)
+                        assert len(joined["peers"]) == len(clients)
                         clients.append(exchange)
 
             await join_everywhere("room=room", first)

@@ -178,21 +178,22 @@ async def test_killed_and_frozen_workers_lose_no_seat_and_no_message_of_busy_roo
                     await speaker.call("sendMessage", topic="t", data=sent[room])
                     sent[room] += 1
 
-            async def talk_through(signal_number: int) -> int:
-                """Send ten messages in each room, and signal the first room's owner meanwhile. Return its process id."""
+            async def talk_through(signal_number: int) -> None:
+                """Send ten messages in each room, and signal the first room's owner meanwhile."""
                 await wait_until(lambda: all("successor" in ask(node.http, f"/v1/rooms/{room}").json for room in rooms))
                 owner = workers[homes(node, rooms[:1])[rooms[0]]]["pid"]
                 goal, talks = sent[rooms[0]] + 3, asyncio.gather(*map(talk, rooms, clients[1::2]))
                 while sent[rooms[0]] < goal and not talks.done():
                     await asyncio.sleep(0)
                 os.kill(owner, signal_number)
+                if signal_number == signal.SIGSTOP:
+                    stack.callback(os.kill, owner, signal.SIGCONT)
                 await asyncio.wait_for(talks, TIMEOUT_SECONDS)
                 await wait_until(lambda: all(len(received[room]) >= sent[room] for room in rooms))
-                return owner
 
             await talk_through(signal.SIGKILL)
             await wait_until(lambda: node.logged(AGAIN))
-            os.kill(await talk_through(signal.SIGSTOP), signal.SIGCONT)
+            await talk_through(signal.SIGSTOP)
             assert received == {room: [*range(20)] for room in rooms}
             assert (left, [client.room.you.id for client in clients]) == ([], seats)
 

@@ -93,7 +93,8 @@ def _prepare_workers(settings: Settings, listeners: Sequence[socket.socket], sta
     gateway, http, cluster = settings.gateway, settings.http, settings.cluster
     numbers = range(1, gateway.workers + 1)
     descriptors = tuple(listener.fileno() for listener in listeners)
-    shared = listeners[0].getsockname()[1] if listeners else reserve_port(stack, "gateway", gateway.host, gateway.port)
+    bound = [] if listeners else _bind_port(stack, "gateway", gateway.host, gateway.port, gateway.workers)
+    shared, shared_sockets = (listeners or bound)[0].getsockname()[1], tuple(sock.fileno() for sock in bound)
     own = tuple(reserve_port(stack, "gateway", gateway.host, worker_port(settings, number)) for number in numbers)
     side = tuple(reserve_port(stack, "http", http.host, side_port(settings, number)) for number in numbers)
     if cluster.enabled:
@@ -105,7 +106,7 @@ def _prepare_workers(settings: Settings, listeners: Sequence[socket.socket], sta
         invitations = [invitation.token() for invitation in invite_founding_nodes(cluster.name, addresses)]
     per_worker = zip(numbers, invitations, _worker_inboxes(gateway.workers, stack), strict=True)
     return [
-        Worker(number, shared, own, side, gossip, invitation, inboxes, descriptors)
+        Worker(number, shared, own, side, gossip, invitation, inboxes, descriptors, shared_sockets)
         for number, invitation, inboxes in per_worker
     ]
 
@@ -119,23 +120,31 @@ def reserve_port(stack: ExitStack, group: str, host: str, port: int) -> int:
 
     `group` is the group of settings that an error message names. Raises StartError if another program uses the port.
     """
+    bound_port: int = _bind_port(stack, group, host, port, 1)[0].getsockname()[1]
+    return bound_port
+
+
+def _bind_port(stack: ExitStack, group: str, host: str, port: int, count: int) -> list[socket.socket]:
+    """Return `count` sockets for each address of `host`, which share a port and do not listen yet. Raises StartError."""
+    placeholders = []
     try:
         addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
         for family, address in dict.fromkeys((entry[0], entry[4]) for entry in addresses):
             # First bind without SO_REUSEPORT. Otherwise, the workers of another palaver could share the port.
             open_listener(family, (address[0], port, *address[2:])).close()
-            placeholder = stack.enter_context(socket.socket(family, socket.SOCK_STREAM))
-            placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-            if family == socket.AF_INET6:
-                placeholder.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack(family, address))
-            # SO_REUSEADDR passes over the connections of a previous node in TIME_WAIT. Left on, it would admit other programs.
-            placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            placeholder.bind((address[0], port, *address[2:]))
-            placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
-            port = placeholder.getsockname()[1]
+            for _ in range(count):
+                placeholders.append(placeholder := stack.enter_context(socket.socket(family, socket.SOCK_STREAM)))
+                placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+                if family == socket.AF_INET6:
+                    placeholder.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack(family, address))
+                # SO_REUSEADDR passes over a previous node's connections in TIME_WAIT. Left on, it would admit other programs.
+                placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                placeholder.bind((address[0], port, *address[2:]))
+                placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
+                port = placeholder.getsockname()[1]
     except OSError as error:
         raise StartError(explain_bind_error(group, host, port, error)) from error
-    return port
+    return placeholders
 
 
 def reserve_gossip_port(stack: ExitStack, host: str, port: int) -> int:
@@ -275,7 +284,7 @@ class _Supervisor:
             # Transfers the secret invitation. The worker stops when this pipe closes, even if the supervisor was killed.
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
-            pass_fds=(*worker.inboxes, *worker.listeners),
+            pass_fds=(*worker.inboxes, *worker.listeners, *worker.shared_sockets),
             env=os.environ | self._watchdogs[worker.number].environ,
             start_new_session=True,  # Ctrl-C must only reach the supervisor, which notifies the workers
         )
@@ -367,7 +376,14 @@ class _Supervisor:
 
 def _worker_argument(worker: Worker) -> str:
     """Encode a worker's number, ports and descriptors as the value of --worker. The secret invitation is omitted."""
-    lists = (worker.own_ports, worker.side_ports, worker.gossip_ports, worker.inboxes, worker.listeners)
+    lists = (
+        worker.own_ports,
+        worker.side_ports,
+        worker.gossip_ports,
+        worker.inboxes,
+        worker.listeners,
+        worker.shared_sockets,
+    )
     return ":".join((str(worker.number), str(worker.port), *(",".join(map(str, numbers)) for numbers in lists)))
 
 
@@ -375,8 +391,10 @@ def parse_worker(text: str) -> Worker:
     """Decode the value of --worker, which `_worker_argument` has encoded."""
     number, port, *lists = text.split(":")
     own, side, *more = (tuple(map(int, filter(None, numbers.split(",")))) for numbers in lists)
-    gossip, inboxes, listeners = (*more, (), (), ())[:3]  # supervisors of earlier releases send fewer lists
-    return Worker(int(number), int(port), own, side, gossip, inboxes=inboxes, listeners=listeners)
+    gossip, inboxes, listeners, shared = (*more, (), (), (), ())[:4]  # supervisors of earlier releases send fewer lists
+    return Worker(
+        int(number), int(port), own, side, gossip, inboxes=inboxes, listeners=listeners, shared_sockets=shared
+    )
 
 
 def receive_invitation(worker: Worker) -> Worker:

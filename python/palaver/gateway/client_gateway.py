@@ -253,6 +253,15 @@ class ClientGateway:
             self.table.stop()
             raise StartError(explain_bind_error("gateway", host, failing_port, error)) from error
 
+    def add_listeners(self, listeners: Sequence[socket.socket]) -> None:
+        """Accept clients from further listening sockets, which the gateway closes. The gateway must be serving."""
+        if listeners:
+            self._acceptor.accept_from(listeners)
+
+    def remove_listeners(self, listeners: Sequence[socket.socket]) -> None:
+        """Close sockets that were passed to `add_listeners`."""
+        self._acceptor.close_listeners(listeners)
+
     def local_listener(self) -> socket.socket:
         """Return the listener for the node's own processes, which the first call opens on loopback. Raises OSError.
 

@@ -158,15 +158,19 @@ class Acceptor:
         bound = listeners[0].getsockname()
         return bound[0], bound[1]
 
+    def close_listeners(self, listeners: Sequence[socket.socket]) -> None:
+        """Close some listeners, unless the acceptor has closed them already."""
+        for listener in filter(self._listeners.__contains__, listeners):
+            self._listeners.remove(listener)
+            self._loop.remove_reader(listener)
+            listener.close()
+
     def close(self) -> None:
         """Stop listening. Connections in the backlog are reset, unless other processes share the port."""
         if self._retry_timer is not None:
             self._retry_timer.cancel()
             self._retry_timer = None
-        for listener in self._listeners:
-            self._loop.remove_reader(listener)
-            listener.close()
-        self._listeners.clear()
+        self.close_listeners([*self._listeners])
 
     def free_descriptor(self) -> bool:
         """Try to free a file descriptor by closing a connection, and return whether that worked. Subclasses override this."""

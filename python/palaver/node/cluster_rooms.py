@@ -116,6 +116,8 @@ class RoomRouterDriver:
         gateway.table.may_read = router.native_may_read
         if self._worker_handoff is not None:
             gateway.steer_by_room(partial(self._worker_handoff.steer, router.ownership.likely_owner), with_tls=True)
+            router.on_members = self._worker_handoff.set_members
+            self._worker_handoff.set_members(router.roster.members)
             gateway.divert_while_draining(partial(self._worker_handoff.divert, lambda: router.roster.eligible))
         self.announce_capacity()
         cluster.on_event(self._handle_event)

@@ -17,6 +17,7 @@ from palaver.node.engine_switch import EngineBuild
 from palaver.node.event_delivery import start_event_delivery
 from palaver.node.load_sampler import LoadSampler
 from palaver.node.reload import ReloadContext
+from palaver.node.shared_port import SharedPort
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import NodeComponents
 from palaver.settings import Settings, Worker
@@ -129,6 +130,8 @@ class SignalingNode:
             worker = parts.worker
             own_port = worker.own_ports[worker.number - 1] if worker else None
             await parts.doors.start()
+            if worker is not None and not listeners:
+                listeners = SharedPort(worker).listen(worker.number)
             await self.gateway.start(own_port=own_port, listeners=listeners)
             await parts.turn.start(has_port=worker is None or worker.number == 1)
             await self.side_port.start(shared=worker is not None)

@@ -35,6 +35,7 @@ from palaver.links.port import NodeIncarnation
 from palaver.links.tcp import ClusterLinks
 from palaver.net.acceptor import accepted_socket
 from palaver.net.platform import RECEIVE_CLOSE_ON_EXEC
+from palaver.node.shared_port import SharedPort
 from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings, Worker
 from palaver.settings.workers import worker_url
@@ -156,6 +157,8 @@ class WorkerHandoff:
         """Numbers of the other workers, whether they run or not."""
         self.drain: SharedDrain | None = None
         self._is_running = False
+        self._shared_port = SharedPort(worker)
+        self._linked: Container[NodeIncarnation] = ()
         self._unannounced: set[int] = set()
         """Numbers of the workers for which a repeated announcement is scheduled."""
         self._workers: dict[NodeIncarnation, WorkerAnnouncement] = {}
@@ -191,6 +194,16 @@ class WorkerHandoff:
         asyncio.get_running_loop().remove_reader(self._inboxes[self._number])
         while self._ring_offers:
             _close_all(self._ring_offers.popitem()[1][1])
+
+    def set_members(self, members: Container[NodeIncarnation]) -> None:
+        """Accept the connections of the workers that are not among the linked `members`: dead, starting or frozen ones."""
+        self._linked = members
+        present = {worker.number for member, worker in self._workers.items() if member in members}
+        if self._gateway.is_serving:
+            try:
+                self._shared_port.stand_in(self._gateway, self.other_workers - present)
+            except OSError as error:
+                log.warning("the connections of an absent worker cannot be accepted: %s", error)
 
     def is_sibling(self, member: NodeIncarnation) -> bool:
         """Return whether a member is another worker of the same supervisor, and so certainly runs on this machine."""
@@ -389,6 +402,7 @@ class WorkerHandoff:
         if not worker.is_answer:
             self._announce(worker.number, is_answer=True)
         self._exchange_rings(worker.member)
+        self.set_members(self._linked)
 
     def _adopt(self, client: TransferredClient, connected: socket.socket) -> None:
         attached = client.attached

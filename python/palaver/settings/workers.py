@@ -43,6 +43,8 @@ class Worker(Struct, frozen=True):
     """Unix socket descriptor for each worker, for handing over clients. A worker reads its own and writes to the others."""
     listeners: tuple[int, ...] = ()
     """Descriptors of listening sockets at the gateway's port, which a service manager has opened for all workers."""
+    shared_sockets: tuple[int, ...] = ()
+    """Without `listeners`: descriptors of sockets that are bound to the gateway's port. For each address, one for each worker."""
 
 
 def is_auto(value: object) -> bool:

@@ -115,6 +115,8 @@ class RoomRouter:
         self.on_turn_revocations: Callable[[list[wire.TurnRevocation]], None] = lambda revocations: None
         self.on_status_change: Callable[[], None] = lambda: None
         """Called after the members or their statuses have changed, before the next message of a member is handled."""
+        self.on_members: Callable[[frozenset[NodeIncarnation]], None] = lambda members: None
+        """Called with the linked members after each change."""
 
         links = self.links = IndirectLinks(links, later, clock)
         self.replicas = ReplicaStore(links, lambda: plane.sessions.settings.limits, clock)
@@ -222,6 +224,7 @@ class RoomRouter:
         self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool
     ) -> None:
         self.on_status_change()
+        self.on_members(members)
         self.rooms.set_members(members, weights, is_settled)
         if is_settled and self._buffered is not None:
             self._soon(self._resume_after_stall)
