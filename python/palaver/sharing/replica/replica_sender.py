@@ -32,6 +32,8 @@ log = logging.getLogger(__name__)
 
 PIECE_BYTES: Final = 1 << 20
 """Approximate size of the events in one message, in bytes."""
+FEW_EVENTS: Final = 8
+"""Number of events that are replicated in one message, whatever their size."""
 SLICE_BYTES: Final = 96 << 10
 """Approximate size of the participants' records that transfers send in one iteration, in bytes: about 5 ms of work."""
 LARGE_ROOM_RECORDS: Final = 300
@@ -518,12 +520,34 @@ class ReplicaSender:
             log.exception("a room cannot be replicated", extra={"room": room.id})
 
     def _replicate(self, room: Room, state: _ReplicationState, *, follows_slices: bool = False) -> None:
-        log = room.log
-        log.settle()
-        assert room.dirty_records is not None, "changes are tracked since `begin`"
+        room.log.settle()
         relays = self._relays.get(state.successor)
         if relays is None:
             relays = self._relays[state.successor] = RelayReplicationQueue(self._client_links[state.successor])
+        if not self._replicate_events(room, state, relays):
+            self._replicate_records(room, state, relays, follows_slices)
+
+    def _replicate_events(self, room: Room, state: _ReplicationState, relays: RelayReplicationQueue) -> bool:
+        """Replicate the most frequent change, a few chat messages, with less work. Return False for any other change."""
+        log, dirty, undelivered = room.log, room.dirty_records, room.undelivered_events
+        copied, seq = log.copied, log.seq
+        if copied is None or not 0 < seq - copied <= min(FEW_EVENTS, len(log)) or room.id in self._transfers:
+            return False
+        if dirty is None or dirty.participants or dirty.connections or dirty.messages or undelivered.has_changes:
+            return False
+        events = [*map(wire.encode, replica.event_records(room, seq - copied))]
+        replies, dirty.replies = dirty.replies, []
+        self._send_lazily(
+            state.successor, relays, wire.ReplicatedEvents(room.id, seq, log.old, events, answers=replies)
+        )
+        log.follow(relays, room.id)
+        return True
+
+    def _replicate_records(
+        self, room: Room, state: _ReplicationState, relays: RelayReplicationQueue, follows_slices: bool
+    ) -> None:
+        log = room.log
+        assert room.dirty_records is not None, "changes are tracked since `begin`"
         peers, connections, message_numbers, replies = room.dirty_records.take()
         transfer = self._transfers.get(room.id)
         if transfer is not None:
