@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, TypeVar
@@ -12,6 +13,8 @@ from harness.waiting import is_readable, poll_until
 from palaver.core import BroadcastReceived, ClusterDriver, Event, KeyManager, MessageReceived
 
 T = TypeVar("T")
+CLUSTER = f"test-{os.getpid()}"
+"""Name of this process's clusters. A member in another process may still send to a port that a new member gets."""
 
 
 class Node:
@@ -19,7 +22,7 @@ class Node:
 
     def __init__(self, keys: KeyManager | None = None, **settings: Any) -> None:
         self.keys = keys or KeyManager()
-        self.driver = ClusterDriver(self.keys, **settings)
+        self.driver = ClusterDriver(self.keys, **{"cluster": CLUSTER} | settings)
         self.told: list[Event] = []
 
     def start(self, *seeds: Node, bind: str = "127.0.0.1:0") -> Node:

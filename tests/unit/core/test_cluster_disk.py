@@ -7,11 +7,12 @@ import pytest
 from harness.failing_disk import FailingDisk
 
 PRELUDE = """
-import itertools, select, shutil, sys, time
+import itertools, os, select, shutil, sys, time
 from pathlib import Path
 from palaver.core import ClusterDriver, KeyManager, LogFailed, Stopped
 here, disk = map(Path, sys.argv[1:])
 told = []
+CLUSTER = f"disk-{os.getpid()}"  # a member of another test may still send to a port that one of these gets
 
 def until(driver, holds):
     end = time.monotonic() + 60
@@ -25,7 +26,7 @@ def of(kind):
     return [event for event in told if isinstance(event, kind)]
 
 def node(seed=None, keys=None, state=None):
-    driver = ClusterDriver(keys or KeyManager(), state_dir=state)
+    driver = ClusterDriver(keys or KeyManager(), state_dir=state, cluster=CLUSTER)
     driver.start("127.0.0.1:0", seeds=[] if seed is None else [seed.address])
     return driver
 

@@ -34,7 +34,7 @@ from palaver.core import (
     sign_ticket,
 )
 
-from .conftest import Make, Node
+from .conftest import CLUSTER, Make, Node
 
 
 def test_cluster_nodes_with_one_seed_discover_each_other_and_see_a_leave(node: Make) -> None:
@@ -284,6 +284,6 @@ def test_closing_the_gossip_driver_closes_an_inter_node_link_that_was_never_acce
     with knocking(first) as connection:
         is_readable(first.driver.fd)
         first.driver.close()
-        first.driver = ClusterDriver(first.keys)
+        first.driver = ClusterDriver(first.keys, cluster=CLUSTER)
         with pytest.raises(ConnectionResetError):
             connection.recv(1)

@@ -25,7 +25,7 @@ from palaver.core import (
     sign_ban,
 )
 
-from .conftest import Make, cluster_of
+from .conftest import CLUSTER, Make, cluster_of
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 
@@ -105,7 +105,7 @@ def test_gossip_driver_raises_a_fork_error_in_a_child_process_and_the_parent_kee
         "reply": (seed.driver.node_id, 1, b""),
         "refuse": (seed.driver.node_id, 1, ""),
         "set_tags": ({},),
-        "ban": (sign_ban(seed.keys, "palaver", driver.node_id),),
+        "ban": (sign_ban(seed.keys, CLUSTER, driver.node_id),),
         "set_metadata": ("", NodeMetadata()),
     } | dict.fromkeys(("member", "status", "rtt", "force_leave"), (driver.node_id,))
     names = {name for name in dir(driver) if not name.startswith("_")}
