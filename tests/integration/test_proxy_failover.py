@@ -185,7 +185,7 @@ async def test_people_of_a_room_arrive_at_its_owner_and_resume_after_it_is_kille
         (owner,) = await asyncio.to_thread(site.cluster.owners, room)
         sessions = (await asyncio.to_thread(first.get, "/v1/sessions?cluster=true"))["sessions"]
         homes = [session["node"]["name"] for session in sessions if session["identity"].startswith(f"{room}/")]
-        assert homes == homes[:1] * 3, room
+        assert homes == [owner.name] * 3, room
         return owner.name
 
     with ExitStack() as stack:
