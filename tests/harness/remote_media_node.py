@@ -74,6 +74,7 @@ async def remote_media_node(carried: MediaRpcServer, events: MediaEventListener)
     node = RemoteMediaNode(
         owner, there.me, carried.engine.node, lambda room: 1, lambda: asyncio.get_running_loop().create_future()
     )
+    node.may_translate = lambda: carried.engine.is_native
 
     def hear(member: NodeIncarnation, message: Any) -> None:
         if isinstance(message, wire.MediaRpcReply):

@@ -8,6 +8,7 @@ import pytest
 
 from harness.media import LOOPBACK, RecordedMediaEvents
 from harness.offers import data_channel, media, offer, section_summaries
+from harness.remote_media_node import host_media, remote_media_node
 from palaver.media.native import NativeMediaNode
 from palaver.signaling.ports import BadSdp, SfuTransportId
 
@@ -40,9 +41,15 @@ def with_tls_id(sdp, id="first-association-0001"):
     return sdp.replace("a=setup:", f"a=tls-id:{id}\r\na=setup:")
 
 
-@pytest.fixture
-async def node():
-    node = NativeMediaNode("n1", RecordedMediaEvents(), LOOPBACK)
+@pytest.fixture(params=["translated by the media node", "translated by the room's owner"])
+async def node(request):
+    events = RecordedMediaEvents()
+    if request.param.endswith("owner"):
+        server = host_media(lambda listener: NativeMediaNode("n1", listener, LOOPBACK))
+        node, remote = server.engine, await remote_media_node(server, events)
+        node.accept_offer = remote.accept_offer
+    else:
+        node = NativeMediaNode("n1", events, LOOPBACK)
     yield node
     await node.close()
 

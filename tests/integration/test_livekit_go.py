@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
 
+from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
 from harness.livekit.client import LiveKitClient, process_client, python_client
 from harness.livekit.go_sdk import build_go_participant, needs_go
 from harness.livekit.scenarios import ROOM, follow_a_move, join, ours
 from harness.node import RunningNode, running_node
+from harness.settings import KEY_ID, SECRET
+from harness.video_measurements import NATIVE, joined_client
 from harness.waiting import wait_until
 from palaver.doors import websocket
 from palaver.doors.client import InProcessClient
 from palaver.doors.livekit.publications import TRANSPORT
 from palaver.rtc.patterns import TestPicture, TestTone
+from palaver.signaling.tokens import mint
 
 pytestmark = [needs_go, pytest.mark.timeout(900)]  # the first run downloads and compiles the SDK
 
@@ -209,3 +214,24 @@ async def test_audio_track_in_the_join_request_of_the_livekit_go_sdk_reaches_a_s
         await join(lena, node, "lena")
         await join(gus, node, "gus", speakAtJoin=True)
         await lena.hears("gus")
+
+
+@pytest.mark.release
+async def test_livekit_go_sdk_renegotiates_with_a_dedicated_media_node_after_the_rooms_owner_was_killed(
+    tmp_path: Path, gus: LiveKitClient
+) -> None:
+    with process_cluster(tmp_path, "", "--set", "doors.livekit=true") as cluster:
+        owner = cluster.start("a")
+        owner.post(f"/v1/rooms/{ROOM}/open", {"waitS": 300})
+        successor = cluster.start("b")
+        cluster.start("media", *NATIVE, "--set", "cluster.weight=0")
+        await wait_until_clients_know_all_nodes(cluster)
+        async with joined_client(successor, "otto") as otto:
+            await gus.join(successor.running.url, mint(KEY_ID, SECRET, identity="gus", room=ROOM, now=time.time()))
+            await otto.publish(TestTone(), source="microphone")
+            await gus.receives("otto", "audio")
+            assert cluster.owners(ROOM) == [owner]
+            owner.running.kill()
+            await otto.publish(TestPicture(160, 90, fps=5), source="camera")
+            await gus.receives("otto", "audio", "video")
+            assert cluster.owners(ROOM) == [successor]

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from harness.offers import data_channel, media, offer
 from harness.waiting import is_readable
 from palaver.media._engine import Engine, EngineRestarted, RequestCompleted, RequestRefused
-from palaver.media.native import CODECS
 from palaver.sdp import NegotiatedSections, Offer, SdpError
+from palaver.sdp.codecs import NATIVE_CODECS
 
 WHOLE = offer(
     media("opus", "a=extmap:1 urn:ietf:params:rtp-hdrext:ssrc-audio-level", "a=sendonly"),
@@ -81,7 +81,7 @@ def answered(engine: Engine, text: str) -> bool:
 
 
 def test_the_unmodified_sdp_offer_that_seeds_the_fuzzer_is_answered(engine: Engine) -> None:
-    good = Offer.parse("\r\n".join([*WHOLE, ""]), CODECS, data=True)
+    good = Offer.parse("\r\n".join([*WHOLE, ""]), NATIVE_CODECS, data=True)
     assert len(good.accepted) == 3
     assert answered(engine, NegotiatedSections().extend(good).description(good).text)
 
@@ -97,8 +97,8 @@ def test_a_randomly_mutated_sdp_offer_is_answered_or_rejected(
     text = "\r\n".join([*lines, ""])
     answered(engine, text)  # as it stands, although no client reaches the engine with that
     try:
-        parsed = Offer.parse(text, CODECS, data=True)
-        parsed.require(CODECS)
+        parsed = Offer.parse(text, NATIVE_CODECS, data=True)
+        parsed.require(NATIVE_CODECS)
         agreed = NegotiatedSections().extend(parsed)
     except SdpError:
         return

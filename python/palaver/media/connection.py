@@ -10,7 +10,8 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from palaver.observe.connection_outcomes import GIVE_UP_SECONDS, Outcome, Path
 from palaver.rooms.participant import MAX_LAYER
-from palaver.sdp import Description, NegotiatedSections, Offer, SdpError, Section
+from palaver.sdp import Description, NegotiatedSections, SdpError, Section
+from palaver.sdp.translation import TranslatedOffer
 from palaver.signaling.ports import BadSdp, Candidate, Direction, TransportState
 
 CONNECT_SECONDS: Final = 30.0
@@ -99,7 +100,7 @@ class MediaConnection(ABC):
         """Number of media sections that the engine has for this connection, including stopped ones."""
         return len(self._negotiated.engine)
 
-    def can_answer(self, offer: Offer) -> bool:
+    def can_answer(self, offer: TranslatedOffer) -> bool:
         """Return whether this peer connection can apply an offer, or whether the offer needs a new peer connection (False).
 
         Raise BadSdp and MediaUnavailable.
@@ -115,13 +116,13 @@ class MediaConnection(ABC):
             raise BadSdp(str(error), error.line, error.limit) from error
 
     @abstractmethod
-    async def answer(self, offer: Offer, direction: Direction) -> str:
-        """Apply an offer for which `can_answer` is true, and return the answer.
+    async def answer(self, offer: TranslatedOffer, direction: Direction) -> str:
+        """Apply an offer for which `can_answer` is true, and return the engine's answer, which `complete_answer` takes.
 
         After a failure, the connection is unchanged. Raise BadSdp and MediaUnavailable.
         """
 
-    async def take_over(self, old: MediaConnection, offer: Offer, direction: Direction) -> str:
+    async def take_over(self, old: MediaConnection, offer: TranslatedOffer, direction: Direction) -> str:
         """Answer the first offer of a connection that replaces `old`, like `answer`.
 
         If the client has kept its peer connection, an engine may adopt what `old` has learned beyond that offer.

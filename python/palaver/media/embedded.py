@@ -17,13 +17,26 @@ from itertools import count
 from typing import Any, Final, NamedTuple
 from weakref import WeakValueDictionary
 
+from msgspec.structs import replace
+
 from palaver.media.connection import IncomingSection, LayerLimits, MediaConnection, OutgoingSection
 from palaver.media.transport import Consumer, Producer, Transport
 from palaver.net.turn_share import TurnShare
 from palaver.observe.connection_outcomes import Attempt, ConnectionOutcomes, Outcome, Path
 from palaver.rooms.participant import BACKUP_SUFFIX
-from palaver.sdp import Codec, Description, NoUsableMedia, Offer, SdpError, local_candidates, reject_all
+from palaver.sdp import (
+    Codec,
+    Description,
+    NoUsableMedia,
+    Offer,
+    SdpError,
+    complete_answer,
+    local_candidates,
+    reject_all,
+)
+from palaver.sdp.streams import set_stream_ids
 from palaver.sdp.text import MAX_SECTIONS
+from palaver.sdp.translation import TranslatedOffer
 from palaver.signaling.ports import (
     BadSdp,
     Candidate,
@@ -71,6 +84,8 @@ class EmbeddedMediaNode(ABC):
 
     kinds: frozenset[Kind] = frozenset({"audio", "video"})
     data_channels = False
+    is_native = False
+    """Whether this is the native engine, which takes simulcast, and for which other nodes can translate offers."""
     max_sections = MAX_SECTIONS
     """Maximum number of media sections in an SDP."""
     pipe_addresses: tuple[str, ...] = ()
@@ -181,21 +196,37 @@ class EmbeddedMediaNode(ABC):
                 offer.require(self.codecs)
             except SdpError as error:
                 raise _to_bad_sdp(error) from error
-            connection = transport.connection
-            if connection is None or not connection.can_answer(offer):
-                connection = self._create_connection(transport)
-            connection.hangs_on_close |= "\no=FFmpeg " in sdp
-            with self._use_connection(transport, connection):
-                if transport.connection is None or transport.connection is connection:
-                    answer = await connection.answer(offer, direction)
-                else:
-                    answer = await connection.take_over(transport.connection, offer, direction)
-            transport.was_answered = True
-            if local_candidates.is_marked(sdp):
-                answer = local_candidates.add_candidates(answer, self._own_addresses)
-            described = transport.describe(answer, self.max_sections)
-            await self._flush_candidates(transport)
-            return described
+            translated = TranslatedOffer.of(offer, sdp, simulcast=self.is_native)
+            result = await self._answer(transport, direction, translated)
+            return replace(result, sdp=set_stream_ids(complete_answer(offer, result.sdp), result.streams))
+
+    async def apply_offer(
+        self, handle: SfuTransportId, direction: Direction, offer: TranslatedOffer
+    ) -> SdpWithConsumerMids:
+        """Apply an offer that the room's owner has translated. See `palaver.sharing.media.rpc.TranslatedNegotiation`."""
+        transport = self._ensure_transport(handle)
+        async with transport.lock, self._queue(handle.room, is_large=offer.size > LARGE_SDP_BYTES):
+            await self._wait_for_turn(transport)
+            transport.check_open()
+            return await self._answer(transport, direction, offer)
+
+    async def _answer(self, transport: Transport, direction: Direction, offer: TranslatedOffer) -> SdpWithConsumerMids:
+        """Apply an offer, and return the engine's answer. The caller must hold the transport's lock."""
+        connection = transport.connection
+        if connection is None or not connection.can_answer(offer):
+            connection = self._create_connection(transport)
+        connection.hangs_on_close |= offer.origin == "FFmpeg"
+        with self._use_connection(transport, connection):
+            if transport.connection is None or transport.connection is connection:
+                answer = await connection.answer(offer, direction)
+            else:
+                answer = await connection.take_over(transport.connection, offer, direction)
+        transport.was_answered = True
+        if offer.is_local:
+            answer = local_candidates.add_candidates(answer, self._own_addresses)
+        described = transport.describe(answer, self.max_sections)
+        await self._flush_candidates(transport)
+        return described
 
     async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
         transport = self._ensure_transport(handle)
@@ -212,16 +243,23 @@ class EmbeddedMediaNode(ABC):
                 if len(kinds) > (space := self.max_sections - connection.section_count):
                     kinds = sorted(kinds)[: max(0, space)]  # audio comes first, and the result shows who has no section
                 offer = await connection.offer(kinds, restarts_ice=restart == "ice")
-            return transport.describe(offer, self.max_sections)
+            result = transport.describe(offer, self.max_sections)
+            return replace(result, sdp=set_stream_ids(offer, result.streams))
 
     async def accept_answer(self, handle: SfuTransportId, sdp: str) -> None:
+        await self.apply_answer(handle, sdp)
+
+    async def apply_answer(self, handle: SfuTransportId, answer: Description | str) -> None:
+        """Apply a client's answer, which the room's owner may have parsed already."""
         transport = self._transports.get(handle)
         if transport is None:
             return
-        async with transport.lock, self._queue(handle.room, is_large=len(sdp) > LARGE_SDP_BYTES):
+        size = len(answer if isinstance(answer, str) else answer.text)
+        async with transport.lock, self._queue(handle.room, is_large=size > LARGE_SDP_BYTES):
             await self._wait_for_turn(transport)
             try:
-                answer = Description.parse(sdp, max_sections=self.max_sections)
+                if isinstance(answer, str):
+                    answer = Description.parse(answer, max_sections=self.max_sections)
             except SdpError as error:
                 raise _to_bad_sdp(error) from error
             if transport.connection is None:

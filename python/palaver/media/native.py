@@ -1,6 +1,6 @@
 """Media node with the native engine, which forwards packets without decoding them, over a single port.
 
-The engine sees a rewritten form of each client's SDP; see `palaver.sdp.agreement`.
+The engine sees a rewritten form of each client's SDP; see `palaver.sdp.translation` and `palaver.sdp.agreement`.
 """
 
 from __future__ import annotations
@@ -49,10 +49,12 @@ from palaver.media.pipes import Pipes
 from palaver.media.shards import ShardPlacement, ShardSpeakers
 from palaver.media.transport import Producer
 from palaver.rooms.participant import BACKUP_SUFFIX, MAX_LAYER
-from palaver.sdp import Codec, Description, NegotiatedSections, Offer, SdpError, Section, complete_answer
+from palaver.sdp import Description, NegotiatedSections, SdpError, Section
+from palaver.sdp.codecs import NATIVE_CODECS
 from palaver.sdp.later_offers import LaterOffers
 from palaver.sdp.local_candidates import replace_candidates
 from palaver.sdp.text import MAX_NATIVE_SECTIONS
+from palaver.sdp.translation import TranslatedOffer
 from palaver.signaling.ports import (
     BadSdp,
     Candidate,
@@ -69,28 +71,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-_H264: Final = "level-asymmetry-allowed=1;packetization-mode=1;profile-level-id="
-CODECS: Final = (
-    Codec("audio", "opus", 48000, 2, "minptime=10;useinbandfec=1", accepts_redundancy=True),
-    Codec("video", "VP8", 90000),
-    Codec(
-        "video",
-        "H264",
-        90000,
-        parameters=f"{_H264}42e01f",
-        profile_parameters=(("4200", f"{_H264}42001f"), ("4d", f"{_H264}4d001f"), ("64", f"{_H264}64001f")),
-    ),
-    Codec("video", "VP9", 90000, parameters="profile-id=0"),
-    Codec("video", "AV1", 90000, parameters="level-idx=5;profile=0;tier=0"),
-    Codec("video", "H265", 90000, parameters="level-id=180;profile-id=1;tier-flag=0;tx-mode=SRST"),
-    Codec("audio", "PCMU", 8000, is_fallback=True),
-    Codec("audio", "PCMA", 8000, is_fallback=True),
-    Codec("audio", "G722", 8000, is_fallback=True),
-)
-"""Codecs that the engine forwards, in order of preference. A client sends the first one that it supports, and all browsers
-support Opus and VP8. The others are for clients without a choice, such as telephone gateways, or with special requirements.
-`rust/sfu/src/capabilities.rs` describes how each codec is handled."""
-
 FAILURE_REPORT_SECONDS: Final = 3600.0
 """Time for which a crash of the engine stays in the node's health report, in seconds."""
 TURN_SECONDS: Final = 0.002
@@ -104,7 +84,8 @@ class NativeMediaNode(EmbeddedMediaNode):
     if the port is in use. The engine has one shard for each of `threads`.
     """
 
-    codecs = CODECS
+    codecs = NATIVE_CODECS
+    is_native = True
     data_channels = True
     max_sections = MAX_NATIVE_SECTIONS
 
@@ -531,7 +512,7 @@ class NativeConnection(MediaConnection):
 
     # --- negotiation ---
 
-    def can_answer(self, offer: Offer) -> bool:
+    def can_answer(self, offer: TranslatedOffer) -> bool:
         is_extensible = super().can_answer(offer)
         if not self.identity or not self._is_current_peer(offer.transport.identity):
             return is_extensible
@@ -540,10 +521,10 @@ class NativeConnection(MediaConnection):
         except SdpError as error:
             raise BadSdp(str(error), error.line, error.limit) from error
 
-    async def answer(self, offer: Offer, direction: Direction, old_state: str | None = None) -> str:
+    async def answer(self, offer: TranslatedOffer, direction: Direction, old_state: str | None = None) -> str:
         negotiated = self._negotiated.extend(offer)
         assert negotiated is not None, "the caller has checked can_answer"
-        description = negotiated.description(offer, simulcast=True)
+        description = negotiated.description(offer)
         answer = await self._engine.negotiate(self._engine.engine.answer, self.peer, description.text, old_state)
         self._check_open()
         for section in description.sections:
@@ -551,9 +532,9 @@ class NativeConnection(MediaConnection):
                 self._assign_section(section, direction)
         self._later_offers.record_offer(offer)
         self._store_negotiation(negotiated, description)
-        return complete_answer(offer, answer)
+        return answer
 
-    async def take_over(self, old: MediaConnection, offer: Offer, direction: Direction) -> str:
+    async def take_over(self, old: MediaConnection, offer: TranslatedOffer, direction: Direction) -> str:
         assert isinstance(old, NativeConnection), "the connections of a transport belong to one engine"
         if not old._is_current_peer(offer.transport.identity):
             return await self.answer(offer, direction)
@@ -575,12 +556,12 @@ class NativeConnection(MediaConnection):
             raise MediaUnavailable("this transport has media sections that only its client can offer")
         offer = await self._engine.negotiate(self._engine.engine.offer, self.peer, kinds, restarts_ice)
         self._check_open()
-        description = Description.parse(offer, max_sections=MAX_NATIVE_SECTIONS)
-        for section in self._new_sections(description):
-            self.downtracks[section.mid] = _OutgoingSection(section.kind, (self.peer, section.mid))
-            self._receiving.add(section.mid)  # assumed until the answer arrives
-        self._negotiated_before_offer = self._negotiated
-        self._negotiated = NegotiatedSections.from_description(description)
+        self._negotiated_before_offer, self._negotiated = self._negotiated, NegotiatedSections.from_engine_offer(offer)
+        known = self.sources.keys() | self.downtracks.keys()
+        for section in self._negotiated.engine:
+            if section.kind != "application" and section.mid not in known:
+                self.downtracks[section.mid] = _OutgoingSection(section.kind, (self.peer, section.mid))
+                self._receiving.add(section.mid)  # assumed until the answer arrives
         self._has_open_offer = True
         return offer
 
@@ -616,11 +597,6 @@ class NativeConnection(MediaConnection):
     def _store_negotiation(self, negotiated: NegotiatedSections, remote: Description) -> None:
         self._later_offers.record_description(negotiated, remote)
         super()._store_negotiation(negotiated, remote)
-
-    def _new_sections(self, description: Description) -> list[Section]:
-        """Return the audio and video sections that are neither incoming nor outgoing yet."""
-        known = self.sources.keys() | self.downtracks.keys()
-        return [s for s in description.sections if s.kind != "application" and s.mid not in known]
 
     def _awaits_answer(self) -> bool:
         return self._has_open_offer

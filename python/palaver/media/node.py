@@ -25,7 +25,8 @@ from palaver.rtc import (
     close_connection,
     peer_connection,
 )
-from palaver.sdp import Description, MediaEngineSection, NegotiatedSections, Offer, Section, complete_answer
+from palaver.sdp import Description, MediaEngineSection, NegotiatedSections, Section
+from palaver.sdp.translation import TranslatedOffer
 from palaver.signaling.ports import (
     BadSdp,
     Direction,
@@ -77,7 +78,7 @@ class AiortcConnection(MediaConnection):
 
     # negotiation
 
-    async def answer(self, offer: Offer, direction: Direction) -> str:
+    async def answer(self, offer: TranslatedOffer, direction: Direction) -> str:
         negotiated = self._negotiated.extend(offer)
         assert negotiated is not None, "the caller has checked can_answer"
         description = negotiated.description(offer)
@@ -93,7 +94,7 @@ class AiortcConnection(MediaConnection):
             await self._pc.setLocalDescription()
         self._candidate_sections = offer.candidate_sections
         self._store_negotiation(negotiated, description)
-        return complete_answer(offer, self._local_sdp())
+        return self._local_sdp()
 
     async def _make_offer(self, kinds: Sequence[str], restarts_ice: bool) -> str:
         if restarts_ice:
@@ -174,7 +175,7 @@ class AiortcConnection(MediaConnection):
             self._check_open()
             raise BadSdp(f"the description cannot be applied: {error or type(error).__name__}") from error
 
-    async def _test_offer(self, offer: Offer) -> None:
+    async def _test_offer(self, offer: TranslatedOffer) -> None:
         """Apply an offer to a temporary connection first, because aiortc changes its state before it detects errors."""
         negotiated = NegotiatedSections().extend(offer)
         assert negotiated is not None, "a new connection can apply any offer"

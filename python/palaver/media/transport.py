@@ -9,7 +9,7 @@ from typing import cast
 from msgspec import Struct
 
 from palaver.media.connection import IncomingSection, LayerLimits, MediaConnection, OutgoingSection
-from palaver.sdp.streams import assign_streams, find_section, join_stream, set_stream_ids
+from palaver.sdp.streams import assign_streams, find_section, join_stream
 from palaver.signaling.ports import Candidate, Kind, MediaUnavailable, SdpWithConsumerMids, SfuTransportId
 
 MAX_EARLY_CANDIDATES = 64
@@ -156,12 +156,12 @@ class Transport:
         return {mid: cast("Kind", downtracks[mid].kind) for mid in downtracks if self.connection.can_receive(mid)}
 
     def describe(self, sdp: str, max_sections: int) -> SdpWithConsumerMids:
-        """Return the node's SDP with MediaStream ids inserted, together with the mid of each consumer."""
+        """Return the engine's SDP with the mid of each consumer, and the MediaStream ids that `set_stream_ids` must insert."""
         streams = {} if self.connection is None else self.connection.streams
         sections = self.outgoing_sections()
         assign_streams(sections, streams, self._sections_in_use)
         mids = {consumer.id: consumer.mid for consumer in self.consumers.values() if consumer.mid is not None}
-        return SdpWithConsumerMids(set_stream_ids(sdp, streams), mids, sections, {**streams}, max_sections)
+        return SdpWithConsumerMids(sdp, mids, sections, {**streams}, max_sections)
 
     def buffer_candidates(self, candidates: Sequence[Candidate]) -> bool:
         """Buffer trickled ICE candidates up to the limit. Return whether any candidates are pending."""

@@ -33,14 +33,14 @@ class TurnShare:
 
     async def wait(self, rank: int = 0) -> None:
         """Return at once if this turn's share has time left, and otherwise in a later turn. Tasks of lower `rank` go first."""
-        if not self._sleeping and self._try_enter():
+        if not self._sleeping and self.try_enter():
             return
         place: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         heapq.heappush(self._sleeping, (rank, self._next_number(), place))
         self._fill_places()
         try:
             await place
-            while not self._try_enter():  # noqa: ASYNC110 — waits for the next turn, for which there is no event
+            while not self.try_enter():  # noqa: ASYNC110 — waits for the next turn, for which there is no event
                 await asyncio.sleep(0)
         finally:
             if not place.cancelled():
@@ -54,7 +54,8 @@ class TurnShare:
                 self._polling += 1
                 place.set_result(None)
 
-    def _try_enter(self) -> bool:
+    def try_enter(self) -> bool:
+        """Return whether this turn's share has time left, for work that cannot wait."""
         now = self._clock()
         if self._began is None:
             self._began = now

@@ -15,6 +15,7 @@ from palaver.core import events
 from palaver.gateway import ClientGateway
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.links.tcp import ClusterLinks
+from palaver.net.turn_share import TurnShare
 from palaver.node.membership import InterNodeLinks, Membership, host_of, links_of, machines_of
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe.load import Load
@@ -34,6 +35,8 @@ RETRY_SECONDS: Final = 1.0
 LAST_HANDOVER_SECONDS: Final = 2.0
 """Maximum time that a stopping node waits until all members know of its drain, in seconds."""
 POLL_SECONDS: Final = 0.005
+TRANSLATION_SHARE_SECONDS: Final = 0.025
+"""Time of each turn of the event loop in which this node translates SDP for other media nodes, in seconds."""
 
 
 class LoopTimers:
@@ -108,6 +111,7 @@ class RoomRouterDriver:
             is_sibling=self.is_sibling,
             is_routed=gateway.is_routed,
             is_running=self.links.is_running,
+            has_time_for_sdp=TurnShare(seconds=TRANSLATION_SHARE_SECONDS).try_enter,
             client_url=client_url(self._settings, gateway.address[1], cluster.advertised),
             name=cluster.name,
         )

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Mapping
+from typing import Final
 
 from msgspec import Struct
 
@@ -54,6 +55,29 @@ class Codec(Struct, frozen=True, cache_hash=True):
     def is_named(self, rtpmap: str) -> bool:
         name, _, rest = rtpmap.partition("/")
         return (name.lower(), rest.partition("/")[0]) == (self.name.lower(), str(self.clock_rate))
+
+
+_H264: Final = "level-asymmetry-allowed=1;packetization-mode=1;profile-level-id="
+NATIVE_CODECS: Final = (
+    Codec("audio", "opus", 48000, 2, "minptime=10;useinbandfec=1", accepts_redundancy=True),
+    Codec("video", "VP8", 90000),
+    Codec(
+        "video",
+        "H264",
+        90000,
+        parameters=f"{_H264}42e01f",
+        profile_parameters=(("4200", f"{_H264}42001f"), ("4d", f"{_H264}4d001f"), ("64", f"{_H264}64001f")),
+    ),
+    Codec("video", "VP9", 90000, parameters="profile-id=0"),
+    Codec("video", "AV1", 90000, parameters="level-idx=5;profile=0;tier=0"),
+    Codec("video", "H265", 90000, parameters="level-id=180;profile-id=1;tier-flag=0;tx-mode=SRST"),
+    Codec("audio", "PCMU", 8000, is_fallback=True),
+    Codec("audio", "PCMA", 8000, is_fallback=True),
+    Codec("audio", "G722", 8000, is_fallback=True),
+)
+"""Codecs that the native engine forwards, in order of preference. A client sends the first one that it supports, and all
+browsers support Opus and VP8. The others are for clients without a choice, such as telephone gateways, or with special
+requirements. `rust/sfu/src/capabilities.rs` describes how each codec is handled."""
 
 
 class PayloadFormat(Struct, frozen=True, cache_hash=True):

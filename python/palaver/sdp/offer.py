@@ -41,6 +41,14 @@ class OfferedSection(Struct, frozen=True):
     missing_attribute: str | None = None
     """Name of the required attribute for whose absence the section is rejected, if any."""
 
+    @property
+    def kind(self) -> str:
+        return self.text.kind
+
+    @property
+    def is_stopped(self) -> bool:
+        return self.text.is_stopped
+
 
 class Offer(Struct, frozen=True):
     session: Attributes

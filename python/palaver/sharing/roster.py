@@ -205,9 +205,9 @@ class NodeRoster:
         """Announce this node's `node.region` and `cluster.zone`."""
         self.set_status(region="" if region == DEFAULT_REGION else region, zone=zone)
 
-    def announce_new_engine(self, pipe_addresses: tuple[str, ...]) -> None:
-        """Tell the other nodes that this node has replaced its media engine."""
-        self.set_status(engine_generation=self._own_status.engine_generation + 1, pipe_addresses=pipe_addresses)
+    def announce_new_engine(self, **fields: object) -> None:
+        """Tell the other nodes that this node has replaced its media engine. `fields` of the status describe the new one."""
+        self.set_status(engine_generation=self._own_status.engine_generation + 1, **fields)
 
     def linked(self, member: NodeIncarnation) -> None:
         self._statuses[member] = wire.NodeStatus(0)

@@ -34,7 +34,7 @@ from palaver.sharing.clients.proxies import (
 from palaver.sharing.clients.remote_clients import RemoteClient, RemoteClients
 from palaver.sharing.local_rooms import LocalRooms
 from palaver.sharing.media.hosted_media import MediaRpcServer
-from palaver.sharing.media.media_nodes import MediaNodes
+from palaver.sharing.media.media_nodes import MediaNodes, engine_status
 from palaver.sharing.media.media_placement import MediaPlacement
 from palaver.sharing.media.remote_media_node import FutureLike
 from palaver.sharing.owner_requests import OwnerRequestForwarder, RequestHandler
@@ -85,6 +85,7 @@ class RoomRouter:
         is_sibling: Callable[[NodeIncarnation], bool] = lambda member: False,
         is_running: Callable[[NodeIncarnation], bool] = lambda member: False,
         is_routed: Callable[[Connection], bool] = lambda connection: False,
+        has_time_for_sdp: Callable[[], bool] = lambda: True,
         client_url: str = "",
         name: str = "",
     ) -> None:
@@ -179,6 +180,7 @@ class RoomRouter:
             placement=MediaPlacement(lambda: self.roster.statuses, clock, random),
             new_future=promise,
             is_running=is_running,
+            has_time_for_sdp=has_time_for_sdp,
         )
         self.rooms = self.ownership.rooms = LocalRooms(
             plane=plane,
@@ -192,7 +194,7 @@ class RoomRouter:
         )
         self._handlers = self._message_handlers()
         if hosted_media.engine is not None:
-            self.roster.set_status(pipe_addresses=hosted_media.engine.pipe_addresses)
+            self.roster.set_status(**engine_status(hosted_media.engine))
         self.rooms.announce_space()
 
     def tick(self) -> None:
@@ -242,7 +244,7 @@ class RoomRouter:
 
     def replace_engine(self, engine: MediaNode) -> None:
         """Use another media engine. The owners of all rooms handle the previous engine as a lost media node."""
-        self.roster.announce_new_engine(engine.pipe_addresses)
+        self.roster.announce_new_engine(**engine_status(engine))
         self.media.replace_own_engine(engine)
 
     @property

@@ -26,6 +26,8 @@ CENSUS: Final = "census"
 FEATURES: Final = REQUIRED_FEATURES | {CENSUS}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
+TRANSLATED_SDP: Final = "translated-sdp"
+"""Feature of a node with the native media engine, which takes the commands of `TranslatedNegotiation`."""
 
 RoundNumber = tuple[int, int]
 """Number of a round of the census: a generation, which increases when any member's view changes, and the number of earlier rounds
@@ -184,7 +186,7 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     engine_generation: int = 0
     """Number of times that the sender has replaced its media engine. All transports of the previous engine are lost."""
     features: frozenset[str] = frozenset()
-    """Additions to this protocol that the sender understands: its FEATURES."""
+    """Additions to this protocol that the sender understands: its FEATURES, and those of its media engine."""
     region: str = ""
     """Sender's `node.region`; empty if that has its default."""
     zone: str = ""

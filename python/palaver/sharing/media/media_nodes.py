@@ -31,6 +31,12 @@ RESTART_GRACE_SECONDS: Final = 5.0
 """Delay before clients are notified of a lost media node if there is no other, in seconds. The node may be restarting."""
 
 
+def engine_status(engine: MediaNode) -> dict[str, object]:
+    """Return the fields of `wire.NodeStatus` that depend on the node's media engine."""
+    features = wire.FEATURES | {wire.TRANSLATED_SDP} if getattr(engine, "is_native", False) else wire.FEATURES
+    return {"pipe_addresses": engine.pipe_addresses, "features": features}
+
+
 @dataclass(eq=False, repr=False, kw_only=True)
 class MediaNodes:
     """Registry of the cluster's media nodes. Places participants, and notifies the rooms when a node is lost.
@@ -46,6 +52,9 @@ class MediaNodes:
     placement: MediaPlacement
     new_future: Callable[[], FutureLike]
     is_running: Callable[[NodeIncarnation], bool]
+    has_time_for_sdp: Callable[[], bool]
+    """Function that returns whether this turn of the event loop has time to translate an SDP. Otherwise the media node, which
+    queues negotiations, translates the SDP."""
 
     def __post_init__(self) -> None:
         self.links, self.later = self.ownership.links, self.ownership.later
@@ -97,6 +106,8 @@ class MediaNodes:
             remote_node = RemoteMediaNode(
                 self.links, member, status.name, self.ownership.term, self.new_future, status.pipe_addresses
             )
+            if wire.TRANSLATED_SDP in status.features:
+                remote_node.may_translate = self.has_time_for_sdp
             self._remote_nodes[member] = remote_node
             self.by_node[member.node] = cast("MediaNode", remote_node)
             if len(self.by_node) == 1:

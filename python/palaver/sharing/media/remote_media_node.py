@@ -11,8 +11,14 @@ from typing import Any, Final, Protocol
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from palaver.links.port import Links, NodeIncarnation
+from palaver.sdp import Description, Offer, SdpError, complete_answer
+from palaver.sdp.codecs import NATIVE_CODECS
+from palaver.sdp.streams import set_stream_ids
+from palaver.sdp.text import MAX_NATIVE_SECTIONS
+from palaver.sdp.translation import TranslatedOffer
 from palaver.sharing import wire
 from palaver.sharing.media.rpc import COMMANDS, room_of
 from palaver.sharing.media.sections import RoomSdpSectionAllocator
@@ -54,6 +60,8 @@ class RemoteMediaNode:
     """Function that returns this node's ownership term for a room, by which the media node rejects commands of former owners."""
     new_future: Callable[[], FutureLike]
     pipe_addresses: tuple[str, ...] = ()
+    may_translate: Callable[[], bool] = lambda: False
+    """Function that returns whether this node translates the next SDP in place of the media node."""
 
     def __post_init__(self) -> None:
         self._numbers = count(1)
@@ -81,7 +89,26 @@ class RemoteMediaNode:
     # --- methods with local state ---
 
     async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
-        return await self._negotiate("accept_offer", handle, direction, sdp)
+        if not self.may_translate():
+            return await self._negotiate("accept_offer", handle, direction, sdp)
+        try:
+            offer = Offer.parse(sdp, NATIVE_CODECS, data=True, max_sections=MAX_NATIVE_SECTIONS)
+        except SdpError as error:
+            raise BadSdp(str(error), error.line, error.limit) from error
+        if not offer.accepted:  # only the media node knows whether such an offer ends a connection
+            return await self._negotiate("accept_offer", handle, direction, sdp)
+        result = await self._negotiate("apply_offer", handle, direction, TranslatedOffer.of(offer, sdp, simulcast=True))
+        return replace(result, sdp=set_stream_ids(complete_answer(offer, result.sdp), result.streams))
+
+    async def accept_answer(self, handle: SfuTransportId, sdp: str) -> None:
+        if not self.may_translate():
+            await self._call_and_wait("accept_answer", handle, sdp)
+            return
+        try:
+            answer = Description.parse(sdp, max_sections=MAX_NATIVE_SECTIONS)
+        except SdpError as error:
+            raise BadSdp(str(error), error.line, error.limit) from error
+        await self._call_and_wait("apply_answer", handle, answer)
 
     async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
         offer = await self._negotiate("make_offer", handle, restart)

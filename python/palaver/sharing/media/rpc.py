@@ -7,12 +7,25 @@ ignore methods that they do not know.
 from __future__ import annotations
 
 import inspect
-from typing import Any, Final, get_type_hints
+from typing import Any, Final, Protocol, get_type_hints
 
 import msgspec
 from msgspec import Struct
 
-from palaver.signaling.ports import MediaEventListener, MediaNode, SfuTransportId
+from palaver.sdp import Description
+from palaver.sdp.translation import TranslatedOffer
+from palaver.signaling.ports import Direction, MediaEventListener, MediaNode, SdpWithConsumerMids, SfuTransportId
+
+
+class TranslatedNegotiation(Protocol):
+    """Commands of a media node that announces `wire.TRANSLATED_SDP`, for SDP that the room's owner has parsed and checked."""
+
+    async def apply_offer(
+        self, handle: SfuTransportId, direction: Direction, offer: TranslatedOffer
+    ) -> SdpWithConsumerMids:
+        """Apply an offer like `accept_offer`. Return the engine's answer, without rejected sections and MediaStream ids."""
+
+    async def apply_answer(self, handle: SfuTransportId, answer: Description) -> None: ...
 
 
 class MethodSignature(Struct, frozen=True):
@@ -47,7 +60,7 @@ def method_signatures(interface: type) -> dict[str, MethodSignature]:
     return methods
 
 
-COMMANDS: Final = method_signatures(MediaNode)
+COMMANDS: Final = method_signatures(MediaNode) | method_signatures(TranslatedNegotiation)
 EVENTS: Final = method_signatures(MediaEventListener)
 
 
