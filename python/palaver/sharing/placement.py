@@ -27,7 +27,9 @@ def choose(room: str, candidates: Candidates, *preferred: str) -> str | None:
 
 def owner_candidates(nodes: Statuses, region: str) -> Candidates:
     """Return the best nodes for a new room that somebody in `region` asks for. A distant node is better than a full one."""
-    return _best(nodes, lambda _, node: (not node.spare_sessions, node.is_full, node.region != region))
+    return _best(
+        nodes, lambda _, node: (not node.spare_sessions, node.is_full, node.region != region, node.is_busy_with_media)
+    )
 
 
 def nearby_candidates(candidates: Candidates, nearby: Collection[str]) -> Candidates:

@@ -26,6 +26,8 @@ DEFAULT_REGION: Final = "local"
 """Default of `node.region`. It is announced as no region, as by all earlier releases."""
 LOAD_FIGURES: Final = ("load", "scarcest_resource", "media_capacity", "delays_resumes", "is_media_overloaded")
 """Fields of a node's status that change often, and do not decide about the owners and successors of rooms."""
+PLACEMENT_FIGURES: Final = ("is_full", "spare_sessions", "is_busy_with_media")
+"""Fields of a node's status that only decide where rooms go in the future."""
 
 MembershipCallback = Callable[[frozenset[NodeIncarnation], dict[str, int], bool], None]
 """Callback for a membership change. Arguments: the linked members, the weights of the nodes that may own rooms, and whether
@@ -238,7 +240,7 @@ class NodeRoster:
         before = replace(before, **figures)
         if before != after:
             self._eligible = None
-        if replace(before, is_full=after.is_full, spare_sessions=after.spare_sessions) != after:
+        if replace(before, **{name: getattr(after, name) for name in PLACEMENT_FIGURES}) != after:
             self._report_change()
 
     def settle_if_complete(self) -> None:

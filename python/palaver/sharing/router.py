@@ -51,6 +51,9 @@ log = logging.getLogger(__name__)
 
 MAX_BLOCKED_SECONDS: Final = 0.1
 """Time for which writes to clients may wait for replication before the rooms stop making further changes, in seconds."""
+RELIEVING_WORKERS: Final = 3
+"""Number of other workers from which they take all new rooms while the first one is busy with media. A call costs its room's
+owner several times as much as its media node, so fewer workers would become the bottleneck themselves."""
 CLIENT_MESSAGES: Final = (
     wire.MessagesFromClient,
     wire.ClientAttached,
@@ -99,6 +102,7 @@ class RoomRouter:
         WebSocket URL that other nodes announce for this one.
         """
         self._plane = plane
+        self._is_sibling = is_sibling
         self._soon = soon
         self._clock = clock
         self._read = read
@@ -205,12 +209,18 @@ class RoomRouter:
         self.ownership.release_unopened()
         self.ownership.census.tick()
         self.rooms.announce_space()
+        self._announce_media_load()
         self.replica_sender.send_changes()
         if self._blocked_since is not None:
             self._resume_writing()
         self.bans.tick()
         self.room_setup.tick()
         self.links.search_relays(self.roster.missing)
+
+    def _announce_media_load(self) -> None:
+        is_busy = self.hosted_media.is_busy and sum(map(self._is_sibling, self.roster.members)) >= RELIEVING_WORKERS
+        if is_busy != self.roster.own_status.is_busy_with_media:
+            self.roster.set_status(is_busy_with_media=is_busy)
 
     def check_stall(self) -> None:
         if self._stall_detector.check():

@@ -208,6 +208,8 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     engine_addresses: tuple[str, ...] = ()
     """Announced and then bound addresses of the sender's media engine, as `host:port`, also without pipes."""
     turn: TurnStatus | None = None
+    is_busy_with_media: bool = False
+    """Whether the sender sets up so many calls for the other workers of its machine that new rooms should go to them."""
 
 
 class TurnRevocations(Message, frozen=True):

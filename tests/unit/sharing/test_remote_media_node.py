@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
+from itertools import count, islice
 
 import pytest
 
-from harness.nodes import Cluster, MediaCluster, WaitingClient
+from harness.nodes import Cluster, ClusterClient, MediaCluster, WaitingClient
+from harness.offers import media, offer
 from harness.plane import SDP
 from harness.simulated_calls import SimulatedMeeting, node_of
+from harness.simulated_media import SimulatedMediaNode
 from harness.takeover import drain
 from palaver.links.port import NodeIncarnation
 from palaver.rooms.participant import Participant, SfuTransportId
 from palaver.rooms.room import Room
 from palaver.sharing import wire
-from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
+from palaver.sharing.media.hosted_media import BUSY_NEGOTIATIONS, BUSY_SECONDS, OWNERLESS_SECONDS
 from palaver.sharing.media.media_nodes import REMOVAL_DELAY_AFTER_STALL_SECONDS
+from palaver.sharing.router import RoomRouter
+from palaver.signaling.ports import MediaUnavailable
 
 
 class Call(SimulatedMeeting):
@@ -276,3 +282,73 @@ def test_starting_node_learns_the_media_nodes_before_owning_a_room(starting: tup
     cluster.enter_at("a", "alice")
     assert cluster.owner() == "a"
     assert cluster.nodes["a"].plane.sessions.rooms["room"].call == "node"
+
+
+@pytest.mark.parametrize(
+    ("is_native", "has_time", "command"),
+    [(True, True, "apply_offer"), (False, True, "accept_offer"), (True, False, "accept_offer")],
+)
+def test_owner_translates_an_offer_only_for_a_native_engine_and_within_its_share_of_time(
+    monkeypatch: pytest.MonkeyPatch, is_native: bool, has_time: bool, command: str
+) -> None:
+    def refuse_as(name: str) -> Callable[..., object]:
+        async def refuse(*_: object) -> None:
+            raise MediaUnavailable(name)
+
+        return refuse
+
+    monkeypatch.setattr(SimulatedMediaNode, "is_native", is_native, raising=False)
+    for name in ("accept_offer", "apply_offer"):
+        monkeypatch.setattr(SimulatedMediaNode, name, refuse_as(name), raising=False)
+    monkeypatch.setattr("harness.nodes.RoomRouter", partial(RoomRouter, has_time_for_sdp=lambda: has_time))
+    call = Call("a", "b")
+    alice = call.cluster.enter_at(call.home, "alice")
+    request = alice.request("sdpOffer", transport="send", direction="send", sdp=offer(media("opus")), generation=1)
+    call.cluster.advance(0.1)
+    assert alice.replies[request]["error"]["message"] == command
+
+
+class Machine(MediaCluster):
+    """Workers of one supervisor, of which the first has the media engine."""
+
+    without = ("b", "c", "d")
+
+    def __init__(self, *workers: str) -> None:
+        self.workers = workers
+        super().__init__(*workers)
+        self._rooms = map("room {}".format, count())
+
+    def open_rooms(self) -> dict[str, ClusterClient]:
+        """Open some rooms, and return a client for each of their owners."""
+        clients = {room: self.enter_at("b", "alice", room) for room in islice(self._rooms, 24)}
+        return {self.owner(room): client for room, client in clients.items()}
+
+    def negotiate(self, client: ClusterClient, offers: int) -> None:
+        for generation in range(1, offers + 1):
+            client.request("sdpOffer", transport="send", direction="send", sdp=SDP, generation=generation)
+            self.advance(0.01)
+        self.advance(0.2)
+
+
+def test_first_of_four_workers_leaves_new_rooms_to_the_others_during_a_rush_of_calls_unless_they_are_full() -> None:
+    machine = Machine(*"abcd")
+    clients = machine.open_rooms()
+    machine.negotiate(clients["b"], BUSY_NEGOTIATIONS // 2)
+    machine.advance(1.0)
+    assert {*machine.open_rooms()} == {*"abcd"}
+    machine.negotiate(clients["c"], BUSY_NEGOTIATIONS)
+    assert {*machine.open_rooms()} == {*"bcd"}
+    for is_full, owners in (True, "a"), (False, "bcd"):
+        for name in "bcd":
+            machine.nodes[name].router.roster.set_status(is_full=is_full)
+        machine.advance(0.1)
+        assert {*machine.open_rooms()} == {*owners}
+    machine.advance(BUSY_SECONDS)
+    assert {*machine.open_rooms()} == {*"abcd"}
+
+
+def test_first_of_three_workers_keeps_taking_rooms_during_a_rush_of_calls() -> None:
+    machine = Machine(*"abc")
+    machine.negotiate(machine.open_rooms()["b"], BUSY_NEGOTIATIONS)
+    assert machine.nodes["a"].router.hosted_media.is_busy
+    assert {*machine.open_rooms()} == {*"abc"}

@@ -28,6 +28,11 @@ client sends at the maximum rate."""
 MESSAGE_OVERHEAD_BYTES: Final = 100
 """Size that is counted for each buffered message in addition to its payload, in bytes. Bounds the memory for tiny messages."""
 
+BUSY_NEGOTIATIONS: Final = 50
+"""Number of negotiations for other nodes within a second that make a media node busy: those of about five new participants."""
+BUSY_SECONDS: Final = 60.0
+"""Time for which a media node stays busy, in seconds. After each change, some sockets are first steered to the wrong worker."""
+
 EngineFactory = Callable[[MediaEventListener], MediaNode | None]
 """Function that creates this node's media engine, or returns None if there is none. The engine reports to the given listener."""
 
@@ -66,6 +71,14 @@ class MediaRpcServer:
         self._rooms: dict[str, _HostedRoom] = {}
         self._buffered_data: dict[str, _BufferedChannelMessages] = {}
         """Data channel messages for the next owner, by room."""
+        self._negotiations = 0
+        """Number of negotiations in the current second."""
+        self._busy_seconds = 0
+        """Number of seconds with at least BUSY_NEGOTIATIONS within the last BUSY_SECONDS."""
+
+    @property
+    def is_busy(self) -> bool:
+        return self._busy_seconds > 0
 
     def __len__(self) -> int:
         return len(self._rooms)
@@ -92,11 +105,26 @@ class MediaRpcServer:
             return
         self._track_transports(message.room, hosted, message.method, call)
         if message.number:
+            self._count_negotiation()
             self._plane.spawn(self._call_and_reply(member, message, call))
         else:  # Previously started coroutines must run their first step before this command.
             self._soon(partial(self._call_engine, message.method, call))
             if message.method == "keep_only":
                 self._deliver_soon(message.room)
+
+    def _count_negotiation(self) -> None:
+        if not self._negotiations:
+            self._later(1.0, self._end_second)
+        self._negotiations += 1
+        if self._negotiations == BUSY_NEGOTIATIONS:
+            self._busy_seconds += 1
+            self._later(BUSY_SECONDS, self._forget_busy_second)
+
+    def _end_second(self) -> None:
+        self._negotiations = 0
+
+    def _forget_busy_second(self) -> None:
+        self._busy_seconds -= 1
 
     def _room_for(self, member: NodeIncarnation, message: wire.MediaRpcRequest) -> _HostedRoom | None:
         """Return the hosted room that a command is for, or None if the sender must not control the room's media.
