@@ -45,8 +45,8 @@ class TurnScheduler:
     Further work of a room waits in its queue, in order, and the waiting rooms take turns. Heartbeats of clients and links run in
     between, so that busy rooms do not make the node seem dead. The name None stands for the timers that belong to no room.
 
-    A *sparse* room is one whose waiting clients have sent a single message each. Sparse rooms go first for SHARE_SECONDS of the
-    next turn, so that they do not wait for a whole round of busy rooms (as in FQ-CoDel, RFC 8290 § 4.2).
+    A *sparse* room is one whose only waiting work is a single message of a participant. Sparse rooms go first for SHARE_SECONDS
+    of each turn, so that they do not wait for a whole round of busy rooms (as in FQ-CoDel, RFC 8290 § 4.2).
 
     *Background work* is work that no client waits for, such as the aftermath of a lost node. It has BACKGROUND_SECONDS per turn.
     Once urgent work is queued for a room, the room's earlier background work is urgent, too.
@@ -70,8 +70,8 @@ class TurnScheduler:
         """Waiting work by room. A room has a queue, which may be empty, as long as new work for the room must wait."""
         self.operations: dict[str, _BulkOperation] = {}
         """Unfinished bulk operations by room."""
-        self.sparse_rooms: dict[str, None] = {}
-        """Sparse rooms whose queues began in this turn, oldest first. The caller adds and removes them."""
+        self.sparse_rooms: dict[str | None, None] = {}
+        """Sparse rooms, oldest first. The caller adds a room, and removes the room when a further message arrives."""
         self.is_budget_spent = False
         """Whether the urgent work of all rooms must wait for the next turn."""
         self.is_paused = False
@@ -228,11 +228,9 @@ class TurnScheduler:
         if not self.queues or not self._may_run():
             self._is_scheduled = False
             return
-        sparse_rooms, self.sparse_rooms = self.sparse_rooms, {}
         try:
-            for name in sparse_rooms:
-                if self._urgent_seconds < SHARE_SECONDS and name in self._urgent:
-                    self._drain(name, is_urgent=True)
+            while self.sparse_rooms and self._urgent_seconds < SHARE_SECONDS:
+                self._drain(next(iter(self.sparse_rooms)), is_urgent=True)
             for room, since in [*self._urgent.items()]:
                 if self.is_budget_spent:
                     self.delay_seconds = self._now - since
@@ -251,6 +249,7 @@ class TurnScheduler:
 
     def _drain(self, room: str | None, *, is_urgent: bool) -> None:
         queue, self.served_room = self.queues[room], room
+        self.sparse_rooms.pop(room, None)
         while self._spent.get(room, 0.0) < SHARE_SECONDS:
             if not queue:
                 del self.queues[room]

@@ -334,9 +334,9 @@ class SignalingMessageHandler:
 
     def _add_to_backlog(self, caller: ClientConnectionState, room: str, messages: list[bytes]) -> None:
         turns = self._turns
-        if caller.backlog is not None or len(messages) > 1:
+        if room in turns.queues or len(messages) > 1:
             turns.sparse_rooms.pop(room, None)
-        elif caller.session.room is not None and room not in turns.queues:
+        elif caller.session.room is not None and caller.backlog is None:  # the new backlog creates the room's queue
             turns.sparse_rooms[room] = None
         connection, backlog = caller.connection, caller.backlog or self._start_backlog(caller, room)
         turns.prioritize(backlog.room)
