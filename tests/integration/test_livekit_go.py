@@ -6,10 +6,11 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
-from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster, wait_for_node_list
 from harness.livekit.client import LiveKitClient, process_client, python_client
 from harness.livekit.go_sdk import build_go_participant, needs_go
 from harness.livekit.scenarios import ROOM, follow_a_move, join, ours
@@ -221,13 +222,15 @@ async def test_livekit_go_sdk_renegotiates_with_a_dedicated_media_node_after_the
     tmp_path: Path, gus: LiveKitClient
 ) -> None:
     with process_cluster(tmp_path, "", "--set", "doors.livekit=true") as cluster:
+        cluster.start("media", *NATIVE, "--set", "cluster.weight=0")
         owner = cluster.start("a")
+        await wait_for_node_list(owner.running, {owner.running.url}, None)
         owner.post(f"/v1/rooms/{ROOM}/open", {"waitS": 300})
         successor = cluster.start("b")
-        cluster.start("media", *NATIVE, "--set", "cluster.weight=0")
-        await wait_until_clients_know_all_nodes(cluster)
+        await wait_for_node_list(successor.running, {owner.running.url, successor.running.url}, None)
         async with joined_client(successor, "otto") as otto:
-            await gus.join(successor.running.url, mint(KEY_ID, SECRET, identity="gus", room=ROOM, now=time.time()))
+            token = mint(KEY_ID, SECRET, identity="gus", room=ROOM, now=time.time())
+            await gus.join(f"ws://{urlsplit(successor.running.url).netloc}", token)
             await otto.publish(TestTone(), source="microphone")
             await gus.receives("otto", "audio")
             assert cluster.owners(ROOM) == [owner]
