@@ -95,8 +95,8 @@ class Effort(NamedTuple):
     rooms: int = 180
     """Number of rooms that a turn fills on imitated cores. Real cores are so much faster that they get five times as many."""
     message_ms: int = 750
-    calls: int = 8
-    """Number of calls of a turn, a multiple of the number of workers."""
+    calls: int = 12
+    """Number of calls of a turn, which all workers can share evenly, and also all but the first."""
     idle_seconds: float = 2
     """Time for which the CPU use of event loops without calls is measured."""
     burst_rooms: int = 510

@@ -80,14 +80,18 @@ class Servers(NamedTuple):
 def evenly_spread_rooms(side_port: str) -> Iterator[int]:
     """Generate the numbers of rooms that belong to each worker in turn. Raise OSError if the workers have no admin API.
 
-    Many rooms spread evenly by themselves, but chance would give the busiest worker a tenth more of 200 rooms, and far more of 8.
+    Many rooms spread evenly by themselves, but chance would give the busiest worker a tenth more of 200 rooms, and more of 12.
+    The second choices take turns, too, because they get the rooms of a worker that is busy with media.
     """
     answer = ask(side_port, "/v1/cluster/members", headers={"Authorization": f"Bearer {ADMIN_TOKEN}"})
     if answer.status != HTTPStatus.OK:
         raise OSError(f"the names of rooms need the workers' admin API, which answered with {answer.status}")
     numbers, weights = count(), {member["nodeId"]: 1 for member in answer.json["members"]}
-    for worker in cycle(weights):
-        yield next(number for number in numbers if rendezvous(f"room-{number}", weights)[0] == worker)
+    workers = [*weights]
+    for distance in cycle(range(1, len(workers))):
+        for index, worker in enumerate(workers):
+            ranking = [worker, workers[(index + distance) % len(workers)]]
+            yield next(number for number in numbers if rendezvous(f"room-{number}", weights, count=2) == ranking)
 
 
 class Launcher:

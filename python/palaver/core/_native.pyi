@@ -1583,7 +1583,7 @@ class FastPathContext:
         ``byte_rate`` limits the bytes of a sender's identity: seconds per byte, seconds of burst, and the index in the last list
         of bucket states. Within the rate limits, ``accept(sender, topic, id)`` returns the sender's peer id and identity, the id
         and time of the message, and the room's sessions; or None to leave the request to Python. The event goes to the log's
-        ``append_message(peer, body)``. The time is measured with ``turns.clock()`` and reported to ``turns.charge(room, began)``
+        ``message_entry(peer, body)``. The time is measured with ``turns.clock()`` and reported to ``turns.charge(room, began)``
         whenever it adds up to a millisecond, except that of ``FastPath.pass_on``, whose caller measures it.
         """
 
@@ -1939,15 +1939,19 @@ class EventLogTail:
     def settle(self) -> None:
         """Clear the dirty flag when the room's changes are replicated, so that the next change lists the room as dirty again."""
 
-    def follow(self, copies: RelayReplicationQueue | None, name: str, /) -> None:
+    def follow(self, copies: RelayReplicationQueue | None, name: str, /, with_chat: bool = False) -> None:
         """Mark the log's replica on another node as up to date, and replicate further relayed SDP and candidates natively.
 
         Frames from ``keep_frame`` and the FastPath are then queued in ``copies``, the queue for the replica's node, under the
-        room's ``name``. They do not mark the log as dirty.
+        room's ``name``. They do not mark the log as dirty. ``with_chat`` does the same for the FastPath's chat messages.
 
         Any other entry makes the replica outdated until the caller has updated it and calls this method again. Pass None for
         ``copies`` if there is no replica any more.
         """
+
+    @property
+    def takes_chat(self) -> bool:
+        """Whether the FastPath would replicate a chat message and its reply itself, because the room has no other change."""
 
     @property
     def copied(self) -> int | None:

@@ -18,6 +18,7 @@ from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, S
 from palaver.gateway.counters import GatewayCounters
 from palaver.gateway.frames import MAX_REASON_BYTES
 from palaver.gateway.handshake import split_list
+from palaver.gateway.handshake_poller import HandshakePoller
 from palaver.gateway.inbox import MAX_PENDING_CONNECTIONS, ClosableQueue, Inbox
 from palaver.gateway.message_handler import Message, MessageHandler, batch_receiver
 from palaver.gateway.policy import HandshakePolicy, normal_address
@@ -177,7 +178,6 @@ class ClientGateway:
         self._local_acceptor = Acceptor(self._accepted_locally)
         self._local_listener: socket.socket | None = None
         self._steering: Steering | None = None
-        self._steers_tls = False
         self._divert: Callable[[socket.socket, str], bool] = lambda client, peer: False
         self._address: tuple[str, int] | None = None
         self._closed = asyncio.Event()
@@ -409,9 +409,12 @@ class ClientGateway:
     def steer_by_room(self, steering: Steering, *, with_tls: bool = False) -> None:
         """Offer each new socket to `steering` whose request names a room, by `?room=` or in the token of a LiveKit client.
 
-        Sockets with TLS are only offered `with_tls`, and if they use TLS 1.3 and the settings have several workers.
+        Sockets with TLS are only offered `with_tls`, and if they use TLS 1.3 and the settings have several workers. The
+        gateway must then have started.
         """
-        self._steering, self._steers_tls = steering, with_tls
+        self._steering = steering
+        if with_tls and self.table.handshakes is None:
+            self.table.handshakes = HandshakePoller(self.table.loop)
 
     def is_routed(self, connection: Connection) -> bool:
         """Return whether a load balancer may have chosen this node by the client's room."""
@@ -480,7 +483,8 @@ class ClientGateway:
         if self.table.draining and self._divert(client, peer):
             return
         upgrade, tls = PendingUpgrade(self.table, self._policy, self._connected, peer), self._current_tls()
-        if steering is not None and (tls is None or (self._steers_tls and tls.is_movable and tls.challenge is None)):
+        may_move = tls is None or (self.table.handshakes is not None and tls.is_movable and tls.challenge is None)
+        if steering is not None and may_move:
             upgrade.open_or_steer(client, tls, steering)
         else:
             upgrade.open(client, tls)

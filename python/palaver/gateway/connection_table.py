@@ -11,6 +11,7 @@ from itertools import count
 from typing import Protocol
 
 from palaver.gateway.counters import GatewayCounters
+from palaver.gateway.handshake_poller import HandshakePoller
 from palaver.gateway.keepalive import CHECKS_PER_PING
 from palaver.gateway.message_handler import Message, MessageHandler
 from palaver.gateway.page_source import PageSource
@@ -178,6 +179,8 @@ class ConnectionTable:
         """Log of authenticated clients that exceed a size or rate limit. Unlike refusals, these raise no health issue."""
         self.sockets: set[Socket] = set()
         self.half_open: set[TimerEntry] = set()
+        self.handshakes: HandshakePoller | None = None
+        """Poller of a gateway that steers sockets with TLS."""
         self.door: HttpRequestHandler | None = None
         self.pages: PageSource | None = None
         self.turn: TurnEntrance | None = None
@@ -229,6 +232,9 @@ class ConnectionTable:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
+        if self.handshakes is not None:
+            self.handshakes.close()
+            self.handshakes = None
 
     def tick(self) -> None:
         """Process expired deadlines. Called by the timer, and by tests that move the clock."""

@@ -106,8 +106,11 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         """
         if tls is not None:
             if self._admit(client):
+                assert self._table.handshakes is not None, "the gateway steers sockets with TLS"
                 self._silent_socket = client
-                self._table.loop.add_reader(client.fileno(), self._negotiate, tls.new_layer(self._table, client), steer)
+                negotiate = partial(self._negotiate, tls.new_layer(self._table, client), steer)
+                self._table.handshakes.add(client.fileno(), negotiate)
+                negotiate()  # the ClientHello has mostly arrived
         elif (start := _peek(client)) is None:
             if self._admit(client):
                 self._silent_socket = client
@@ -154,7 +157,8 @@ class PendingUpgrade(asyncio.BufferedProtocol):
     def _take_silent_socket(self) -> socket.socket:
         client, self._silent_socket = self._silent_socket, None
         assert client is not None, "the socket is watched only while it is silent"
-        self._table.loop.remove_reader(client.fileno())
+        if self._table.handshakes is None or not self._table.handshakes.discard(client.fileno()):
+            self._table.loop.remove_reader(client.fileno())
         return client
 
     def _is_steered(self, client: socket.socket, start: bytes, steer: Steering) -> bool:

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+CATCH_UP_SECONDS: Final = 0.25
+"""Interval at which a worker looks for changes in the shared file, in seconds. Its links bring them sooner."""
 QUICK_CLOSE_SECONDS: Final = 0.2
 """Timeout for closing handshakes after a drain or a second stop signal, in seconds."""
 
@@ -310,7 +312,7 @@ class SignalingNode:
 
     async def _run_timers(self) -> None:
         sampler = LoadSampler(self._parts, TICK_SECONDS)
-        before = time.monotonic()
+        before = catch_up_at = time.monotonic()
         while True:
             await asyncio.sleep(TICK_SECONDS)
             now = time.monotonic()
@@ -326,7 +328,8 @@ class SignalingNode:
                     self.rooms.router.tick()
                     self.rooms.set_load(self.load.announced)
                 self._parts.turn.tick()
-                if self._parts.worker is not None:
+                if self._parts.worker is not None and now >= catch_up_at:
+                    catch_up_at = now + CATCH_UP_SECONDS
                     self.plane.catch_up()
                     self.plane.sessions.deliver_all()
             except Exception:

@@ -26,7 +26,7 @@ class SharedPort:
     def listen(self, number: int) -> list[socket.socket]:
         """Return new sockets for the listeners of a worker. The list is empty with a supervisor of release 0.5 or earlier."""
         listeners = []
-        for descriptor in self._worker.shared_sockets[number - 1 :: len(self._worker.own_ports)]:
+        for descriptor in self._worker.shared_sockets[number - 1 :: len(self._worker.own_ports) or 1]:
             listener = socket.socket(fileno=socket.dup(descriptor))
             # Connections inherit the option, without which they would block the port in TIME_WAIT.
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -48,10 +48,6 @@ class UndeliveredEvents:
             self._removed.append(number)
             self._changed()
 
-    @property
-    def has_changes(self) -> bool:
-        return bool(self._added or self._removed)
-
     def changes(self) -> tuple[dict[int, bytes], list[int]]:
         """Return the webhook events added and the numbers of those removed since the previous call, for replication."""
         added, self._added = {number: self.events[number] for number in self._added}, {}

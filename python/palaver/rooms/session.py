@@ -117,9 +117,9 @@ class RoomLog(EventLogTail):
         self.keep(entry, len(body))
         return entry
 
-    def append_message(self, sender: str, body: bytes) -> None:
-        """Append a chat message for all peers except `sender`. Called by the fast path, which has encoded the event as JSON."""
-        self.keep(LogEntry(self.epoch, self.seq + 1, Message, None, None, sender, JSON, body), len(body))
+    def message_entry(self, sender: str, body: bytes) -> LogEntry:
+        """Return the next entry for a chat message to all peers except `sender`. The fast path has encoded the event as JSON."""
+        return LogEntry(self.epoch, self.seq + 1, Message, None, None, sender, JSON, body)
 
     def after(self, seq: int) -> list[LogEntry] | None:
         """Return the entries after `seq`, oldest first, or None if some were dropped or `seq` was never reached."""

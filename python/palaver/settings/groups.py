@@ -148,14 +148,14 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     workers: Annotated[
         Workers,
         "Number of processes that serve this port, each a node of its own (`palaver serve --workers`). auto: one for "
-        "each core that affinity and CPU quota allow, and 1 on other systems than Linux. How much capacity workers add for "
-        "relays depends on gateway.worker_replicas.",
+        "each core that affinity and CPU quota allow, and 1 on other systems than Linux.",
     ] = 1
     worker_url: Annotated[
         str,
         "URL template for clients to reach one particular worker, with the placeholders {worker} (from 1) and {port}, such as "
-        "wss://example.org:{port}/v1. Only used with TLS at the gateway. Clients are redirected to the worker that owns "
-        "their room. Empty: clients are not redirected, and their messages may pass through two workers.",
+        "wss://example.org:{port}/v1. Only used for TLS connections that cannot move between workers, such as those of "
+        "TLS 1.2. Their clients are redirected to the worker that owns the room. Empty: their messages may pass through two "
+        "workers.",
     ] = ""
     control_frames_per_second: Annotated[
         Count,
@@ -766,7 +766,8 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     weight: Annotated[
         Weight,
         "Relative number of rooms that this node owns: weight 2 means twice as many rooms as weight 1. 0: the node owns no rooms "
-        "while another node is available, but can still forward media.",
+        "while another node is available, but can still forward media. If all weights above 0 are equal, a room opens at the "
+        "node of its first client, provided that the client's URL names the room or the node has gateway.trusted_proxies.",
     ] = 1
     link_timeout_seconds: Annotated[
         LinkTimeoutSeconds,

@@ -169,7 +169,8 @@ class PreparedRooms:
 
         Raise ProtocolError room_not_open or room_over.
         """
-        self.store.catch_up()
+        if id not in self.sessions.rooms:  # the changes of an open room are made by its owner
+            self.store.catch_up()
         entry = self.store.get(ENTRY_KIND, id)
         if entry is None or entry.gone or id.startswith(REGISTRY):
             return None

@@ -97,6 +97,12 @@ impl RelayBatcher {
         self.last.extend_from_slice(relay.frame);
     }
 
+    /// Add a message of another type, after the records so far.
+    pub fn push_message(&mut self, message: Vec<u8>) {
+        self.full = self.take();
+        self.full.push(message);
+    }
+
     /// Remove and return the encoded messages with all records added since the last call.
     pub fn take(&mut self) -> Vec<Vec<u8>> {
         let mut messages = mem::take(&mut self.full);

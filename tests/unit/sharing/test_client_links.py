@@ -8,6 +8,7 @@ from harness.nodes import Cluster
 from harness.plane import SDP
 from palaver.native import ClientProxy, ClientTrafficLink, HeartbeatReplyCache, HeartbeatReplyContext, Outbox, Outboxes
 from palaver.protocol.codec import BINARY, TEXT, data_frame
+from palaver.rooms.replica import event_records
 from palaver.sharing import wire
 from palaver.sharing.clients.resume_point import ResumePoint
 
@@ -80,3 +81,30 @@ def test_offer_forwarded_to_a_room_on_another_node_is_not_decoded_in_python(monk
     monkeypatch.setattr(wire, "decode", None)
     home.call("sdpOffer", generation=1, **relay)
     assert [each["generation"] for each in other.take("transportOffer")] == [0, 1]
+
+
+@pytest.mark.parametrize("ids", [(None, None), ("one", "two")], ids=["without ids", "with ids"])
+def test_chat_messages_are_replicated_without_python_in_a_form_that_python_reads(
+    ids: tuple[str | None, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = Cluster("a", "b")
+    people = [cluster.enter_at("a", "alice"), cluster.enter_at("b", "bob")]
+    owner, successor = cluster.nodes[cluster.owner("room")], cluster.nodes[cluster.successor("room")]
+    speaker = next(person for person in people if person.node is owner)
+    speaker.call("sendMessage", topic="t", data=0)
+    cluster.advance(0.1)
+    room, replica, sent = owner.plane.sessions.rooms["room"], successor.router.replicas["room"], []
+    receive = successor.router.links.received
+    monkeypatch.setattr(
+        successor.router.links, "received", lambda member, messages: (sent.extend(messages), receive(member, messages))
+    )
+    monkeypatch.setattr(owner.router.replica_sender, "_replicate", lambda *_: pytest.fail("replicated in Python"))
+    monkeypatch.setitem(successor.router._handlers, wire.ReplicatedEvents, lambda *_: pytest.fail("applied in Python"))
+    replies = [speaker.call("sendMessage", topic="t", data="x" * 300, **({"id": id} if id else {})) for id in ids]
+
+    expected = {reply["id"]: reply["at"] for reply in replies if ids[0]}
+    assert (replica.snapshot().events[-2:], replica.seq) == (event_records(room, 2), room.log.seq)
+    assert replica.replies.get(speaker.peer, {}) == expected
+    changes = [change for change in map(wire.decode, sent) if isinstance(change, wire.ReplicatedEvents)]
+    assert [change.seq for change in changes] == [room.log.seq - 1, room.log.seq]
+    assert {id: at for change in changes for _, id, at in change.answers} == expected

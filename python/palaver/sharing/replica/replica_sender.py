@@ -1,8 +1,9 @@
 """Replication of this node's rooms to their successors: standby nodes, chosen among the other members by `placement`.
 
 The changes of a loop iteration are sent together, before clients see them: `send_changes` must be called before writing to
-sockets. So a crashed process has never sent a client anything that the successor lacks. Relayed SDP and ICE candidates are nearly
-all of the traffic; the native core collects them as they arrive. Other changes are collected once per iteration.
+sockets. So a crashed process has never sent a client anything that the successor lacks. Relayed SDP, ICE candidates and chat
+messages are nearly all of the traffic; the native core collects them as they arrive. Other changes are collected once per
+iteration. A successor on the same machine is not woken for a change (`links/link.py`).
 
 The complete replica of a large room is a *transfer* over several iterations, like the pre-copy phase of a live migration: the
 participants are sent in slices, and again if they change. The last change adds the rest of the room and makes the slices a
@@ -32,8 +33,6 @@ log = logging.getLogger(__name__)
 
 PIECE_BYTES: Final = 1 << 20
 """Approximate size of the events in one message, in bytes."""
-FEW_EVENTS: Final = 8
-"""Number of events that are replicated in one message, whatever their size."""
 SLICE_BYTES: Final = 96 << 10
 """Approximate size of the participants' records that transfers send in one iteration, in bytes: about 5 ms of work."""
 LARGE_ROOM_RECORDS: Final = 300
@@ -391,6 +390,7 @@ class ReplicaSender:
 
     def _start_transfer(self, room: Room, target: NodeIncarnation) -> None:
         self._transfers[room.id] = _Transfer(target, dict(room.participants))  # copies faster than `fromkeys`
+        room.log.stir()  # ends the native replication of chat messages
         self._schedule_slice()
 
     def _cancel_transfer(self, room: str) -> None:
@@ -520,34 +520,12 @@ class ReplicaSender:
             log.exception("a room cannot be replicated", extra={"room": room.id})
 
     def _replicate(self, room: Room, state: _ReplicationState, *, follows_slices: bool = False) -> None:
-        room.log.settle()
+        log = room.log
+        log.settle()
+        assert room.dirty_records is not None, "changes are tracked since `begin`"
         relays = self._relays.get(state.successor)
         if relays is None:
             relays = self._relays[state.successor] = RelayReplicationQueue(self._client_links[state.successor])
-        if not self._replicate_events(room, state, relays):
-            self._replicate_records(room, state, relays, follows_slices)
-
-    def _replicate_events(self, room: Room, state: _ReplicationState, relays: RelayReplicationQueue) -> bool:
-        """Replicate the most frequent change, a few chat messages, with less work. Return False for any other change."""
-        log, dirty, undelivered = room.log, room.dirty_records, room.undelivered_events
-        copied, seq = log.copied, log.seq
-        if copied is None or not 0 < seq - copied <= min(FEW_EVENTS, len(log)) or room.id in self._transfers:
-            return False
-        if dirty is None or dirty.participants or dirty.connections or dirty.messages or undelivered.has_changes:
-            return False
-        events = [*map(wire.encode, replica.event_records(room, seq - copied))]
-        replies, dirty.replies = dirty.replies, []
-        self._send_lazily(
-            state.successor, relays, wire.ReplicatedEvents(room.id, seq, log.old, events, answers=replies)
-        )
-        log.follow(relays, room.id)
-        return True
-
-    def _replicate_records(
-        self, room: Room, state: _ReplicationState, relays: RelayReplicationQueue, follows_slices: bool
-    ) -> None:
-        log = room.log
-        assert room.dirty_records is not None, "changes are tracked since `begin`"
         peers, connections, message_numbers, replies = room.dirty_records.take()
         transfer = self._transfers.get(room.id)
         if transfer is not None:
@@ -588,7 +566,7 @@ class ReplicaSender:
             self._send_lazily(
                 state.successor, relays, wire.ReplicaBatch(messages) if len(messages) > 1 else messages[0]
             )
-        log.follow(relays, room.id)
+        log.follow(relays, room.id, with_chat=transfer is None)  # a transfer has to see the replies
         if is_new and state.former_successors:
             self.confirmations.wait(room.id, partial(self._drop_previous, room.id, state.former_successors))
 

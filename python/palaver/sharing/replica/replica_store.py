@@ -86,11 +86,15 @@ class Replica:
         self.undelivered_events |= message.undelivered_events
         for number in message.delivered:
             self.undelivered_events.pop(number, None)
-        for peer, id, sent_at in message.answers:
-            replies = self.replies.setdefault(peer, {})
-            replies[id] = sent_at
-            if len(replies) > MAX_REPLIES:
-                del replies[next(iter(replies))]
+        for answer in message.answers:
+            self.add_reply(*answer)
+
+    def add_reply(self, peer: str, id: str, sent_at: int) -> None:
+        """Record a `sendMessage`, so that a repetition is recognized. The native core calls this, too."""
+        replies = self.replies.setdefault(peer, {})
+        replies[id] = sent_at
+        if len(replies) > MAX_REPLIES:
+            del replies[next(iter(replies))]
 
     def put_participant(self, peer: str, record: bytes | None) -> None:
         self.replies.pop(peer, None)

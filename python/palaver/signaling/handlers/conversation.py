@@ -114,6 +114,8 @@ class ConversationHandler:
         at = int(self.wall() * 1000)
         if id is None:
             id = self.sessions.new_id("m")
+        elif room.log.takes_chat:
+            sender.reply_cache.add(id, SendMessageResult(id, at))
         else:
             room.cache_reply(sender, SendMessageResult(id, at))
         return sender.peer, sender.identity, id, at, recipients

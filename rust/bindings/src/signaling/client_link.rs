@@ -1,6 +1,6 @@
 //! Fast path for client traffic between the node that holds the client's socket and the room's owner.
 
-use palaver_signaling::{FastPathOutcome, NodeMessage, TEXT, classify_frames};
+use palaver_signaling::{FastPathOutcome, NodeMessage, ReplicatedEvent, TEXT, classify_frames};
 use pyo3::PyTraverseError;
 use pyo3::buffer::PyBuffer;
 use pyo3::gc::PyVisit;
@@ -13,7 +13,7 @@ use crate::signaling::client_frames::{join, process_messages};
 use crate::signaling::fast_path::{Entry, FastPath};
 use crate::signaling::heartbeat_cache::HeartbeatReplyCache;
 use crate::signaling::outbox::{FrameSink, Outbox};
-use crate::signaling::relay_replication::apply_relays;
+use crate::signaling::relay_replication::{apply_event, apply_relays};
 use crate::signaling::request_tracker::RequestTracker;
 
 /// Fast path of a link to another node, which forwards client messages in both directions and applies relayed events to room replicas.
@@ -85,7 +85,8 @@ impl ClientTrafficLink {
             }
             Some(NodeMessage::MessageFromClient(client, message)) => self.handle_message(py, client, message),
             Some(NodeMessage::FramesToClient(client, frames)) => self.deliver_frames(py, client, frames),
-            None => Ok(false),
+            None => ReplicatedEvent::read(message)
+                .map_or(Ok(false), |change| apply_event(&change, self.replicas.bind(py), self.member.bind(py))),
         }
     }
 

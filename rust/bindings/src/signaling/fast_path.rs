@@ -362,8 +362,8 @@ impl FastPath {
         context.bytes.charge(identity, bytes_due)?;
 
         shared.count(py, intern!(py, "sendMessage"), &context.seconds, now)?;
+        accepted.publish(&message, self.log.bind(py), self.sender.bind(py))?; // first, while `takes_chat` is unchanged
         let outcome = send_reply(self.sink.bind(py), message.reply(&accepted.stamp()?))?;
-        accepted.publish(&message, self.log.bind(py), self.sender.bind(py))?;
         *now = shared.now(py)?;
         Ok(outcome)
     }

@@ -1,12 +1,12 @@
 //! Python base class for the bounded buffer of a room's newest events.
 
 use palaver_signaling as signaling;
-use palaver_signaling::{LogEntryView, OfferAnswer, ReplicatedRelayMessage};
+use palaver_signaling::{LogEntryView, MessageStamp, OfferAnswer, ReplicatedEvent, ReplicatedRelayMessage};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use pyo3::types::{PyList, PyString};
-use pyo3::{PyTraverseError, PyVisit};
+use pyo3::types::{PyBytes, PyList, PyString};
+use pyo3::{PyTraverseError, PyVisit, intern};
 
 use crate::signaling::client_frames::join;
 use crate::signaling::relay_replication::RelayReplicationQueue;
@@ -18,6 +18,8 @@ pub(crate) struct EventLogTail {
     dirty: Option<DirtyFlag>,
     /// Name of the room, and the queue that takes relayed events to the room's replica.
     replica: Option<(String, Py<RelayReplicationQueue>)>,
+    /// Whether the queue also takes chat messages.
+    replicates_chat: bool,
 }
 
 /// Offer/answer state of two peers for the room's replica: the key that identifies the pair, and the encoded state.
@@ -50,6 +52,32 @@ impl EventLogTail {
         queue.borrow_mut(to.py()).push(to.py(), &relay);
         Ok(true)
     }
+
+    /// Append a chat message for all peers except its sender. `body` has the event's fields as JSON. If `takes_chat` is true, queue the
+    /// message for the replica, together with the reply if the client has chosen the id. Otherwise mark the room for later replication.
+    pub(crate) fn push_chat(
+        log: &Bound<'_, Self>,
+        sender: &Bound<'_, PyString>,
+        stamp: &MessageStamp<'_>,
+        has_own_id: bool,
+        body: &[u8],
+    ) -> PyResult<()> {
+        let py = log.py();
+        let entry = log.call_method1(intern!(py, "message_entry"), (sender, PyBytes::new(py, body)))?;
+        if !log.borrow().takes_chat() {
+            return log.borrow_mut().keep(entry, body.len());
+        }
+        let old = log.getattr(intern!(py, "old"))?.extract()?;
+        let Self { tail, replica: Some((room, queue)), .. } = &mut *log.borrow_mut() else { return Ok(()) };
+        if !tail.push(entry.unbind(), body.len()) {
+            return Err(PyValueError::new_err("the size is too large"));
+        }
+        tail.set_replicated(true);
+        let event = &ReplicatedEvent::chat_record(stamp.from, body);
+        let reply = has_own_id.then_some((stamp.from, stamp.id, stamp.at));
+        queue.borrow_mut(py).push_event(py, &ReplicatedEvent { room, seq: tail.seq(), old, event, reply });
+        Ok(())
+    }
 }
 
 #[pymethods]
@@ -58,7 +86,7 @@ impl EventLogTail {
     #[pyo3(signature = (epoch, max_entries, max_bytes, seq = 0))]
     fn new(epoch: u64, max_entries: usize, max_bytes: usize, seq: u64) -> Self {
         let tail = signaling::EventLogTail::new(epoch, seq, max_entries, max_bytes);
-        Self { tail, dirty: None, replica: None }
+        Self { tail, dirty: None, replica: None, replicates_chat: false }
     }
 
     #[getter]
@@ -72,7 +100,7 @@ impl EventLogTail {
     }
 
     #[pyo3(signature = (entry, size, /))]
-    fn keep(&mut self, entry: Bound<'_, PyAny>, size: usize) -> PyResult<()> {
+    pub(crate) fn keep(&mut self, entry: Bound<'_, PyAny>, size: usize) -> PyResult<()> {
         let py = entry.py();
         if !self.tail.push(entry.unbind(), size) {
             return Err(PyValueError::new_err("the size is too large"));
@@ -90,10 +118,20 @@ impl EventLogTail {
         self.tail.restart_after(seq);
     }
 
-    #[pyo3(signature = (copies, name, /))]
-    fn follow(&mut self, copies: Option<Py<RelayReplicationQueue>>, name: String) {
+    #[pyo3(signature = (copies, name, /, with_chat = false))]
+    fn follow(&mut self, copies: Option<Py<RelayReplicationQueue>>, name: String, with_chat: bool) {
+        self.replicates_chat = with_chat;
         self.tail.set_replicated(copies.is_some());
         self.replica = copies.map(|queue| (name, queue));
+    }
+
+    #[getter]
+    fn takes_chat(&self) -> bool {
+        let is_clean = self.dirty.as_ref().is_some_and(|dirty| !dirty.is_reported);
+        is_clean
+            && self.replicates_chat
+            && self.replica.is_some()
+            && self.tail.replicated_seq() == Some(self.tail.seq())
     }
 
     #[getter]

@@ -1,9 +1,9 @@
-//! Replication of relayed offers, answers and ICE candidates from a room's owner to the room's replica.
+//! Replication of relayed offers, answers and ICE candidates, and of chat messages, from a room's owner to the room's replica.
 
 use std::mem;
 
 use palaver_signaling as signaling;
-use palaver_signaling::ReplicatedRelayMessage;
+use palaver_signaling::{ReplicatedEvent, ReplicatedRelayMessage};
 use pyo3::PyTraverseError;
 use pyo3::gc::PyVisit;
 use pyo3::intern;
@@ -14,7 +14,7 @@ use crate::error::CoreException;
 use crate::signaling::client_link::ClientTrafficLink;
 use crate::signaling::log_tail::EventLogTail;
 
-/// Queue of relayed offers, answers and candidates for the room replicas on another node.
+/// Queue of the fast path's events for the room replicas on another node.
 #[pyclass(module = "palaver.core")]
 pub(crate) struct RelayReplicationQueue {
     link: Py<ClientTrafficLink>,
@@ -33,6 +33,14 @@ impl RelayReplicationQueue {
         self.head.clear();
         relay.begin_message(&mut self.head);
         pipe.borrow_mut(py).put_lazily(py, &[&self.head, relay.frame]);
+    }
+
+    pub(crate) fn push_event(&mut self, py: Python<'_>, change: &ReplicatedEvent<'_>) {
+        self.has_news = true;
+        let message = change.encode();
+        if !self.put(py, &message) {
+            self.batcher.push_message(message);
+        }
     }
 }
 
@@ -63,6 +71,26 @@ impl RelayReplicationQueue {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.link)
     }
+}
+
+/// Append an event from a room's `owner` to the room's replica in `replicas`. Return false unless the event is the replica's next one.
+pub(crate) fn apply_event(
+    change: &ReplicatedEvent<'_>,
+    replicas: &Bound<'_, PyDict>,
+    owner: &Bound<'_, PyAny>,
+) -> PyResult<bool> {
+    let py = replicas.py();
+    let Some(replica) = replicas.get_item(change.room)? else { return Ok(false) };
+    let log = replica.getattr(intern!(py, "log"))?.cast_into::<EventLogTail>()?;
+    if log.borrow().tail.seq().wrapping_add(1) != change.seq || !replica.getattr(intern!(py, "owner"))?.eq(owner)? {
+        return Ok(false);
+    }
+    log.borrow_mut().keep(PyBytes::new(py, change.event).into_any(), change.event.len())?;
+    replica.setattr(intern!(py, "old"), change.old)?;
+    if let Some(reply) = change.reply {
+        replica.call_method1(intern!(py, "add_reply"), reply)?;
+    }
+    Ok(true)
 }
 
 /// Decode relayed events from a room's `owner`, and append each to the log of the room's replica in `replicas`.

@@ -72,7 +72,7 @@ impl<'py> AcceptedMessage<'py> {
     ) -> PyResult<()> {
         let (py, Self(from, .., sessions), stamp) = (log.py(), self, self.stamp()?);
         let (json, mut msgpack) = (message.body(Encoding::Json, &stamp), None);
-        log.call_method1(intern!(py, "append_message"), (from, PyBytes::new(py, json.as_bytes())))?;
+        EventLogTail::push_chat(log, from, &stamp, message.id.is_some(), json.as_bytes())?;
         let (epoch, seq) = (log.borrow().tail.epoch(), log.borrow().tail.seq());
         broadcast(sessions, Some(sender), seq, false, true, |binary, prev| {
             let body = if binary {
