@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
-import time
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -23,12 +21,6 @@ MAX_BATCH: Final = 1000
 PAUSE_SECONDS: Final = 0.02
 """Pause after a transaction, in seconds. A transaction costs as much CPU time as a join, so the events of a busy node share one.
 An event that arrives outside of a pause is written at once."""
-SATURATED_PAUSE_SECONDS: Final = 0.25
-"""Pause after a transaction while the event loop is saturated and the journal has no reader, in seconds."""
-SATURATED_LAG_SECONDS: Final = 0.01
-"""Delay of the timer of a pause from which the event loop counts as saturated, in seconds."""
-READER_SECONDS: Final = 10.0
-"""Time after a read during which the journal counts as having a reader, such as a stream or a webhook receiver, in seconds."""
 MIN_BOUND_FOR_PAUSES: Final = 10_000
 """Smallest bound of the buffer at which the writer pauses, in events. A smaller buffer could overflow during a pause."""
 RETRY_SECONDS: Final = 1.0
@@ -41,21 +33,13 @@ class JournalWriter:
     disk, in order. If the disk fails, at most `bound` events are buffered in memory; further ones are lost and counted.
     """
 
-    def __init__(
-        self,
-        journal: Journal,
-        bound: int,
-        written: Callable[[list[JournalRecord]], None],
-        clock: Callable[[], float] = time.monotonic,
-    ) -> None:
+    def __init__(self, journal: Journal, bound: int, written: Callable[[list[JournalRecord]], None]) -> None:
         self.problem: str | None = None
         """Description of the problem while events cannot be stored, otherwise None."""
         self.lost = 0
         self._journal = journal
         self._bound = bound
         self._written = written
-        self._clock = clock
-        self._read_at = -math.inf
         self._thread = ThreadPoolExecutor(1, "events")
         self._buffer: deque[JournalRecord] = deque()
         self._delivered: list[DeliveredEvent] = []
@@ -81,11 +65,7 @@ class JournalWriter:
 
     async def read(self, read: Callable[[Journal], T]) -> T:
         """Call a function with the journal on the writer's thread, and return its result."""
-        self._read_at = self._clock()
-        return await self._call(read)
-
-    async def _call(self, function: Callable[[Journal], T]) -> T:
-        return await asyncio.get_running_loop().run_in_executor(self._thread, function, self._journal)
+        return await asyncio.get_running_loop().run_in_executor(self._thread, read, self._journal)
 
     async def run(self) -> None:
         while True:
@@ -95,24 +75,13 @@ class JournalWriter:
                 if not await self._write():
                     await asyncio.sleep(RETRY_SECONDS)
                 elif len(self._buffer) < MAX_BATCH and self._bound >= MIN_BOUND_FOR_PAUSES:
-                    await self._pause()
-
-    async def _pause(self) -> None:
-        """Wait for further events. Wait longer if that leaves CPU time to a saturated event loop, and delays no reader."""
-        began = self._clock()
-        await asyncio.sleep(PAUSE_SECONDS)
-        if self._clock() - began < PAUSE_SECONDS + SATURATED_LAG_SECONDS:
-            return
-        while (now := self._clock()) - began < SATURATED_PAUSE_SECONDS:
-            if now - self._read_at < READER_SECONDS or len(self._buffer) >= MAX_BATCH:
-                return
-            await asyncio.sleep(PAUSE_SECONDS)
+                    await asyncio.sleep(PAUSE_SECONDS)
 
     async def _write(self) -> bool:
         batch = list(islice(self._buffer, MAX_BATCH))
         delivered = list(self._delivered)
         try:
-            await self._call(lambda journal: journal.write(batch, delivered))
+            await self.read(lambda journal: journal.write(batch, delivered))
         except OSError as error:
             if self.problem is None:
                 log.error("events cannot be stored", extra={"reason": error.strerror})
@@ -136,5 +105,5 @@ class JournalWriter:
             pass
         if self._buffer:
             log.error("events are lost", extra={"count": len(self._buffer)})
-        await self._call(Journal.close)  # writes a checkpoint
+        await self.read(Journal.close)  # writes a checkpoint
         self._thread.shutdown()

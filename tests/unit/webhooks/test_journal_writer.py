@@ -12,7 +12,7 @@ from palaver.tasks import cancel_and_wait
 from palaver.webhooks import recorder as module
 from palaver.webhooks.event_encoder import JournalRecord, RoomIncarnation
 from palaver.webhooks.journal import DeliveredEvent, Journal
-from palaver.webhooks.journal_writer import MAX_BATCH, MIN_BOUND_FOR_PAUSES, JournalWriter
+from palaver.webhooks.journal_writer import MIN_BOUND_FOR_PAUSES, JournalWriter
 
 
 class Disk(Journal):
@@ -82,40 +82,6 @@ async def test_event_journal_writer_batches_events_between_two_writes_into_one_t
             assert await writer.read(Journal.last) == 1
         pause_ends.set()
         assert await batches.get() == [2, 3, 4]
-    await cancel_and_wait(task)
-    await writer.close()
-
-
-@pytest.mark.parametrize(
-    ("lag_seconds", "has_reader", "events", "timers"),
-    [(0.0, False, 1, 1), (0.05, False, 1, 4), (0.05, True, 1, 1), (0.05, False, MAX_BATCH, 1)],
-    ids=["idle", "saturated", "saturated with a reader", "saturated with a full batch"],
-)
-async def test_event_journal_writer_pauses_longer_only_on_a_saturated_loop_without_readers(
-    monkeypatch: pytest.MonkeyPatch, lag_seconds: float, has_reader: bool, events: int, timers: int
-) -> None:
-    slept: list[float] = []
-    timers_at_writes: asyncio.Queue[int] = asyncio.Queue()
-
-    async def sleep(seconds: float) -> None:
-        if not slept:
-            for number in range(events):
-                writer.add(record(2 + number))
-        slept.append(seconds + lag_seconds)
-
-    monkeypatch.setattr(asyncio, "sleep", sleep)
-    writer = JournalWriter(
-        Journal(None, (), 10),
-        MIN_BOUND_FOR_PAUSES,
-        lambda _: timers_at_writes.put_nowait(len(slept)),
-        lambda: sum(slept),
-    )
-    if has_reader:
-        await writer.read(Journal.last)
-    task = asyncio.create_task(writer.run())
-    writer.add(record(1))
-    async with asyncio.timeout(TIMEOUT_SECONDS):
-        assert [await timers_at_writes.get(), await timers_at_writes.get()] == [0, timers]
     await cancel_and_wait(task)
     await writer.close()
 
