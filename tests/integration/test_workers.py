@@ -549,8 +549,6 @@ def test_one_invitation_admits_any_number_of_workers_through_a_key_rotation_unti
             workers = [ClusterNode("b", b, worker) for worker in b.where["workers"]]
             assert [worker.node_id for worker in workers[:2]] == first_ids
             poll_until(lambda: a.statuses() == dict.fromkeys(("a", "b-1", "b-2", "b-3"), "alive"))
-            refused = ask(b.http, "/v1/cluster/leave", "POST")
-            assert (refused.status, "drain or stop the machine" in refused.text) == (409, True)
             said = command("force-leave", "b", *through_a[2:], code=1)
             assert said.splitlines() == [f"b-{number} is alive" for number in (1, 2, 3)]
 

@@ -20,7 +20,7 @@ def leave(
     """Let a running node leave its cluster.
 
     The node still serves its clients, and joins again after a restart. To stop a node, send SIGTERM; it then leaves by itself.
-    Workers refuse this command, because they need the cluster to share their rooms.
+    On a machine with workers, only one worker leaves, and its clients no longer meet those of the others.
 
     Example: palaver leave
     """

@@ -115,7 +115,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     ]
     statuses: StatusSource = dict if rooms is None else rooms.statuses
     if isinstance(cluster, ClusterMember):
-        table += ClusterApi(GossipClusterAdmin(cluster, statuses, is_worker=node.worker is not None)).operations
+        table += ClusterApi(GossipClusterAdmin(cluster, statuses)).operations
     elif cluster is not None:
         table += ClusterApi(NatsClusterAdmin(cluster, statuses)).operations
     api = AdminApi(table, room_api.notify_participants, nodes)

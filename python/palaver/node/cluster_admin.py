@@ -34,10 +34,9 @@ StatusSource = Callable[[], Mapping[str, NodeStatus]]
 
 
 class GossipClusterAdmin:
-    def __init__(self, member: ClusterMember, statuses: StatusSource = dict, *, is_worker: bool = False) -> None:
+    def __init__(self, member: ClusterMember, statuses: StatusSource = dict) -> None:
         self._member = member
         self._statuses = statuses
-        self._is_worker = is_worker
         self._diagnostics = DiagnosticTool(member.tracker)
 
     def view(self) -> ClusterView:
@@ -97,9 +96,6 @@ class GossipClusterAdmin:
             raise ProtocolError("invalid_params", str(error)) from None
 
     async def leave(self) -> LeaveView:
-        if self._is_worker:
-            message = "workers share their rooms through the cluster, so they cannot serve outside it: drain or stop the machine"
-            raise ProtocolError("wrong_state", message)
         try:
             return LeaveView(await self._member.leave())
         except CoreError as error:
