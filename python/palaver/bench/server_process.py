@@ -101,7 +101,8 @@ def find_node(hosts: Sequence[str], port: int) -> ServerProcess:
                 f"port {port} of {host} belongs to {_describe_process(listener.pids[0])}, which is not a Palaver node; "
                 "if the node behind that process runs on this machine, name the node's process with --pid"
             )
-        pids.update(nodes)
+        supervisors = set(map(_parent_of, nodes))  # a supervisor holds the sockets of its workers, but serves no client
+        pids.update(set(nodes) - supervisors)
     return ServerProcess(*sorted(pids))
 
 
@@ -135,13 +136,22 @@ def find_listener(port: int, host: str = "127.0.0.1") -> ServerProcess | None:
 
 
 def _listening_nodes(pid: int) -> Iterator[int]:
-    """Yield the process if it is a node with a listening socket, and otherwise such nodes among its descendants."""
-    if _is_node(pid) and not {name for *_, name in _listening_sockets(pid)}.isdisjoint(_open_files(pid)):
+    """Yield the process if it is a node with a listening socket, and otherwise such nodes among its descendants.
+
+    A supervisor is not a node: it only holds sockets for its children.
+    """
+    children = [child for child in _all_pids() if _parent_of(child) == pid]
+    sockets = {name for *_, name in _listening_sockets(pid)}.intersection(_open_files(pid))
+    if _is_node(pid) and sockets and all(sockets.isdisjoint(_open_files(child)) for child in children):
         yield pid
         return
-    for child in _all_pids():
-        if _status_fields(child)[1:2] == [str(pid)]:
-            yield from _listening_nodes(child)
+    for child in children:
+        yield from _listening_nodes(child)
+
+
+def _parent_of(pid: int) -> int | None:
+    fields = _status_fields(pid)
+    return int(fields[1]) if fields else None
 
 
 def _is_node(pid: int) -> bool:
