@@ -99,7 +99,7 @@ mod tests {
         #[test]
         fn replicated_event_round_trips_and_is_refused_if_truncated(
             room in ".{0,128}",
-            (seq, old, at): (u32, u32, u32),
+            (seq, old, at) in any::<(u32, u32, u32)>(),
             size in prop::sample::select(vec![0, 255, 256, 65_536]),
             id in prop::option::of("[a-z]{1,40}"),
         ) {
