@@ -367,7 +367,11 @@ class Session:
         else:
             if not resumed:
                 self._requests.fail(SessionLost("the session was lost, and the client joined the room again"))
-            changes = self.room.replace(reply)
+            # Missed messages get the snapshot's number, because programs take a message without one for history.
+            changes = [
+                Event(event.name, event.params, self.room.epoch, reply["seq"]) if event.name == "message" else event
+                for event in self.room.replace(reply)
+            ]
         self.state = "joined"
         self.last_seq = reply["seq"]
         for event in changes:
