@@ -34,6 +34,7 @@ from harness.settings import KEY_ID, SECRET
 from harness.tls import certificate, trusting_anybody
 from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.cli.app import build_app
+from palaver.cli.local_node import find_node
 from palaver.cli.workers import reserve_port
 from palaver.client import Client, ConnectionLost, RequestRefused, connect
 from palaver.cluster import Authority, IdentityStore
@@ -456,6 +457,17 @@ def test_workers_end_when_their_supervisor_is_killed(tmp_path: Path) -> None:
     with serving_process(tmp_path, "", "--workers", "2") as node:
         node.kill()
         poll_until(lambda: all(gone(worker["pid"]) for worker in node.where["workers"]))
+        assert len(node.logged("the supervisor has ended, so this worker stops")) == 2
+
+
+def test_commands_ask_another_worker_while_the_first_is_frozen(tmp_path: Path) -> None:
+    with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2") as node:
+        first, second = node.where["workers"]
+        os.kill(first["pid"], signal.SIGSTOP)
+        try:
+            assert find_node(None, None, tmp_path / "state").url == second["http"]
+        finally:
+            os.kill(first["pid"], signal.SIGCONT)
 
 
 @needs_promtool

@@ -23,6 +23,7 @@ from urllib.parse import quote, urlencode
 import typer
 
 from palaver.cli.options import find_state_dir, strip_option
+from palaver.cli.output import print_error
 from palaver.errors import PalaverError, SettingsError
 from palaver.server import Admin, AdminError, AdminUnreachable, reach, side_port
 
@@ -33,6 +34,8 @@ SERVICE_STATE_DIR: Final = Path("/var/lib/palaver")
 """State directory of the shipped systemd units."""
 TIMEOUT_SECONDS: Final = 10.0
 """Default timeout for a request to the admin API, in seconds."""
+WORKER_SECONDS: Final = 2.0
+"""Time after which a command asks the next worker, in seconds."""
 NO_CLUSTER: Final = "the node is not in a cluster: start it with --join or cluster.enabled"
 OLDER_RELEASE: Final = (
     "the release of the node is too old for this command: update the node, or use the `palaver` of its release"
@@ -160,11 +163,22 @@ def missing_node_error(directory: Path, advice: str) -> NodeError:
 
 
 def find_admin_node(directory: Path, url: str | None = None, token: str | None = None) -> LocalNodeClient | None:
-    """Return the first running node of a state directory that has an admin API, at `url` if that is given."""
-    for node in running_nodes(directory, token):
-        if node.has_token and (url is None or side_port(url) == node.url):
+    """Return the first running node of a state directory that has an admin API, at `url` if that is given.
+
+    A worker that does not answer is skipped if another one does.
+    """
+    with_api = (node for node in running_nodes(directory, token) if node.has_token)
+    nodes = [node for node in with_api if url is None or side_port(url) == node.url]
+    if len(nodes) < 2:
+        return next(iter(nodes), None)
+    for node in nodes:
+        try:
+            node.health("/livez", WORKER_SECONDS)
+        except NodeError as error:
+            print_error(f"palaver: skipping a worker: {error}")
+        else:
             return node
-    return None
+    return nodes[0]
 
 
 def find_gateway_url(directory: Path) -> str | None:
@@ -208,10 +222,10 @@ class LocalNodeClient:
     def has_token(self) -> bool:
         return bool(self._token)
 
-    def health(self, path: str) -> None:
+    def health(self, path: str, seconds: float | None = None) -> None:
         """Request /livez or /readyz. Raises NodeError with the node's answer or the reason of the failure."""
         try:
-            reach(urllib.request.Request(self.url + path), self.timeout, self._tls_context()).close()
+            reach(urllib.request.Request(self.url + path), seconds or self.timeout, self._tls_context()).close()
         except urllib.error.HTTPError as refused:
             with refused:
                 raise NodeError(refused.read().decode(errors="replace").strip()) from None

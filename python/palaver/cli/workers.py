@@ -311,7 +311,10 @@ class _Supervisor:
             if loop.time() - began >= STABLE_SECONDS:
                 backoff = MIN_RESTART_SECONDS
             fields = {"worker": worker.number, "code": code, "againInSeconds": backoff}
-            log.error("a worker has ended; the other workers continue its rooms that have a replica", extra=fields)
+            if code == 0:
+                log.warning("a worker has stopped, and is replaced", extra=fields)
+            else:
+                log.error("a worker has ended; the other workers continue its rooms that have a replica", extra=fields)
             try:
                 async with asyncio.timeout(backoff):
                     await self._stopping.wait()
@@ -424,6 +427,7 @@ def end_with_supervisor() -> None:
     def readable() -> None:
         if not os.read(0, 64):
             loop.remove_reader(0)
+            log.error("the supervisor has ended, so this worker stops")
             signal.raise_signal(signal.SIGTERM)
 
     loop.add_reader(0, readable)
