@@ -46,7 +46,7 @@ class History(Cluster):
 
     client = WaitingClient
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, has_routing: bool = True) -> None:
         self.rng = rng = random.Random(seed)
         self.counts: Counter[str] = Counter()
         self.violations: list[str] = []
@@ -64,7 +64,8 @@ class History(Cluster):
         locations = {name: (rng.choice(regions), "") for name in names}
         super().__init__(*names, seed=seed, locations=locations, settings=rng.choice(SETTINGS))
         self.skews = {name: rng.uniform(0, 100) for name in names}
-        self.is_routed = lambda connection: (seed + connection.id) % 3 > 0
+        self.has_routing = has_routing
+        self.is_routed = lambda connection: has_routing and (seed + connection.id) % 3 > 0
 
     # --- invariants ---
 
@@ -215,7 +216,8 @@ class History(Cluster):
             # A surplus name must be harmless. It lets a claim to all members race with a reservation.
             self.random_node().router.ownership.census.record(room)
             for _ in range(2):
-                self.random_node().router.ownership.find(room, lambda owner: None, is_routed=self.rng.random() < 0.5)
+                ownership = self.random_node().router.ownership
+                ownership.find(room, lambda owner: None, is_routed=self.has_routing and self.rng.random() < 0.5)
                 self.advance(0.01)
         self.advance(1.0)
         for node in self.nodes.values():
@@ -330,12 +332,12 @@ def _call_before(target: object, name: str, observe: Callable[..., None]) -> Non
     setattr(target, name, observed)
 
 
-def history(seed: int) -> Counter[str]:
-    """Run one history, and return how often each kind of event has happened."""
+def history(seed: int, *, has_routing: bool = True) -> Counter[str]:
+    """Run one history, and return how often each kind of event has happened. `has_routing` adds routed clients."""
     # Short intervals and slices make rounds overlap with everything else.
     refresh_seconds, names_per_tick = (0.3, 0.3, 2.0)[seed % 3], (2, 1000)[seed % 2]
     with patch.multiple(census, REFRESH_SECONDS=refresh_seconds, NAMES_PER_TICK=names_per_tick):
-        cluster = History(seed)
+        cluster = History(seed, has_routing)
         cluster.run()
     return cluster.counts
 

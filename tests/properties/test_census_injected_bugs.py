@@ -23,7 +23,7 @@ from properties.test_census_histories import BrokenInvariant, history
 def history_of_large_rooms(seed: int) -> None:
     """Run a history in which a handover leaves no replica behind, as for large rooms. That replica would hide several bugs."""
     with patch("palaver.sharing.local_rooms.is_large", return_value=True):
-        history(seed)
+        history(seed, has_routing=False)
 
 
 class Bug(NamedTuple):

@@ -38,7 +38,7 @@ class HallCluster(Cluster):
 
     def record_messages(self, name: str) -> list[bytes]:
         """Return a list that collects the messages that a node sends on its links from now on."""
-        links, sent = self.nodes[name].router.links, []
+        links, sent = self.nodes[name].router.links._links, []  # the native core writes below the router
         send = links.send
         links.send = lambda to, message: (sent.append(message), send(to, message))[1]
         return sent

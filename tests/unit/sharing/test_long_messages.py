@@ -7,6 +7,7 @@ import pytest
 from harness.nodes import Cluster, ClusterClient
 from palaver.links import port as ports
 from palaver.sharing import wire
+from palaver.sharing.replica import replica_sender
 
 LONGEST = 4000
 
@@ -14,7 +15,7 @@ LONGEST = 4000
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     """Links that take a thousandth of what they do."""
-    for module in (ports, wire):
+    for module in (ports, replica_sender, wire):
         monkeypatch.setattr(module, "MAX_MESSAGE_BYTES", LONGEST)
     monkeypatch.setattr(wire, "PIECE_BYTES", LONGEST // 2)
     return Cluster("a", "b")
