@@ -223,7 +223,8 @@ async def test_load_generator_names_the_setting_to_raise_when_a_node_limit_ends_
     setting: str, value: int, scenario: Scenario
 ) -> None:
     group, name = setting.split(".")
-    async with running_node(**{group: {name: value}}) as node:
+    slow_refill = {"told_bytes_per_second": value} if name == "told_burst_bytes" else {}  # for a busy machine
+    async with running_node(**{group: {name: value, **slow_refill}}) as node:
         notes = (await measured(node, scenario)).notes
     advised = re.findall(r"--set (\w+)\.(\w+)=(\d+)", " ".join(notes))
     assert (group, name) in [each[:2] for each in advised], notes

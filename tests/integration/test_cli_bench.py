@@ -169,7 +169,8 @@ async def test_bench_follows_redirects_to_the_worker_that_owns_the_room(tmp_path
     tls, authority = certified(tmp_path)
     gateway = tls | {"worker_url": "wss://localhost:{port}/v1"}
     flags = [part for name, value in gateway.items() for part in ("--set", f"gateway.{name}={value}")]
-    with serving_process(tmp_path, "", "--workers", "2", *flags) as node:
+    key_log = str(tmp_path / "keys.log")  # selects Python's TLS, whose sockets cannot move
+    with serving_process(tmp_path, "", "--workers", "2", *flags, SSLKEYLOGFILE=key_log) as node:
         poll_until(lambda: all(map(is_linked, node.where["workers"])))  # before that, each decides its rooms alone
         url = node.url.replace("127.0.0.1", "localhost")
         options = ("--url", url, "--config", str(tmp_path / "palaver.toml"), "--ca", authority)

@@ -313,6 +313,7 @@ async def test_two_cameras_and_two_microphones_of_one_participant_are_received_a
         assert [each.source for each in viewer.room.producers.values()] == ["camera", "microphone"]
 
 
+@pytest.mark.measured_gaps
 async def test_receiver_reports_do_not_throttle_video_on_an_uncongested_network() -> None:
     """What it reports of its line must not look like congestion to the node."""
     async with room_with_clients("robot", "viewer", media={"engine": "native", "port": 0}) as (_, (robot, viewer)):
