@@ -1,6 +1,6 @@
 //! Byte stream in shared memory from one process to another, which wakes its reader only on request.
 //!
-//! What the writer has written outlasts the writer's process. Positions count the bytes since the start of the stream.
+//! Written bytes stay readable after the writer's process has ended. Positions count the bytes since the start of the stream.
 
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd, RawFd};
