@@ -220,6 +220,8 @@ export interface Claim {
   name: string;
   /** Lifetime in milliseconds, which a new claim extends. Omitted: until the connection is lost. */
   ttlMs?: number | null | undefined;
+  /** Renew only: fail with not_found unless the caller holds the lease with this fencing token. */
+  number?: number | null | undefined;
 }
 
 /** Request to acquire or extend a lease, a named lock that one participant of a room holds at a time. */
@@ -228,6 +230,8 @@ export interface ClaimLease {
   name: string;
   /** Lifetime in milliseconds, which a new claim extends. Omitted: until the connection is lost. */
   ttlMs?: number | null | undefined;
+  /** Renew only: fail with not_found unless the caller holds the lease with this fencing token. */
+  number?: number | null | undefined;
 }
 
 export interface ClaimResult {

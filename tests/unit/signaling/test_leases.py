@@ -65,6 +65,16 @@ def test_lease_expires_after_its_ttl_unless_renewed(stage: Stage) -> None:
     assert [each["reason"] for each in alice.take("leaseEnded")] == ["expired"]
 
 
+def test_claim_with_a_number_only_renews(alice: Client, bob: Client) -> None:
+    number = alice.call("claim", name="job")["number"]
+    assert alice.call("claim", name="job", number=number) == {"number": number}
+    for client, name, claimed in ((alice, "job", number + 1), (bob, "job", number), (alice, "free", number)):
+        with pytest.raises(Refusal) as refused:
+            client.call("claim", name=name, number=claimed)
+        assert refused.value.reason == "not_found"
+    assert shown(alice) == {"job": {"peer": alice.peer, "number": number}}
+
+
 def test_leaving_ends_the_participants_leases(alice: Client, bob: Client) -> None:
     alice.call("claim", name="wheel")
     alice.call("leave")

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from msgspec import Meta
 
 from palaver.protocol.types import Count, Name, Params, Result
+
+MAX_HOLD_MS: Final = 6000
+"""Longest time for which one successful `claim` keeps other participants from a lease, in milliseconds."""
 
 
 class ClaimLease(Params):
@@ -16,6 +19,10 @@ class ClaimLease(Params):
     ttl_ms: Annotated[
         Annotated[int, Meta(ge=500, le=86_400_000)] | None,
         Meta(description="Lifetime in milliseconds, which a new claim extends. Omitted: until the connection is lost."),
+    ] = None
+    number: Annotated[
+        Count | None,
+        Meta(description="Renew only: fail with not_found unless the caller holds the lease with this fencing token."),
     ] = None
 
 

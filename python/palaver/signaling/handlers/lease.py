@@ -37,6 +37,8 @@ class LeaseHandler:
         room, actor = message.room_and_participant
         require_publishing(actor.grants, actor.role, "data")
         lease = room.leases.held.get(params.name)
+        if params.number is not None and (lease is None or (lease.peer, lease.number) != (actor.peer, params.number)):
+            raise ProtocolError("not_found", "you do not hold this lease under this number", path="$.number")
         if lease is None:
             if self._is_minority():
                 raise ProtocolError(
