@@ -71,6 +71,8 @@ const SENTENCES = {
   recording_finished: ({ mix }) => ["", "Files of the recording:", mix?.state, quoted(mix?.error)],
   mix_updated: ({ mix }) => ["", "Mix of the recording:", mix?.state, quoted(mix?.error)],
   job_failed: ({ job }) => ["", "The node gave up the agent", job?.agent, quoted(job?.error)],
+  decision_overruled: ({ actor, decision }) =>
+    [actor, "was overruled after a partition:", decision?.identity, `${decision?.kind} ${decision?.key ?? ""}`.trim()],
   message_sent: ({ who, message }) =>
     [who, "said", typeof message?.data === "string" ? quoted(message.data) : `${message?.bytes} bytes`, `(${message?.topic})`],
   track_published: ({ who, what }) => [who, `started sending: ${what}`],

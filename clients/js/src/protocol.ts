@@ -1857,8 +1857,22 @@ export interface WebhookBanOrRevocation {
   reason?: string | undefined;
 }
 
+/** Acknowledged decision that has lost against a conflicting one from the other side of a network partition. */
+export interface WebhookDecision {
+  /** What was decided, such as `lock`, `role` or `attribute`. */
+  kind: string;
+  /** Value that was decided. null for a removal, such as an unlock. */
+  value: unknown;
+  /** Value that applies instead. */
+  kept: unknown;
+  /** Participant whom the decision concerns, if any. */
+  identity?: string | undefined;
+  /** Name of the attribute, option, grant or track source, if any. */
+  key?: string | undefined;
+}
+
 export interface WebhookEvent {
-  event: "ban_lifted" | "guest_admitted" | "invitation_created" | "invitation_revoked" | "job_failed" | "message_sent" | "mix_updated" | "participant_banned" | "participant_joined" | "participant_left" | "participant_muted" | "participant_unmuted" | "participant_updated" | "recording_ended" | "recording_finished" | "recording_problem" | "recording_started" | "role_changed" | "room_finished" | "room_locked" | "room_muted" | "room_started" | "room_unlocked" | "room_unmuted" | "room_updated" | "tokens_revoked" | "track_published" | "track_unpublished";
+  event: "ban_lifted" | "decision_overruled" | "guest_admitted" | "invitation_created" | "invitation_revoked" | "job_failed" | "message_sent" | "mix_updated" | "participant_banned" | "participant_joined" | "participant_left" | "participant_muted" | "participant_unmuted" | "participant_updated" | "recording_ended" | "recording_finished" | "recording_problem" | "recording_started" | "role_changed" | "room_finished" | "room_locked" | "room_muted" | "room_started" | "room_unlocked" | "room_unmuted" | "room_updated" | "tokens_revoked" | "track_published" | "track_unpublished";
   /** Event id, unchanged in repeated deliveries. */
   id: string;
   /** Seconds since the Unix epoch. */
@@ -1890,6 +1904,7 @@ export interface WebhookEvent {
   mediaLoss?: "connection" | "node" | null | undefined;
   /** Only if `webhooks.format` is `livekit`. */
   state?: WebhookState | null | undefined;
+  decision?: WebhookDecision | null | undefined;
 }
 
 /** Invitation link for guests, without its secret code. The guests' identities begin with `guest-` and the invitation's id. */

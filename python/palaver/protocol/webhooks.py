@@ -39,6 +39,7 @@ EventName = Literal[
     "recording_finished",
     "mix_updated",
     "job_failed",
+    "decision_overruled",
 ]
 LIVEKIT_EVENTS: Final = frozenset[EventName](
     {"room_started", "room_finished", "participant_joined", "participant_left", "track_published", "track_unpublished"}
@@ -163,6 +164,16 @@ class WebhookMessage(Result):
     to: Annotated[list[str], Meta(description="Peer ids of the recipients. Omitted: everybody.")] = []
 
 
+class WebhookDecision(Result):
+    """Acknowledged decision that has lost against a conflicting one from the other side of a network partition."""
+
+    kind: Annotated[str, Meta(description="What was decided, such as `lock`, `role` or `attribute`.")]
+    value: Annotated[Any, Meta(description="Value that was decided. null for a removal, such as an unlock.")]
+    kept: Annotated[Any, Meta(description="Value that applies instead.")]
+    identity: Annotated[str, Meta(description="Participant whom the decision concerns, if any.")] = ""
+    key: Annotated[str, Meta(description="Name of the attribute, option, grant or track source, if any.")] = ""
+
+
 class WebhookState(Result):
     """State of the room and of the event's participant after an event. The fields are those of the admin API."""
 
@@ -204,3 +215,4 @@ class WebhookEvent(Result):
         MediaLoss | None, Meta(description="Reason why the participant of `participant_left` had lost its media.")
     ] = None
     state: Annotated[WebhookState | None, Meta(description="Only if `webhooks.format` is `livekit`.")] = None
+    decision: WebhookDecision | None = None

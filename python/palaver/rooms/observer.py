@@ -15,6 +15,7 @@ from palaver.protocol.webhooks import (
     EventName,
     WebhookActor,
     WebhookBanOrRevocation,
+    WebhookDecision,
     WebhookInvitation,
     WebhookJob,
     WebhookLock,
@@ -98,6 +99,7 @@ EventDetails = (
     | WebhookMessage
     | WebhookInvitation
     | WebhookJob
+    | WebhookDecision
     | Mix
 )
 """Payload of a webhook event beyond its participant and track, such as the new lock or the ban."""

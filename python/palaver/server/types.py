@@ -342,9 +342,25 @@ class WebhookState(TypedDict):
     producers: NotRequired[list[ProducerInfo]]
 
 
+class WebhookDecision(TypedDict):
+    """Acknowledged decision that has lost against a conflicting one from the other side of a network partition."""
+
+    kind: str
+    """What was decided, such as `lock`, `role` or `attribute`."""
+    value: Any
+    """Value that was decided. null for a removal, such as an unlock."""
+    kept: Any
+    """Value that applies instead."""
+    identity: NotRequired[str]
+    """Participant whom the decision concerns, if any."""
+    key: NotRequired[str]
+    """Name of the attribute, option, grant or track source, if any."""
+
+
 class WebhookEvent(TypedDict):
     event: Literal[
         "ban_lifted",
+        "decision_overruled",
         "guest_admitted",
         "invitation_created",
         "invitation_revoked",
@@ -404,6 +420,7 @@ class WebhookEvent(TypedDict):
     """Reason why the participant of `participant_left` had lost its media."""
     state: NotRequired[WebhookState]
     """Only if `webhooks.format` is `livekit`."""
+    decision: NotRequired[WebhookDecision]
 
 
 class JoinAuthorizationRequest(TypedDict):

@@ -20,6 +20,7 @@ from palaver.protocol.webhooks import (
     EventName,
     TrackType,
     WebhookBanOrRevocation,
+    WebhookDecision,
     WebhookEvent,
     WebhookInvitation,
     WebhookJob,
@@ -44,6 +45,7 @@ _FIELDS: Final[dict[object, str]] = {
     WebhookMessage: "message",
     WebhookInvitation: "invitation",
     WebhookJob: "job",
+    WebhookDecision: "decision",
     Mix: "mix",
 }
 """Name of the WebhookEvent field that holds an event's details, by the type of the details."""
