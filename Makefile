@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn fuzz sim soak soak-agents soak-cluster soak-doors soak-media soak-mix soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -258,13 +258,16 @@ sim: $(VENV)/.release ## simulate clusters with many seeds and check their figur
 	cargo build -q --release -p palaver-sim
 	$(BIN)/python benches/simulate.py $(ARGS)
 
-soak: soak-cluster soak-rooms soak-sessions soak-media soak-agents soak-doors soak-mix soak-recordings ## run all eight soak tests
+soak: soak-cluster soak-rooms soak-histories soak-sessions soak-media soak-agents soak-doors soak-mix soak-recordings ## run all nine soak tests
 
 soak-cluster: ## check the cluster's guarantees in random simulated histories (SEEDS=10000)
 	cargo run -q --release -p palaver-sim --bin palaver-soak -- $(or $(SEEDS),10000)
 
 soak-rooms: $(VENV)/.tools ## check random histories of rooms whose nodes are killed, frozen and cut off (SEEDS=10000 FIRST=0)
 	$(BIN)/python tests/soak/rooms.py $(or $(SEEDS),10000) $(or $(FIRST),0)
+
+soak-histories: $(VENV)/.tools ## judge the decisions, leases and locks that clients see in 10,000 histories (ARGS=--help)
+	$(BIN)/python tests/soak/histories.py $(ARGS)
 
 fuzz: ## fuzz the native decoders with libFuzzer (needs a C++ compiler; INPUTS=10000000)
 	INPUTS=$(or $(INPUTS),10000000) sh rust/lab/fuzz/run.sh

@@ -333,6 +333,14 @@ class Cluster(Stage):
         self._update_rosters()
         return node
 
+    def start_on_side(self, name: str, neighbour: str) -> Node:
+        """Start a new node during a partition, on the side of another node."""
+        self._sides = [[*side, name] if neighbour in side else side for side in self._sides]
+        node = self.start(name)
+        for other in (other for side in self._sides if name not in side for other in side):
+            self.network.cut(node.member, self.nodes[other].member)
+        return node
+
     def kill(self, name: str, with_machine: bool = False) -> None:
         """Kill a node's process, which breaks its client connections. With its machine, data in flight are lost, too."""
         node = self.nodes[name]
