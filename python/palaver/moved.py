@@ -355,7 +355,7 @@ signaling.keys: Key=VerificationKey
 signaling.media: signaling.ice_servers signaling.negotiation signaling.publishing signaling.sdp signaling.stream_router
     ALLOWED_NAMES=MAX_ALLOWED_IDENTITIES Negotiation=MediaNegotiator Publishing=ProducerManager Within=TimeLimitedAwait
     refusal=to_protocol_error
-signaling.message: signaling.rate_limit signaling.repeats Batch=BatchReplies Bucket=RateLimiter
+signaling.message: signaling.rate_limit signaling.repeats Batch=QueuedReply BatchReplies=QueuedReply Bucket=RateLimiter
     Caller=ClientConnectionState Meter=RateLimitState Meters=RateLimitTable change_once=apply_idempotently
 signaling.message_handler: MAX_REFUSALS=palaver.signaling.admission.MAX_REFUSALS
 signaling.ports: Answer=SdpWithConsumerMids Away=RoomOwnedByOtherNode Departure=ForwardedClient

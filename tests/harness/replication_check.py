@@ -42,7 +42,7 @@ class ReplicationCheckStage(Stage):
     def predict_messages(self, sender: Client, messages: tuple[bytes, ...]) -> dict[Client, Client]:
         """Return shadow clients with the messages that a successor would send in response."""
         callers = list(self.plane.messages._callers.values())
-        if any(caller.pending or caller.batches for caller in callers):
+        if any(caller.pending or caller.replies for caller in callers):
             return {}  # rooms are replicated between requests
         self.successions += bool(self.plane.sessions.rooms)
         chance = random.Random(0)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from palaver.protocol.events import AudienceSize, LossyMessage
 from palaver.rooms.chat_rules import ChatBudget
-from palaver.rooms.participant import LOSSY_CHANNEL, Participant
+from palaver.rooms.participant import Participant
 from palaver.rooms.session import LogEntry
 from palaver.rooms.timers import TimerQueue
 from palaver.settings import LiveSettings
@@ -166,7 +166,7 @@ class Audience:
         if not newest or newest[-1].seq <= after or session.room is None:
             return
         participant.caught_up_seq = newest[-1].seq
-        has_channel = participant.peer in session.room.media.data_channels(LOSSY_CHANNEL)
+        has_channel = session.room.media.has_lossy_channel(participant.peer)
         for entry in (*self._batch, *self._waiting):
             if entry.seq <= after or (has_channel and entry.kind is LossyMessage):
                 continue  # the batch takes lossy messages to the data channel

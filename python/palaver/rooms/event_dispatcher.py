@@ -230,6 +230,11 @@ class EventDispatcher:
             if self.audience is not None and self.audience.needs_own_writes(pending[-1]):
                 self.work += len(self.audience.participants) // WRITES_PER_REQUEST
 
+    @property
+    def delivered_seq(self) -> int:
+        """Sequence number of the last event before those that wait for `deliver`."""
+        return self.log.seq - len(self._pending)
+
     def deliver(self) -> None:
         pending, self._pending = self._pending, []
         if self._queued_writes >= MIN_BROADCAST_RECIPIENTS:

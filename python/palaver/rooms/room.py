@@ -664,10 +664,12 @@ class Room:
     def announce_settings(self, by: str) -> None:
         self.version += 1
         self.mark_changed(by)
-        actor = self.dispatcher.visible_actor(by)
-        options = {name: value for name, value in asdict(self.options).items() if value is not None}
-        self.notify(events.RoomUpdated(actor, self.attributes, **options), but=by)
+        self.notify(self.settings_event(self.dispatcher.visible_actor(by)), but=by)
         self.observe("room_updated", by=by, details=self.head)
+
+    def settings_event(self, by: str) -> events.Event:
+        options = {name: value for name, value in asdict(self.options).items() if value is not None}
+        return events.RoomUpdated(by, self.attributes, **options)
 
     def update_participant(self, participant: Participant, name: str, attributes: dict[str, str], by: str) -> None:
         """Change the name and attributes of a participant, and notify the others."""
@@ -751,11 +753,13 @@ class Room:
             self.standings.end_admissions()
         self.version += 1
         self.mark_changed(by)
-        actor = self.dispatcher.visible_actor(by)
-        event = events.RoomUnlocked(actor) if lock is None else events.RoomLocked(actor, lock.mode, lock.message)
-        self.notify(event, but=by)
+        self.notify(self.lock_event(self.dispatcher.visible_actor(by)), but=by)
         self._observe_lock(by)
         return True
+
+    def lock_event(self, by: str) -> events.Event:
+        lock = self.lock
+        return events.RoomUnlocked(by) if lock is None else events.RoomLocked(by, lock.mode, lock.message)
 
     def _observe_lock(self, by: str) -> None:
         if (lock := self.lock) is None:

@@ -132,6 +132,9 @@ class RoomMedia:
         self._send_to_channels(to, label, data, is_text, None if sender is None else channels.get(sender))
         return without_channel
 
+    def has_lossy_channel(self, peer: str) -> bool:
+        return peer in self.data_channels(LOSSY_CHANNEL)
+
     def send_lossy(self, entry: LogEntry, recipients: list[SignalingSession]) -> list[SignalingSession]:
         """Send a droppable message over data channels. Return the sessions without a channel, which need it by WebSocket."""
         channels = self.data_channels(LOSSY_CHANNEL)

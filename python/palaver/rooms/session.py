@@ -15,6 +15,7 @@ from palaver.protocol.codec import BINARY, JSON, MSGPACK, TEXT, Codec, codec_of,
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.events import (
     Event,
+    LossyMessage,
     Message,
     TransportAnswer,
     TransportIce,
@@ -121,12 +122,12 @@ class RoomLog(EventLogTail):
         """Return the next entry for a chat message to all peers except `sender`. The fast path has encoded the event as JSON."""
         return LogEntry(self.epoch, self.seq + 1, Message, None, None, sender, JSON, body)
 
-    def after(self, seq: int) -> list[LogEntry] | None:
-        """Return the entries after `seq`, oldest first, or None if some were dropped or `seq` was never reached."""
+    def after(self, seq: int, count: int | None = None) -> list[LogEntry] | None:
+        """Return at most `count` entries after `seq`, oldest first, or None if some were dropped or `seq` was never reached."""
         if not 0 <= self.seq - seq <= len(self):
             return None
         entries: list[LogEntry] = []
-        for number, entry in enumerate(self.newest(self.seq - seq), seq + 1):
+        for number, entry in enumerate(self.newest(self.seq - seq)[:count], seq + 1):
             if type(entry) is tuple:  # a frame of a RELAYED_EVENTS event, which the fast path has appended
                 to, frame = entry
                 codec = codec_of(frame)
@@ -212,7 +213,7 @@ class SignalingSession(RoomEventListener):
     """State of one client, with the position of the client in the room's event log.
 
     `last_seq` is the number of the last event that was sent. The next event contains it as `prev`, so that the client detects
-    gaps. While the reply to a join or batch must be sent first, the session is `corked`: its events wait in the room's log.
+    gaps. While a reply must be sent first, the session is `corked`: its events wait in the room's log.
     """
 
     sink: MessageSink | None
@@ -278,7 +279,7 @@ class SignalingSession(RoomEventListener):
         self.seq_done = 0
         """Sequence number up to which the client needs no replay: all events were acknowledged or had other recipients."""
         self.corked_at = 0
-        """Sequence number of the room's log when `cork` began to hold back events; `uncork` sends the later ones."""
+        """Sequence number after which a corked session's events are held back."""
         self.awaits_join_reply = False
         """Whether the reply to the join or resume is still to be sent. The client cannot process events without it."""
         self.failed_auths = 0
@@ -439,30 +440,34 @@ class SignalingSession(RoomEventListener):
         codec = MSGPACK if self.sink.binary else JSON
         return self.sink.send_frame(codec.frame(codec.notification(event)))
 
-    def cork(self) -> None:
-        """Hold back the session's events until `uncork`, so that a reply goes first. The room must have no queued events."""
-        if self.room is not None:
-            if self.participant is not None:
-                self.room.dispatcher.catch_up(self.participant)
-            self.corked, self.corked_at = True, self.room.log.seq
+    def cork(self, seq: int) -> None:
+        """Hold back events after `seq` until `uncork`, so that a reply goes first. Earlier events must have been delivered."""
+        if self.room is not None and self.participant is not None:
+            self.room.dispatcher.catch_up(self.participant)
+            self.corked, self.corked_at = True, seq
 
-    def uncork(self) -> None:
-        """Send the events held back since `cork`. If the log has dropped some, close the socket so that the client resumes."""
+    def uncork(self, until: int | None = None) -> None:
+        """Send the events held back since `cork`. The events after `until` stay held back for a further reply.
+
+        If the log has dropped some events, close the socket so that the client resumes.
+        """
         was_corked, self.corked, self.awaits_join_reply = self.corked, False, False
-        if not was_corked or self.room is None or self.participant is None or self.sink is None:
+        room, participant = self.room, self.participant
+        if not was_corked or room is None or participant is None or self.sink is None:
             return
-        if self.corked_at == self.room.log.seq:
-            return
-        missed = self.room.log.after(self.corked_at)
+        last = room.log.seq if until is None else max(until, self.corked_at)
+        missed = () if last == self.corked_at else room.log.after(self.corked_at, last - self.corked_at)
         if missed is None:
             # A heartbeat that arrives before the client resumes must not acknowledge the events that it lacks.
             self.corked = True
             self.sink.close(CloseCode.STATE_GAP, "events were lost, resume")
             return
         for entry in missed:
-            if self.room.dispatcher.is_visible(entry, self.participant):
+            is_sent = entry.kind is LossyMessage and room.media.has_lossy_channel(participant.peer)
+            if not is_sent and room.dispatcher.is_visible(entry, participant):
                 self.push(entry)
                 entry.drop_frames()
+        self.corked, self.corked_at = until is not None, last
 
     def send_offer(
         self,

@@ -504,7 +504,7 @@ class SessionManager:
         room.add(participant)
         self.index.add_session(session)
         session.last_seq = session.joined_seq = session.seq_seen = session.seq_done = room.log.seq
-        session.cork()
+        session.cork(session.last_seq)
         session.awaits_join_reply = True
         for listener in self.join_listeners:
             listener(room, participant)
@@ -547,7 +547,7 @@ class SessionManager:
         if missed is None and is_unreplicated(session.room.term_history, last_seq):
             session.former_seq = last_seq
         session.last_seq = session.room.log.seq
-        session.cork()
+        session.cork(session.last_seq)
         session.awaits_join_reply = True
         self.resumes["snapshot" if missed is None else "replayed"] += 1
         return session, missed
@@ -642,6 +642,8 @@ class SessionManager:
         room.dispatcher.close_audience()
         sinks = {participant.session: participant.session.sink for participant in room.participants.values()}
         for session in sinks:
+            if session.corked and not session.awaits_join_reply:
+                session.uncork()
             session.sink = None  # no PeerLeft events, which would be n² for n participants
         # The timer is replicated, so that a successor completes the closing if this node fails first.
         self.room_timers.set(room, "end", self.now())

@@ -16,6 +16,7 @@ from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.room_admin import LockRoom, RoomVersionResult, UnlockRoom
 from palaver.protocol.methods.session import MAX_NODES, Heartbeat, HeartbeatResult
 from palaver.protocol.request import Request
+from palaver.rooms.observer import EXTERNAL_ACTOR
 from palaver.rooms.participant import Participant, request_key
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
@@ -96,7 +97,7 @@ NO_NODES: Final[frozenset[str]] = frozenset()
 
 MAX_BACKLOG_BYTES: Final = 4 << 20
 """Maximum size of one client's messages that wait for their room's turn, in bytes. Only a client whose socket this node cannot
-pause, such as one at another node, can reach the limit."""
+pause, such as one at another node, can reach the limit. The client's queued replies have the same limit."""
 MESSAGE_OVERHEAD_BYTES: Final = 64
 """Memory that a waiting message needs besides its content, in bytes."""
 MAX_HEARTBEAT_BYTES: Final = 256
@@ -164,8 +165,10 @@ class ClientConnectionState:
     """Token with which the client last authenticated before joining. Passed on if the connection is forwarded."""
     identity: RateLimitState | None = None
     """Rate-limit state shared by all connections of the client's identity; None before authentication."""
-    batches: int = 0
-    """Number of the client's JSON-RPC batches that have not been answered completely."""
+    replies: list[QueuedReply] = field(default_factory=list)
+    """Replies that have a place among the session's events but cannot be sent yet, in order. The first one is incomplete."""
+    reply_bytes: int = 0
+    """Total size of the queued replies, in bytes."""
     early: int = 0
     """Number of requests that the client has sent before authenticating."""
     errors: list[float] = field(default_factory=list)
@@ -178,8 +181,8 @@ class ClientConnectionState:
     """Time of the connection, in monotonic seconds."""
     is_forwarded: bool = False
     """Whether another node has accepted the client's token and forwarded the connection to this node."""
-    pending: dict[Message, BatchReplies | None] = field(default_factory=dict)
-    """Requests that wait for a media node or another node, with their batches."""
+    pending: dict[Message, QueuedReply | None] = field(default_factory=dict)
+    """Requests that wait, each with its queued reply or that of its batch, if any."""
     wanted_room: str = NO_ROOM
     """Room that the client has last asked to join. The client's requests use this room's share of a turn before the join, too."""
     behind_join: list[Message] | None = None
@@ -224,8 +227,8 @@ class Message(Struct, eq=False, gc=False):
     """Code and reason with which the connection is closed after the reply."""
     work: int = 0
     """Number of items that the handler examined or changed. The rate limiter charges one request for every 20."""
-    result: Any = None
-    """Result of a completed request whose reply waits until the change is replicated to the room's standby node."""
+    is_applied: bool = False
+    """Whether the request has made its change, and only its reply waits for the room's successor."""
     finish: Callable[[Message, Any], Any] | None = None
     """Function that the router applies to the handler's outcome if a program has made the request, so that no reply follows."""
 
@@ -248,27 +251,51 @@ class Message(Struct, eq=False, gc=False):
         return session.room, session.participant
 
 
-class BatchReplies:
-    """Replies of a JSON-RPC batch, which are sent together (JSON-RPC 2.0 § 6). Events follow the whole batch."""
+class QueuedReply:
+    """Reply that keeps a place among its session's events: that of one request, or of a whole batch (JSON-RPC 2.0 § 6)."""
 
-    __slots__ = ("_waiting", "codec", "joins", "messages", "replies")
+    __slots__ = ("batch_codec", "follows_seq", "joins", "messages", "parts", "size", "unanswered")
 
-    def __init__(self, codec: Codec, waiting: int) -> None:
-        self.codec = codec
-        self.replies: list[bytes] = []
+    def __init__(self, requests: int = 1, batch_codec: Codec | None = None) -> None:
+        self.unanswered = requests
+        self.batch_codec = batch_codec
+        self.parts: list[bytes] = []
         self.messages: list[Message] = []
+        self.size = 0
+        """Memory that the parts need, in bytes."""
+        self.follows_seq: int | None = None
+        """Sequence number of the last event that precedes the reply. None until a request has a result or an error."""
         self.joins = 0
         """Number of joins in the batch so far. Only the first may cause the connection to be forwarded to another node."""
-        self._waiting = waiting
 
-    def add(self, reply: bytes | None, message: Message | None) -> bool:
-        """Add the outcome of one request. Return whether the batch is complete."""
-        if reply is not None:
-            self.replies.append(reply)
+    def add(self, caller: ClientConnectionState, part: bytes | None, message: Message | None) -> None:
+        """Add the encoded reply to one request, or None for a notification."""
+        self.unanswered -= 1
+        size = MESSAGE_OVERHEAD_BYTES + len(part or b"")
+        self.size += size
+        caller.reply_bytes += size
+        if part is not None:
+            self.parts.append(part)
         if message is not None:
             self.messages.append(message)
-        self._waiting -= 1
-        return self._waiting == 0
+
+    def take_place(self, caller: ClientConnectionState) -> None:
+        """Join the caller's queue, behind the events that the room has delivered and before those that the request has caused.
+
+        A batch keeps the place of its first result in a room.
+        """
+        session, room = caller.session, caller.session.room
+        if self.follows_seq is not None or (room is None and self.batch_codec is not None and self.unanswered):
+            return
+        self.follows_seq = 0 if room is None else room.dispatcher.delivered_seq
+        caller.replies.append(self)
+        if session.sink is caller.connection and not session.corked:
+            session.cork(self.follows_seq)
+
+    def would_overtake(self, session: SignalingSession) -> bool:
+        """Return whether a `disconnect` has left earlier events to the resume, after which the client repeats the request."""
+        is_late = session.state == "suspended" and (self.follows_seq or 0) > session.corked_at
+        return is_late and not any(message.close_after_reply for message in self.messages)
 
 
 def apply_idempotently(
@@ -280,9 +307,12 @@ def apply_idempotently(
     """
     if params.if_version is None:
         return change()
-    _, actor = message.room_and_participant
+    room, actor = message.room_and_participant
     key, cached = request_key(params), actor.reply_cache.replies(RoomVersionResult)
     if key in cached:
+        if cached[key].version != room.version:  # The client applies the reply, which a later change may have outdated.
+            current_state = room.settings_event if isinstance(params, UpdateRoom) else room.lock_event
+            room.notify(current_state(EXTERNAL_ACTOR), to=actor.peer)
         return cached[key]
     result = change()
     actor.reply_cache.add(key, result)

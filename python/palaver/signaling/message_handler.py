@@ -34,10 +34,11 @@ from palaver.signaling.handlers.auth import AuthHandler
 from palaver.signaling.join_queue import JoinMustWait
 from palaver.signaling.media import BUSY_RETRY_MS
 from palaver.signaling.message import (
-    BatchReplies,
+    MAX_BACKLOG_BYTES,
     ClientBacklog,
     ClientConnectionState,
     Message,
+    QueuedReply,
     answer_heartbeat,
     as_heartbeat,
     not_a_message,
@@ -90,6 +91,10 @@ class SignalingMessageHandler:
     Input for which this turn of the event loop has no time left waits in the client's backlog (`TurnScheduler`). Heartbeats do
     not wait, so that clients can tell a busy node from a dead one. A client with several waiting messages is not read until they
     are handled, and gets keepalive notifications instead.
+
+    A reply takes its place among the client's events when the request has its result or error. If the reply cannot be sent then,
+    because the room's successor must confirm the change or a batch is incomplete, later events wait in the room's log and later
+    replies in a queue. Only the replies to heartbeats overtake them.
     """
 
     router: SignalingRouter
@@ -243,6 +248,7 @@ class SignalingMessageHandler:
         session = caller.session
         for request in caller.pending:
             self.admission.joins.discard(request)
+        caller.replies.clear()
         if session.sink is not caller.connection:
             return  # another socket has resumed the session, or the session has ended
         if session.state == "joined":
@@ -492,6 +498,8 @@ class SignalingMessageHandler:
             return  # the session has ended or moved while the message was waiting
         if faults.active and faults.is_partitioned(caller.session):
             return
+        if self.sessions.undelivered:
+            self.sessions.deliver_all()  # earlier events precede the reply
         if connection.fast_path is None and b"sendMessage" in message:
             self._enable_fast_path_early(caller)
         fast = connection.fast_path
@@ -517,7 +525,7 @@ class SignalingMessageHandler:
     def _handle_envelopes(self, caller: ClientConnectionState, codec: Codec, message: bytes) -> None:
         """Handle a batch, or a request that could not be decoded in one pass."""
         requests, is_batch = codec.requests(message)
-        batch = self._begin_batch(caller, codec, len(requests)) if is_batch else None
+        batch = QueuedReply(len(requests), codec) if is_batch else None
         for entry in requests:
             if isinstance(entry, UndecodableRequest):
                 self._error_limiter.count(caller, entry.error, self.clock())
@@ -526,6 +534,8 @@ class SignalingMessageHandler:
             else:
                 size = len(memoryview(entry.params)) if is_batch else len(message)
                 self._handle_request(caller, codec, entry, size, batch)
+        if batch is not None and batch.unanswered:
+            self._send_replies(caller)
 
     def _handle_request(
         self,
@@ -533,7 +543,7 @@ class SignalingMessageHandler:
         codec: Codec,
         request: Request | Envelope,
         size: int,
-        batch: BatchReplies | None,
+        batch: QueuedReply | None,
     ) -> None:
         now = self.clock()
         if caller.session.previous_ticket or caller.session.has_foreign_seq:
@@ -550,7 +560,7 @@ class SignalingMessageHandler:
             with trace_context(request.traceparent):
                 self._route(message, batch)
 
-    def _route(self, message: Message, batch: BatchReplies | None) -> None:
+    def _route(self, message: Message, batch: QueuedReply | None) -> None:
         if batch is not None:
             batch.joins += message.method == "join"
         entry_point = self._entry_points.get(message.method)
@@ -597,7 +607,7 @@ class SignalingMessageHandler:
         return await outcome if isinstance(outcome, Coroutine) else outcome
 
     async def _await_outcome(
-        self, message: Message, outcome: Coroutine[Any, Any, Any], batch: BatchReplies | None
+        self, message: Message, outcome: Coroutine[Any, Any, Any], batch: QueuedReply | None
     ) -> None:
         try:
             result = await outcome
@@ -608,18 +618,18 @@ class SignalingMessageHandler:
         else:
             self._succeed_after_wait(message, result, batch)
 
-    def _succeed_after_wait(self, message: Message, result: Any, batch: BatchReplies | None) -> None:
+    def _succeed_after_wait(self, message: Message, result: Any, batch: QueuedReply | None) -> None:
         if self.forwarding is not None and self._needs_replication_first(message):
             self._reply_after_replication(message, result, batch, self.forwarding)
         else:
-            self._complete(message, result, batch)
+            self._complete(message, result)
 
-    def _fail_after_wait(self, message: Message, error: Exception, batch: BatchReplies | None) -> None:
+    def _fail_after_wait(self, message: Message, error: Exception, batch: QueuedReply | None) -> None:
         if isinstance(error, RoomOwnedByOtherNode) and batch is None and self._forward_join(message, error):
             return
         if isinstance(error, RoomOwnedByOtherNode | KeyRefreshPending):
             error = _ask_again()
-        self._complete(message, error, batch)
+        self._complete(message, error)
 
     def finish_waiting_joins(self) -> None:
         """Handle the waiting joins that are admitted now, and refuse the overdue ones. Must be called regularly."""
@@ -631,7 +641,7 @@ class SignalingMessageHandler:
         if self.admission.joins and WAITING_JOINS not in self._turns.queues:
             self._turns.run(WAITING_JOINS, steps())
 
-    def _wait_behind_join(self, waiting: list[Message], message: Message, batch: BatchReplies | None) -> None:
+    def _wait_behind_join(self, waiting: list[Message], message: Message, batch: QueuedReply | None) -> None:
         """Keep a request that would have found its client in the room if the client's join had been admitted at once."""
         size = message.size + sum(earlier.size for earlier in waiting)
         if len(waiting) >= MAX_REQUESTS_BEHIND_JOIN or size > MAX_BYTES_BEHIND_JOIN:
@@ -641,7 +651,7 @@ class SignalingMessageHandler:
             waiting.append(message)
 
     def _finish_waiting_join(
-        self, message: Message, session: SignalingSession, batch: BatchReplies | None, refusal: NodeBusyError | None
+        self, message: Message, session: SignalingSession, batch: QueuedReply | None, refusal: NodeBusyError | None
     ) -> None:
         """Handle a join after its wait, and then the requests behind it. These share a transient failure of the join."""
         caller = message.caller
@@ -657,7 +667,7 @@ class SignalingMessageHandler:
         except (NodeBusyError, RoomOwnedByOtherNode, KeyRefreshPending) as error:
             self._fail_after_wait(message, error, batch)
             for request in followers:
-                self._complete(request, refusal or _ask_again(), caller.pending.get(request))
+                self._complete(request, refusal or _ask_again())
         except Exception as error:
             self._fail_after_wait(message, error, batch)
         else:
@@ -680,9 +690,9 @@ class SignalingMessageHandler:
         self._forward(caller, error, [message.codec.encode_request(message.id, message.method, message.params)])
         return True
 
-    def _ask_owner(self, room: str, message: Message, batch: BatchReplies | None) -> None:
+    def _ask_owner(self, room: str, message: Message, batch: QueuedReply | None) -> None:
         """Forward a request to the owner of the room and reply with the owner's answer."""
-        query_owner(self.forwarding, room, message, lambda result: self._complete(message, result, batch))
+        query_owner(self.forwarding, room, message, partial(self._complete, message))
 
     def _needs_replication_first(self, message: Message) -> bool:
         """Return whether the reply to a request must wait until its change is replicated to the room's standby node.
@@ -693,41 +703,43 @@ class SignalingMessageHandler:
         return self._methods[method].copied == "first" and (message.reply_precedes_events or method != "join")
 
     def _reply_after_replication(
-        self, message: Message, result: Any, batch: BatchReplies | None, forwarding: ClientForwarder
+        self, message: Message, result: Any, batch: QueuedReply | None, forwarding: ClientForwarder
     ) -> None:
         """Delay the reply until the change is replicated to the room's standby node, if the room has one."""
-        room, participant = message.session.room, message.session.participant
+        caller, room, participant = message.caller, message.session.room, message.session.participant
         if room is None or participant is None:
-            self._complete(message, result, batch)
-        else:
-            message.result = result
-            room.mark_changed(participant.peer)
-            forwarding.confirm(room.id, partial(self._complete, message, result, batch), message.method == "join")
+            self._complete(message, result)
+            return
+        message.is_applied = True
+        room.mark_changed(participant.peer)
+        forwarding.confirm(room.id, partial(self._complete, message, result), message.method == "join")
+        if message in caller.pending:
+            reply = caller.pending[message] = batch or QueuedReply()
+            reply.take_place(caller)
+            self._send_replies(caller)
 
-    def _complete(self, message: Message, result: Any, batch: BatchReplies | None) -> None:
+    def _complete(self, message: Message, result: Any) -> None:
         """Reply to a waiting request with a result or an exception, unless it has been answered already."""
         if message not in message.caller.pending:
             return
-        del message.caller.pending[message]
+        batch = message.caller.pending.pop(message)
         if isinstance(result, Exception):
             self._fail(message, result, batch)
         else:
             self._succeed(message, result, batch)
+        if batch is not None and batch.unanswered:
+            self._send_replies(message.caller)
 
-    def _answer_pending(self, caller: ClientConnectionState) -> None:
-        """Answer all waiting requests before the socket closes. Requests whose change has been made succeed, the others fail."""
-        waiting, caller.pending = caller.pending, {}
-        for message, batch in waiting.items():
-            if message.result is not None:
-                self._succeed(message, message.result, batch)
-                continue
+    def _refuse_pending(self, caller: ClientConnectionState) -> None:
+        """Refuse the waiting requests that have changed nothing yet, because the socket is about to close."""
+        for message in [message for message in caller.pending if not message.is_applied]:
             if message.session.state == "gone":
                 error = ProtocolError("wrong_state", "the session has ended in the meantime")
             else:
                 error = ProtocolError("unavailable", "the socket is closing; repeat the request on the next one")
-            self._fail(message, error, batch)
+            self._complete(message, error)
 
-    def _succeed(self, message: Message, result: Any, batch: BatchReplies | None) -> None:
+    def _succeed(self, message: Message, result: Any, batch: QueuedReply | None) -> None:
         caller = message.caller
         self.seconds[message.method].observe(self.clock() - message.now)
         caller.refusals = 0
@@ -741,7 +753,7 @@ class SignalingMessageHandler:
         reply = None if message.id is UNSET else message.codec.reply(message.id, result)
         self._respond(caller, reply, message, batch)
 
-    def _fail(self, message: Message, error: Exception, batch: BatchReplies | None) -> None:
+    def _fail(self, message: Message, error: Exception, batch: QueuedReply | None) -> None:
         if not isinstance(error, ProtocolError):
             reference = self.sessions.new_id("e")
             log.exception("handler failed", extra={"method": message.method, "ref": reference})
@@ -754,54 +766,56 @@ class SignalingMessageHandler:
         self._respond(message.caller, reply, message, batch)
 
     def _respond(
-        self, caller: ClientConnectionState, reply: bytes | None, message: Message | None, batch: BatchReplies | None
+        self, caller: ClientConnectionState, reply: bytes | None, message: Message | None, queued: QueuedReply | None
     ) -> None:
-        """Send a reply (None for a notification), or all replies of a batch once it is complete.
-
-        Then send the events that the requests caused.
-        """
-        if batch is None:
-            if reply is not None:
-                caller.connection.send(reply)
-            if message is not None:
-                self._after_reply(message)
-        elif batch.add(reply, message):
-            if batch.replies:
-                caller.connection.send(batch.codec.batch(batch.replies))
-            caller.batches -= 1
-            self._uncork(caller)
-            for answered in batch.messages:
-                self._after_reply(answered)
-        else:
+        """Send a reply (None for a notification), or queue it behind earlier ones. Then send the events that follow it."""
+        if message is not None and (caller.pending or caller.replies):
+            if message.close_after_reply is not None:
+                self._refuse_pending(caller)
+            is_ordered = message.close_after_reply or (reply is not None and message.method != "heartbeat")
+            if queued is None and caller.replies and is_ordered:
+                queued = QueuedReply()
+        if queued is not None:
+            queued.add(caller, reply, message)
+            queued.take_place(caller)
+            if not queued.unanswered:
+                self._send_replies(caller)
             return
+        if reply is not None:
+            caller.connection.send(reply)
+        if message is not None:
+            if message.reply_precedes_events and caller.session.sink is caller.connection:
+                caller.session.uncork()
+            self._after_reply(message)
         if caller.errors or caller.refusals:
             self._error_limiter.close_if_excessive(caller)
 
-    def _begin_batch(self, caller: ClientConnectionState, codec: Codec, count: int) -> BatchReplies:
-        """Create a batch. The session's events wait until the whole batch is answered."""
-        caller.batches += 1
-        if caller.session.room is not None and not caller.session.corked:
-            caller.session.room.deliver()
-            caller.session.cork()
-        return BatchReplies(codec, count)
-
-    def _uncork(self, caller: ClientConnectionState) -> None:
-        """Resume event delivery to the session, unless a batch or join is still unanswered."""
-        is_waiting = caller.batches or (
-            caller.pending and any(message.reply_precedes_events for message in caller.pending)
-        )
-        if not is_waiting and caller.session.sink is caller.connection:
-            caller.session.uncork()
+    def _send_replies(self, caller: ClientConnectionState) -> None:
+        """Send the complete replies at the head of a client's queue, each followed by the events up to the next reply."""
+        connection, session, queue = caller.connection, caller.session, caller.replies
+        while queue and not queue[0].unanswered:
+            reply = queue.pop(0)
+            caller.reply_bytes -= reply.size
+            if reply.parts and not reply.would_overtake(session):
+                connection.send(reply.parts[0] if reply.batch_codec is None else reply.batch_codec.batch(reply.parts))
+            if session.sink is connection:
+                session.uncork(queue[0].follows_seq if queue else None)
+            for message in reply.messages:
+                self._after_reply(message)
+            if not queue and (caller.errors or caller.refusals):
+                self._error_limiter.close_if_excessive(caller)
+        self.sessions.deliver_all()
+        if queue:
+            connection.fast_path = None  # its replies would overtake the queue
+            if caller.reply_bytes > MAX_BACKLOG_BYTES:
+                connection.close(CloseCode.RATE_LIMITED, "the client sends faster than its room can reply")
 
     def _after_reply(self, message: Message) -> None:
         """Finish a request after its reply: send the events that it caused, then close the connection if requested."""
         if message.reply_precedes_events:
             self.join_seconds.observe(self.clock() - message.caller.connected_at)
-            self._uncork(message.caller)
         self.sessions.deliver_all()
         if message.close_after_reply is not None:
-            if message.caller.pending:
-                self._answer_pending(message.caller)
             message.caller.connection.close(*message.close_after_reply)
 
 

@@ -127,6 +127,20 @@ def test_room_tracks_a_lossy_data_channel_without_a_handler_and_ignores_unknown_
     assert not room.media.data_channels("unknown")
 
 
+def test_lossy_message_by_data_channel_is_not_repeated_among_held_events(
+    stage: Stage, media: DataMedia, alice: Client, bob: Client
+) -> None:
+    open_channel(stage, alice, label="lossy")
+    room = stage.plane.sessions.rooms["room"]
+    session = room.participants[alice.peer].session
+    session.cork(room.log.seq)
+    for is_lossy in True, False:
+        bob.call("sendMessage", topic="chat", data=is_lossy, lossy=is_lossy)
+    session.uncork()
+    assert [to for to, *_ in media.sent] == [[alice.peer]]
+    assert [event["data"] for event in alice.take("message")] == [False]
+
+
 def test_expired_token_blocks_data_channel_messages_in_both_directions_until_a_resume(
     stage: Stage, media: DataMedia, echo: Echo
 ) -> None:

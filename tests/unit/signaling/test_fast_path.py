@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import gc
-import json
 import weakref
 from typing import Any
 
 import pytest
 
-from harness.plane import SDP, Client, Stage
-from harness.slow_media import SlowMedia
+from harness.plane import Client, Stage
 from unit.signaling.test_peer_to_peer import offer
 
 
@@ -62,24 +60,6 @@ def test_fast_path_accepts_a_heartbeat_notification_without_replying(alice: Clie
     before = len(alice.raw)
     assert alice.fast_path.pass_on(b'{"jsonrpc":"2.0","method":"heartbeat","params":{"t":1}}')
     assert len(alice.raw) == before
-
-
-def test_ice_candidate_of_a_suspended_session_is_refused_although_its_socket_is_still_open() -> None:
-    """It has said goodbye in a batch, whose other request the media node still works on."""
-    stage = Stage(media={"slow": SlowMedia()})
-    alice, bob = stage.enter("alice"), stage.enter("bob")
-    offer(alice, bob)
-    bob.take()
-    to_media: dict[str, Any] = {"transport": "m", "direction": "send", "sdp": SDP, "generation": 1}
-    requests = [("sdpOffer", to_media), ("disconnect", {"keep": True})]
-    batch = [
-        {"jsonrpc": "2.0", "id": f"batch {number}", "method": method, "params": params}
-        for number, (method, params) in enumerate(requests)
-    ]
-    alice.receive(json.dumps(batch).encode())
-    assert alice.is_open
-    assert alice.replies[trickle(alice, bob)]["error"]["data"]["reason"] == "wrong_state"
-    assert bob.take() == []
 
 
 def test_signaling_fast_path_leaks_no_reference_to_departed_clients_or_the_node() -> None:

@@ -147,14 +147,15 @@ def test_reply_to_kick_user_is_sent_before_the_events_that_the_kick_causes(
     assert [json.loads(each)["method"] for each in bob.raw] == ["youKicked"]
 
 
-def test_room_events_are_held_back_until_the_clients_pending_json_rpc_batch_is_answered() -> None:
+def test_room_events_are_held_back_from_the_first_result_of_a_batch_until_it_is_answered() -> None:
     stage = Stage(media={"slow": SlowMedia()})
     alice, bob = stage.enter("alice"), stage.enter("bob")
     for generation in range(3):
         bob.call("sdpOffer", transport="p", direction="p2p", to=alice.peer, generation=generation, sdp=SDP)
     alice.raw.clear()
     offer = {"transport": "t", "direction": "send", "sdp": "v=0\r\n", "generation": 1}
-    alice.receive(json.dumps([{"jsonrpc": "2.0", "id": 1, "method": "sdpOffer", "params": offer}]).encode())
+    info = {"jsonrpc": "2.0", "id": 1, "method": "roomInfo"}
+    alice.receive(json.dumps([info, {"jsonrpc": "2.0", "id": 2, "method": "sdpOffer", "params": offer}]).encode())
     stage.enter("carol")
     assert alice.raw == []
     asyncio.run(stage.spawned.pop())

@@ -58,7 +58,7 @@ def test_json_rpc_batch_with_a_pending_offer_is_answered_completely_when_the_cli
     offer = {"jsonrpc": "2.0", "id": "offer", "method": "sdpOffer", "params": OFFER}
     bob.receive(json.dumps([beat, offer]).encode())
     bob.call("leave")
-    replies = json.loads(bob.raw[-1])
-    assert [each["id"] for each in replies] == ["beat", "offer"]
+    received = [*bob.raw]
+    assert [each["id"] for each in json.loads(received[-2])] == ["beat", "offer"]
     finish(stage)
-    assert json.loads(bob.raw[-1]) == replies
+    assert bob.raw == received
