@@ -192,7 +192,8 @@ async def test_livekit_client_joins_again_only_if_its_track_was_lost_with_the_ro
     replica.room = wire.encode(snapshot.room)
     replica.put_participant(ann.participant.peer, wire.encode(snapshot.participants[0]))
     replica.add_events(wire.ReplicatedEvents("r", snapshot.seq, snapshot.old, [*map(wire.encode, snapshot.events)]))
-    replica.skip_sequence_numbers(owner)
+    plane.sessions.event_ids.slot = 1
+    replica.skip_sequence_numbers(owner, plane.sessions.event_ids)
     plane.sessions.rooms["r"].media.router = None  # the media node keeps the transport
     plane.sessions.hand_over("r")
     plane.continue_room(replica.snapshot(), 0.0, fell_silent=True)

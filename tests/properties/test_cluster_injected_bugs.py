@@ -99,8 +99,11 @@ def the_owner_is_killed_as_soon_as_it_has_another_successor() -> None:
 
 
 def three_sides_go_on_from_one_owner() -> None:
-    for seed in range(3):
-        talks.history(seed, talks.cut_twice)
+    """Run without slots, as beside an earlier release, so that two sides use the same numbers."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(NodeRoster, "id_slot", None)
+        for seed in range(3):
+            talks.history(seed, talks.cut_twice)
 
 
 def a_link_is_cut() -> None:

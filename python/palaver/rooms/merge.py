@@ -71,8 +71,8 @@ def merge_rooms(
     manager.raise_epoch(remote.room.epoch)
     room.version = max(room.version, remote.room.version) + 1
     incarnation = remote.room.incarnation
-    if incarnation is not None and incarnation.sid == room.incarnation.sid:
-        room.incarnation.seq = max(room.incarnation.seq, incarnation.seq)
+    if incarnation is not None and incarnation.sid == room.incarnation.sid and incarnation.seq > room.incarnation.seq:
+        room.incarnation.seq = manager.event_ids.skip(room.log.epoch, incarnation.seq)
     room.role_revocations.merge(remote.room.role_revocations)
     room.standings.merge(remote.room.standings, room.departed.reasons, remote.departed)
     room.standings.trim({*room.peer_of, *(record.identity for record in remote.participants)}, manager.wall())

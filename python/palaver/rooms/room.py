@@ -27,6 +27,7 @@ from palaver.protocol.webhooks import WebhookActor, WebhookLock, WebhookState
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomChat
+from palaver.rooms.event_ids import fencing_floor
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import Job, keep_messages
 from palaver.rooms.observer import (
@@ -878,10 +879,9 @@ class Room:
     def next_number(self) -> int:
         """Return a new fencing token, greater than all that this or an earlier owner of the room has issued.
 
-        The token is at least the room's epoch plus the sequence number of its event log. This sum always increases, because a
-        reopened room has a greater epoch, and a takeover leaves a gap in the sequence numbers.
+        A reopened room has a greater epoch, and a takeover from an outdated replica leaves a gap after `leases.last`.
         """
-        self.leases.last = max(self.leases.last, self.log.epoch + self.log.seq) + 1
+        self.leases.last = max(self.leases.last, fencing_floor(self.log.epoch, self.log.seq)) + 1
         return self.leases.last
 
     def lease(self, name: str, peer: str, by: str | None = None) -> Lease:

@@ -21,6 +21,7 @@ from palaver.rooms.agent_jobs import AgentJobs
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.capacity import Capacity
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
+from palaver.rooms.event_ids import EventIdAllocator
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import REGISTRY, keep_messages
 from palaver.rooms.observer import Observer, RemovalCause, RoomChangeEvent
@@ -343,6 +344,7 @@ class SessionManager:
         self._on_closed = closed
         self.epoch = 0
         """Highest epoch (incarnation number) used or seen. All rooms share it, so closed rooms need not be remembered."""
+        self.event_ids = EventIdAllocator(self.wall)
         self._version = 0
         """Highest version that any closed room had. New rooms start above it, so that a reopened room never repeats a version."""
         self.handle_join: Callable[[Any], Any] | None = None
@@ -683,7 +685,7 @@ class SessionManager:
     def _open(self, id: str, call: CallKind, plan: PreparedRoomSettings | None = None) -> Room:
         """Open a new room with the initial settings `plan`, unless the operator has configured the room in advance."""
         _, epoch = self._owner(id)
-        epoch = self.epoch = max(epoch, self.epoch + 1)
+        epoch = self.epoch = self.event_ids.next_epoch(max(epoch, self.epoch + 1))
         room = self.create_room(id, epoch)
         self.add_room(room)
         # Must exceed the version of any earlier room of this name. After a restart, the epoch ensures that.

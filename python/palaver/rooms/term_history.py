@@ -9,7 +9,7 @@ MAX_TAKEOVERS: Final = 8
 """Maximum number of ownership changes that a room remembers. Two copies that diverged before these have no known common event."""
 
 TAKEOVER_SEQ_GAP: Final = 1 << 20
-"""Size of the gap that a room's new owner leaves in the event numbers, so that it never reuses those of unreplicated events."""
+"""Minimum gap that a room's new owner leaves in event numbers and fencing tokens, so that it never reuses unreplicated ones."""
 
 REPEATS_LOG: Final = "/log"
 """Suffix of the id of a takeover that has repeated the whole event log after its gap. Release 0.3 repeats only chat messages."""
@@ -34,8 +34,12 @@ def last_common_seq(one: TermHistory, other: TermHistory) -> int:
 
 
 def is_unreplicated(history: TermHistory, seq: int) -> bool:
-    """Return whether a sequence number was skipped at a takeover, so that only the room's previous owner knew its event."""
-    return any(last < seq <= last + TAKEOVER_SEQ_GAP <= after for last, after in pairwise(history.values()))
+    """Return whether a sequence number was skipped at a takeover, so that only another owner of the room knew its event."""
+    return any(
+        last < seq <= (after if id.endswith(REPEATS_LOG) else last + TAKEOVER_SEQ_GAP)
+        and last + TAKEOVER_SEQ_GAP <= after
+        for (id, last), (_, after) in pairwise(history.items())
+    )
 
 
 def last_repeated(history: TermHistory, seq: int) -> int:

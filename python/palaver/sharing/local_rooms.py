@@ -17,7 +17,7 @@ from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.owner_requests import OwnerRequestForwarder
 from palaver.sharing.ownership import Ownership
 from palaver.sharing.replica.replica_sender import ReplicaSender, is_large
-from palaver.sharing.replica.replica_store import Replica
+from palaver.sharing.replica.replica_store import Replica, with_gap
 from palaver.sharing.takeover import OrphanedReplicas, PartitionMerger, ReleaseReason, TakeoverLog, TakeoverReason
 from palaver.signaling.plane import SignalingPlane
 
@@ -144,7 +144,8 @@ class LocalRooms:
         room, sessions = snapshot.room.id, self.plane.sessions
         if sessions.find_room(room) is not None:
             self.plane.merge_rooms(snapshot, clock_offset)
-        else:  # The room has no other owner any more.
+        else:  # The room has no other owner any more. The sender offers its state again if the acknowledgement is lost.
+            snapshot = with_gap(snapshot, self.links.me, sessions.event_ids)
             release = partial(self.media.hosted_media.release, room)
             self.plane.continue_room(snapshot, clock_offset, on_open=release)
             self.ownership.opened(room)

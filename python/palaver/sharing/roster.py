@@ -6,10 +6,12 @@ import math
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
+from zlib import crc32
 
 from msgspec.structs import replace
 
 from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS, CallLater, Links, NodeIncarnation
+from palaver.rooms.event_ids import SLOTS
 from palaver.sharing import wire
 
 SETTLE_TIMEOUT_SECONDS: Final = 5.0
@@ -53,7 +55,11 @@ class NodeRoster:
 
     def __post_init__(self) -> None:
         self._statuses: dict[NodeIncarnation, wire.NodeStatus] = {}
-        self._own_status = wire.NodeStatus(1, self.client_url, name=self.name, features=wire.FEATURES)
+        self._own_status = wire.NodeStatus(
+            1, self.client_url, name=self.name, features=wire.FEATURES, id_slot=self._free_slot()
+        )
+        self._slotless: set[str] = set()
+        """Ids of the linked and unreachable nodes of releases before 0.6."""
         self.refused: set[str] = set()
         """Ids of the nodes whose latest process this node has refused because of its release.
 
@@ -225,12 +231,27 @@ class NodeRoster:
         self.disconnects_until = max(self.disconnects_until, self.clock())
         if self._statuses.pop(member).weight and not has_ended:
             self.lost_at[member.node] = self.clock()
+        if has_ended:
+            self._slotless.discard(member.node)
         self._unconfirmed.discard(member)
         self._report_change()
 
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
         before, self._statuses[member] = self._statuses[member], status
+        (self._slotless.add if status.id_slot is None else self._slotless.discard)(member.node)
         self._status_changed(before, status)
+        if status.id_slot == self._own_status.id_slot and (not self.is_settled or self.links.me > member):
+            self.set_status(id_slot=self._free_slot())
+
+    @property
+    def id_slot(self) -> int | None:
+        """Slot for event ids. None beside releases before 0.6, which would add the large gaps to their fencing tokens."""
+        return None if self._slotless else self._own_status.id_slot
+
+    def _free_slot(self) -> int:
+        """Return a slot that no member has, if there is one. The search starts at a hash, so that strangers rarely collide."""
+        taken, start = {status.id_slot for status in self._statuses.values()}, crc32(wire.encode(self.links.me))
+        return min(range(SLOTS), key=lambda slot: (slot in taken, (slot - start) % SLOTS))
 
     def _status_changed(self, before: wire.NodeStatus, after: wire.NodeStatus) -> None:
         """Apply a changed status. Figures of load change often, so they must cause no walk over the rooms."""

@@ -124,7 +124,7 @@ class RoomRouter:
         """Called with the linked members after each change."""
 
         links = self.links = IndirectLinks(links, later, clock)
-        self.replicas = ReplicaStore(links, lambda: plane.sessions.settings.limits, clock)
+        self.replicas = ReplicaStore(links, lambda: plane.sessions.settings.limits, clock, plane.sessions.event_ids)
         self.roster = NodeRoster(
             links=links,
             later=later,
@@ -237,6 +237,8 @@ class RoomRouter:
     ) -> None:
         self.on_status_change()
         self.on_members(members)
+        if members:
+            self._plane.sessions.event_ids.slot = self.roster.id_slot
         self.rooms.set_members(members, weights, is_settled)
         if is_settled and self._buffered is not None:
             self._soon(self._resume_after_stall)

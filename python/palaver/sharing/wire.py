@@ -210,6 +210,8 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     turn: TurnStatus | None = None
     is_busy_with_media: bool = False
     """Whether the sender sets up so many calls for the other workers of its machine that new rooms should go to them."""
+    id_slot: int | None = None
+    """Sender's `EventIdAllocator.slot`. Releases before 0.6 have none."""
 
 
 class TurnRevocations(Message, frozen=True):
@@ -510,6 +512,13 @@ class Handover(Message, frozen=True, tag="Yours"):
     room: str
 
 
+class ReplicaOutdated(Message, frozen=True):
+    """Notice to a former successor that its replica gets no more changes."""
+
+    route = "owner", "successor"
+    room: str
+
+
 class ReplicaDropped(Message, frozen=True, tag="Uncopied"):
     """Request to delete the replica of a room."""
 
@@ -606,6 +615,7 @@ ReplicaUpdate = (
     | ReplicatedMessage
     | ReplicatedPeerConnection
     | ReplicatedEvents
+    | ReplicaOutdated
     | ReplicaDropped
 )
 """Message that updates or deletes a room's replica, sent by the owner to the successor."""

@@ -260,7 +260,7 @@ def test_transferred_room_replica_includes_the_ids_that_deduplicate_chat_message
     alice.call("sendMessage", topic="chat", data="hello", id="m1")
     copies = cluster.nodes[cluster.successor()].router.replicas
     copy = copies["room"]
-    another = ReplicaStore(copies._links, copies._limits, copies._clock)
+    another = ReplicaStore(copies._links, copies._limits, copies._clock, copies._ids)
     for participants in copy.slices("room"):
         another.add_slice(copy.owner, participants)
     for message in copy.transfer_messages("room", cluster.now):

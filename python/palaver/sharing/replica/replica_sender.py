@@ -568,6 +568,9 @@ class ReplicaSender:
             )
         log.follow(relays, room.id, with_chat=transfer is None)  # a transfer has to see the replies
         if is_new and state.former_successors:
+            for member in state.former_successors & self._members:
+                self._links.send(member, wire.encode(wire.ReplicaOutdated(room.id)))
+                self._unflushed.add(member)
             self.confirmations.wait(room.id, partial(self._drop_previous, room.id, state.former_successors))
 
     def _send_lazily(self, successor: NodeIncarnation, relays: RelayReplicationQueue, change: wire.Message) -> None:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from palaver.links.port import Links, NodeIncarnation
 from palaver.native import EventLogTail
 from palaver.protocol.events import Message
+from palaver.rooms.event_ids import EventIdAllocator, fencing_floor
 from palaver.rooms.participant import MAX_REPLIES
 from palaver.rooms.peer_to_peer import Key
 from palaver.rooms.replica import (
@@ -37,6 +38,8 @@ class Replica:
         self.owner = owner
         self.is_owner_unreachable = False
         """Whether the owner has become unreachable without shutting down, so that its last changes may be missing here."""
+        self.is_outdated = False
+        """Whether the owner has sent its later changes to another successor."""
         self.is_superseded = False
         """Whether this node has requested a newer replica, which must replace this one."""
         self._version_discount = 0
@@ -104,7 +107,7 @@ class Replica:
         self.progress.pop("\n".join(key), None)
         _put(self.peer_connections, key, record)
 
-    def skip_sequence_numbers(self, me: NodeIncarnation) -> None:
+    def skip_sequence_numbers(self, me: NodeIncarnation, ids: EventIdAllocator) -> None:
         """Leave a gap in the numbers of events and webhooks, because the lost owner may have used more than it replicated.
 
         The events are logged again after the gap: snapshots take their chat messages from the log, and LiveKit clients cannot
@@ -113,16 +116,13 @@ class Replica:
         self.is_owner_unreachable = True
         last_seq = self.seq
         events = [wire.encode(event) for event in self._events()]
-        self.log.leap(self.seq + TAKEOVER_SEQ_GAP)
+        room, gap_end = _skip_numbers(msgspec.msgpack.decode(self.room, type=RoomRecord), last_seq, me, ids)
+        self.room = wire.encode(room)
+        self.log.leap(gap_end)
         for event in events:
             self.log.keep(event, len(event))
         self.old += self.seq - last_seq
         self._version_discount += self.seq - last_seq + 1
-        room = msgspec.msgpack.decode(self.room, type=RoomRecord)
-        if room.incarnation is not None:
-            room.incarnation.seq += TAKEOVER_SEQ_GAP
-        term_history = add_takeover(room.term_history, f"{me.node}/{me.life}/{last_seq}{REPEATS_LOG}", last_seq)
-        self.room = wire.encode(replace(room, term_history=term_history))
 
     def slices(self, room: str) -> Iterator[wire.ReplicaSlice]:
         """Yield the participants in slices, which cost far less than a message for each participant."""
@@ -189,8 +189,11 @@ class ReplicaStore(dict[str, Replica]):
     `clock` monotonic seconds.
     """
 
-    def __init__(self, links: Links, limits: Callable[[], LimitSettings], clock: Callable[[], float]) -> None:
+    def __init__(
+        self, links: Links, limits: Callable[[], LimitSettings], clock: Callable[[], float], ids: EventIdAllocator
+    ) -> None:
         super().__init__()
+        self._ids = ids
         self._links = links
         self._limits = limits
         self._clock = clock
@@ -216,13 +219,13 @@ class ReplicaStore(dict[str, Replica]):
         self._slices.pop(owner, None)
         for room in self.rooms_of(owner) if region else ():
             self[room].region = region
-        if not has_ended:
-            self.mark_incomplete(owner)
+        self.mark_incomplete(owner, has_ended)
 
-    def mark_incomplete(self, owner: NodeIncarnation) -> None:
-        """Record that the replicas from an unreachable owner may lack its last changes."""
+    def mark_incomplete(self, owner: NodeIncarnation, has_ended: bool) -> None:
+        """Leave a gap in those replicas from a lost owner that may lack its last changes."""
         for room in self.rooms_of(owner):
-            self[room].skip_sequence_numbers(self._links.me)
+            if not has_ended or self[room].is_outdated:
+                self[room].skip_sequence_numbers(self._links.me, self._ids)
 
     def apply_batch(self, owner: NodeIncarnation, batch: wire.ReplicaBatch) -> None:
         for update in batch.updates:
@@ -255,6 +258,8 @@ class ReplicaStore(dict[str, Replica]):
                 replica.put_peer_connection(message.link, message.record)
             case wire.ReplicatedEvents():
                 replica.add_events(message)
+            case wire.ReplicaOutdated():
+                replica.is_outdated = True
             case wire.ReplicaDropped():
                 del self[message.room]
 
@@ -273,6 +278,24 @@ class ReplicaStore(dict[str, Replica]):
         if is_higher:
             replica = self[room] = Replica(owner, self._limits())
             replica.participants = participants
+
+
+def with_gap(snapshot: Snapshot, me: NodeIncarnation, ids: EventIdAllocator) -> Snapshot:
+    """Return a snapshot with the gap of `Replica.skip_sequence_numbers`."""
+    room, gap_end = _skip_numbers(snapshot.room, snapshot.seq, me, ids)
+    seq = gap_end + len(snapshot.events)
+    return replace(snapshot, room=room, seq=seq, old=snapshot.old + seq - snapshot.seq)
+
+
+def _skip_numbers(room: RoomRecord, seq: int, me: NodeIncarnation, ids: EventIdAllocator) -> tuple[RoomRecord, int]:
+    """Return the record of a room that leaves a gap after the event `seq`, and the last event number in the gap."""
+    gap_end = ids.skip(room.epoch, max(seq, room.incarnation.seq if room.incarnation else 0))
+    if room.incarnation is not None:
+        room.incarnation.seq = gap_end
+    floor = room.epoch + seq if ids.slot is None else fencing_floor(room.epoch, seq)  # the owner may be of release 0.5
+    room.leases.last = max(room.leases.last, floor) + TAKEOVER_SEQ_GAP
+    term_history = add_takeover(room.term_history, f"{me.node}/{me.life}/{seq}{REPEATS_LOG}", seq)
+    return replace(room, term_history=term_history), gap_end
 
 
 def _put(records: dict[Any, bytes], key: str | int | Key, record: bytes | None) -> None:
