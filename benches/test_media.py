@@ -25,6 +25,7 @@ SMALL = BenchSize(
     watched=(1, 2),
     audiences=(1, 4),
     joins=2,
+    is_strict=False,  # one video frame in flight is 7 % of such a short burst
 )
 
 
