@@ -13,7 +13,6 @@ from harness.guest_networks import HOME, ONLY_TLS_443, add_public_addresses
 from harness.guests import TURN_TLS, guests_of, needs_guests, wait_for_mutual_media
 from harness.host_cluster import host_cluster
 from harness.nat import public_address
-from harness.suites import for_release
 from harness.tls import certificate
 from harness.waiting import poll_until
 
@@ -38,7 +37,8 @@ def node_flags(host: int, call: str, tls: dict[str, str]) -> tuple[str, ...]:
     return "--port", "443", *(part for name, value in settings.items() for part in ("--set", f"{name}={value}"))
 
 
-@pytest.mark.parametrize("call", ["node", *for_release("p2p")])
+@pytest.mark.release  # test_turn_cluster.py kills the node of a relayed call
+@pytest.mark.parametrize("call", ["node", "p2p"])
 async def test_a_relayed_call_continues_after_its_node_is_killed(tmp_path: Path, call: str) -> None:
     """The killed node has Ben's WebSocket and TURN allocations, and owns the room."""
     authority, root = trustme.CA(), tmp_path / "root.pem"

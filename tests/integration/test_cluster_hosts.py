@@ -65,6 +65,7 @@ def test_node_with_inbound_packet_loss_does_not_get_healthy_members_marked_as_fa
     assert_no_false_failures(since, others)
 
 
+@pytest.mark.release  # test_gossip_fault_tolerance.py and test_client_failover.py have partitions
 def test_cluster_split_into_equal_halves_declares_no_member_dead_and_heals(cluster: HostCluster) -> None:
     left = [node for node in cluster.alive if node.host <= HOSTS // 2]
     right = cluster.others(*left)

@@ -106,6 +106,7 @@ async def test_a_killed_media_node_is_replaced_without_an_ice_timeout(
         assert await asyncio.to_thread(media_node_of, owner) != one.name
 
 
+@pytest.mark.release  # the same as for the room's owner
 @pytest.mark.measured_gaps
 async def test_killing_the_signaling_node_of_a_client_causes_no_video_loss_at_a_separate_media_node(
     tmp_path: Path,

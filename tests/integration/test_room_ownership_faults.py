@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
-from harness.nats import also_over_nats, also_over_nats_for_release, nats_server, needs_nats
+from harness.nats import also_over_nats_for_release, nats_server, needs_nats
 from harness.operator import ask
 from harness.raw_client import connected_client
 from harness.video_measurements import ROOM, joined_client
@@ -53,7 +53,7 @@ def ready(node: ClusterNode) -> bool:
 
 
 @pytest.mark.default_timeouts
-@also_over_nats
+@also_over_nats_for_release
 async def test_join_queued_at_a_stalled_room_owner_node_is_refused_if_the_user_was_banned_meanwhile(
     tmp_path: Path,
     transport: tuple[str, ...],

@@ -546,6 +546,7 @@ async def test_recording_continues_when_its_room_moves_away_from_a_draining_or_f
             assert (alice.room.recorded, ends) == (True, [])
 
 
+@pytest.mark.release  # unit/signaling/test_recordings.py has a recording through a partition
 @pytest.mark.default_timeouts
 @needs_hosts()
 async def test_recording_continues_during_and_after_a_partition(tmp_path: Path) -> None:
