@@ -17,6 +17,7 @@ from harness.cluster import ClusterNode, process_cluster
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
+from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.cli.app import build_app
 from palaver.ledger import SqliteLedger
@@ -98,6 +99,9 @@ async def test_prepared_rooms_and_invitations_are_read(written: Any, tmp_path: P
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    "written", [FORMATS[0], *for_release(*FORMATS[1:-1]), FORMATS[-1]], ids=lambda each: each.name, indirect=True
+)
 def test_workers_come_back_as_who_they_were(written: Any, tmp_path: Path) -> None:
     expected = written["workers"]
     (tmp_path / "workers").rename(tmp_path / "state")

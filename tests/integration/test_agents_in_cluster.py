@@ -12,6 +12,8 @@ import time
 from contextlib import AsyncExitStack
 from pathlib import Path
 
+import pytest
+
 from harness.agent_worker import Caller, agent_worker, list_workers
 from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
 from harness.nats import also_over_nats_for_release
@@ -60,6 +62,7 @@ async def test_killed_and_frozen_agents_are_replaced_before_their_sessions_expir
                 assert len(caller.client.room.peers) == 1
 
 
+@pytest.mark.release  # combines the loss of an agent with the loss of nodes, as test_failure_table.py does
 @also_over_nats_for_release
 async def test_agent_is_replaced_if_its_worker_its_node_and_the_room_owner_node_are_killed_together(
     tmp_path: Path,

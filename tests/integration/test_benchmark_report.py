@@ -97,6 +97,7 @@ def test_node_benchmark_prints_a_ratio_for_every_operation() -> None:
     assert len(re.findall(r"µs \| (?:60 members|earlier release): [\d,.]+ µs \| \d", output)) == 8, output
 
 
+@pytest.mark.release  # like the other benchmarks besides `make bench`
 def test_call_benchmark_fills_a_call_by_every_protocol_and_measures_the_wait_of_another_room() -> None:
     output = subprocess.check_output([sys.executable, ROOT / "benches" / "call_setup.py", "--quick"], text=True)
     assert len(re.findall(r"CPU for a call of [24]: [^|]+(?:\| [\d,]+ ms ){3}\| [1-9]\d* \| [\d.]+ MB", output)) == 6

@@ -109,6 +109,7 @@ def test_cluster_authority_key_rotation_and_node_ban_need_no_restart(
     assert [node["banned"] for node in listed["nodes"] if node["name"] == "d"] == [True]
 
 
+@pytest.mark.release  # another order of the rotation and the revocation above
 def test_old_cluster_authority_key_is_revoked_only_after_the_cluster_knows_the_new_key(
     authority: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:
@@ -124,6 +125,7 @@ def test_old_cluster_authority_key_is_revoked_only_after_the_cluster_knows_the_n
     poll_until(cluster.is_settled)
 
 
+@pytest.mark.release  # test_authority.py has a missed rotation, and the first test a refused node
 def test_node_that_missed_an_authority_key_rotation_reports_that_it_is_not_admitted(
     tmp_path: Path, authority: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:

@@ -18,6 +18,7 @@ from harness.doctor import DoctorSetup, doctor
 from harness.nats import needs_nats
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
+from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.cluster import Authority
 from palaver.doctor.gateway_url import check_handshake_status
@@ -111,7 +112,7 @@ def test_doctor_reports_servers_that_a_running_node_cannot_reach(scene: DoctorSe
     assert "tracing.endpoint" in traces and "Connection refused" in traces
 
 
-@pytest.mark.parametrize("flags", [(), ("--workers", "2")], ids=["one process", "workers"])
+@pytest.mark.parametrize("flags", [*for_release(()), ("--workers", "2")], ids=["one process", "workers"])
 def test_doctor_reports_that_the_admin_http_port_still_serves_a_replaced_certificate(
     scene: DoctorSetup, inattentive: dict[str, str], flags: tuple[str, ...]
 ) -> None:

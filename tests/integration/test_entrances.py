@@ -48,6 +48,7 @@ from harness.entrances import (
 )
 from harness.node import RunningNode, running_node
 from harness.settings import SECRET
+from harness.suites import for_release
 from harness.tls import certificate
 from harness.turn_allocation import TURN, allocated, can_allocate
 from harness.waiting import wait_until
@@ -76,7 +77,7 @@ def no_tracebacks(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
     assert not [record.getMessage() for record in caplog.get_records("call") if record.levelno >= logging.ERROR]
 
 
-@pytest.fixture(autouse=True, params=["plain", "TLS"])
+@pytest.fixture(autouse=True, params=[*for_release("plain"), "TLS"])
 def with_and_without_tls(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     if request.param == "TLS":
         for name, file in certificate(tmp_path, trustme.CA()).items():

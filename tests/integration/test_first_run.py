@@ -147,6 +147,7 @@ async def test_livekit_client_is_asked_to_retry_until_the_native_media_engine_is
             await ben.hears("anna")
 
 
+@pytest.mark.release  # the same refusal as for FFmpeg, and the same switch as for LiveKit's clients
 async def test_whip_and_whep_clients_are_asked_to_retry_until_the_native_media_engine_is_built(
     clone: FreshClone,
 ) -> None:
@@ -198,6 +199,7 @@ async def test_nodes_of_one_git_checkout_share_one_build_of_the_native_media_eng
         ]
 
 
+@pytest.mark.release  # the test above switches two nodes during a call
 async def test_call_continues_when_its_remote_media_node_switches_from_aiortc_to_the_native_engine(
     clone: FreshClone,
 ) -> None:

@@ -139,6 +139,7 @@ async def test_simulcast_camera_of_the_livekit_go_sdk_keeps_its_layers_after_a_s
         await lena.sees_height("gus", 90)
 
 
+@pytest.mark.release  # test_livekit_python.py has the same scenario
 async def test_livekit_go_sdk_follows_a_move_to_another_room_with_its_tracks(
     node: RunningNode, program: list[Path]
 ) -> None:

@@ -73,7 +73,7 @@ async def test_consumers_start_even_if_the_first_request_to_resume_them_is_refus
         assert not refusals
 
 
-@both_modes
+@pytest.mark.parametrize("has_subscriber", [False, *for_release(True)], ids=["one connection", "two connections"])
 async def test_livekit_client_receives_a_meeting_of_100_and_each_later_track(has_subscriber: bool) -> None:
     async with (
         running_node(**NODE) as node,
@@ -98,7 +98,8 @@ async def test_livekit_client_receives_a_meeting_of_100_whose_owner_is_another_n
             await caller.wait_for_tracks(all_sids(99))
 
 
-@pytest.mark.parametrize("has_subscriber", [False, *for_release(True)], ids=["one connection", "two connections"])
+@pytest.mark.release  # the following tests reach lowered limits with fewer publishers
+@both_modes
 async def test_livekit_client_beyond_the_limit_of_sections_gets_all_audio_and_is_told_of_each_missing_video(
     has_subscriber: bool, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -20,6 +20,7 @@ from harness.media import (
     send_video,
     wait_until_connected,
 )
+from harness.suites import for_release
 from harness.waiting import wait_until
 from palaver.media.embedded import EmbeddedMediaNode
 from palaver.rtc import peer_connection
@@ -325,6 +326,7 @@ async def test_messages_go_through_data_channels_in_both_directions() -> None:
         await wait_until(lambda: ("alice", "notes", False) in states.channels, "its end is told")
 
 
+@pytest.mark.parametrize("engine", ["native", *for_release("far native")], indirect=True)
 async def test_file_sent_over_a_data_channel_reaches_a_slow_receiver_completely() -> None:
     if media.ENGINE == "aiortc":
         pytest.skip("the media node on aiortc has no data channels")

@@ -19,6 +19,7 @@ import pytest
 from harness.failing_disk import FailingDisk
 from harness.operator import ADMIN_SETTINGS, Operator, operator_of
 from harness.process import NodeProcess, serving_process, write_settings
+from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.errors import StartError
@@ -171,7 +172,8 @@ def ruling(number: int) -> BanRecord:
     )
 
 
-def test_flipped_bit_in_the_ban_database_is_detected_or_harmless(tmp_path: Path) -> None:
+@pytest.mark.parametrize("stride", [7, *for_release(1)])
+def test_flipped_bit_in_the_ban_database_is_detected_or_harmless(tmp_path: Path, stride: int) -> None:
     """One bit in every byte that matters: the file is refused, or says what it said. No ban is altered or lost."""
     path = tmp_path / "rulings.sqlite"
     written = [ruling(number) for number in range(5)]
@@ -180,7 +182,7 @@ def test_flipped_bit_in_the_ban_database_is_detected_or_harmless(tmp_path: Path)
     ledger.close()
     whole = path.read_bytes()
     assert not path.with_name("rulings.sqlite-wal").exists(), "a ledger that was closed is one file"
-    used = [at for at in range(len(whole)) if whole[at]]
+    used = [at for at in range(len(whole)) if whole[at]][::stride]
     refused = 0
     for at in used:
         path.write_bytes(whole[:at] + bytes((whole[at] ^ (1 << at % 8),)) + whole[at + 1 :])

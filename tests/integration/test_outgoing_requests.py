@@ -98,7 +98,9 @@ def flags(settings: dict[str, str]) -> list[str]:
     return [part for name, value in settings.items() for part in ("--set", f"{name}={value}")]
 
 
-@pytest.mark.parametrize(("scheme", "variable"), [("http", "http_proxy"), ("https", "HTTPS_PROXY")])
+@pytest.mark.parametrize(
+    ("scheme", "variable"), [pytest.param("http", "http_proxy", marks=pytest.mark.release), ("https", "HTTPS_PROXY")]
+)
 async def test_all_outgoing_requests_of_a_node_use_the_http_proxy_and_keep_their_credentials(
     proxy: Tinyproxy, authority: trustme.CA, tmp_path: Path, scheme: str, variable: str
 ) -> None:

@@ -20,9 +20,9 @@ with ClusterDriver(KeyManager()) as driver:
     driver.start("127.0.0.1:0")
     print(sum("eventfd" in str(path.resolve()) for path in Path("/proc/self/fd").iterdir()))
 """
-CALLS = (
-    "integration/test_readme_commands.py::test_readme_failover_demo_keeps_its_call_when_one_of_two_nodes_is_killed",
-    "integration/test_unusual_encoders.py::test_late_viewer_decodes_h264_whose_parameter_sets_are_not_repeated",
+CALL = "integration/test_unusual_encoders.py::test_late_viewer_decodes_h264_whose_parameter_sets_are_not_repeated"
+FAILOVER = (
+    "integration/test_readme_commands.py::test_readme_failover_demo_keeps_its_call_when_one_of_two_nodes_is_killed"
 )
 
 
@@ -39,8 +39,12 @@ def test_native_core_opens_no_eventfd_with_the_fallbacks_selected() -> None:
 @pytest.mark.parametrize(
     "tests",
     [
-        pytest.param((*CALLS, "unit/core/test_cluster_driver.py"), id="calls and the driver"),
-        pytest.param(("unit/core",), id="whole core", marks=[pytest.mark.release, pytest.mark.timeout(900)]),
+        pytest.param((CALL, "unit/core/test_cluster_driver.py"), id="a call and the driver"),
+        pytest.param(
+            (FAILOVER, "unit/core"),
+            id="a failover and the whole core",
+            marks=[pytest.mark.release, pytest.mark.timeout(900)],
+        ),
     ],
 )
 def test_tests_pass_with_the_fallbacks_selected(tests: tuple[str, ...]) -> None:

@@ -99,6 +99,7 @@ def test_admin_api_and_cli_list_preconfigured_rooms_that_are_not_open_yet(tmp_pa
         assert "not opened yet; prepared, ends " in palaver("rooms", "plenum", *asked)
 
 
+@pytest.mark.release  # the same as among the nodes of a cluster
 async def test_room_preconfigured_at_one_worker_process_has_its_settings_at_all_workers(tmp_path: Path) -> None:
     names = [f"room-{number}" for number in range(8)]
     with serving_process(tmp_path, ADMIN_SETTINGS, "--workers", "2") as node:

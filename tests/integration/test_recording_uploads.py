@@ -287,6 +287,7 @@ async def test_failed_mix_uploads_its_sources_and_the_operator_repeats_it_and_de
     assert is_audible(store.read("out/friday.ogg"))
 
 
+@pytest.mark.release  # test_livekit_egress_requests.py shows that no two rooms share a key
 async def test_rooms_with_similar_names_get_their_own_objects_and_local_files(
     store: ObjectStore, tmp_path: Path
 ) -> None:

@@ -88,6 +88,7 @@ async def test_data_channels_continue_after_the_room_owner_node_was_killed(tmp_p
             await send_by_data_channel("after")
 
 
+@pytest.mark.release  # test_media_across_nodes.py kills a media node
 @without_ice_timeout
 @also_over_nats_for_release
 async def test_a_killed_media_node_is_replaced_without_an_ice_timeout(

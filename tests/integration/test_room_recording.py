@@ -27,6 +27,7 @@ from harness.media import LOOPBACK, Reports, no_tasks_left
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
+from harness.suites import for_release
 from harness.video_measurements import NATIVE
 from harness.waiting import poll_until, wait_until
 from palaver.client import Client, Event, connect
@@ -38,7 +39,7 @@ from palaver.rtc import fanout, peer_connection
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
 
 
-@pytest.fixture(params=["aiortc", "native"])
+@pytest.fixture(params=[*for_release("aiortc"), "native"])
 async def node(request: pytest.FixtureRequest) -> AsyncIterator[RunningNode]:
     async with no_tasks_left(), running_node(media={"engine": request.param, "port": 0}) as running:
         yield running
@@ -100,6 +101,7 @@ def short_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(room_recorder, "SAVE_SECONDS", 0.5)
 
 
+@pytest.mark.parametrize("node", ["aiortc", "native"], indirect=True)
 async def test_recording_contains_the_media_of_a_participant_unchanged(node: RunningNode, tmp_path: Path) -> None:
     async with participant(node, "alice") as alice, recorder(node, tmp_path / "call") as reports:
         picture = TestPicture()
@@ -266,6 +268,7 @@ async def test_restarted_node_finalizes_the_recording_files_that_its_crash_left_
     assert duration(file) == pytest.approx(pictures(file)[-1][0], abs=0.2)
 
 
+@pytest.mark.release  # the tests of a restarted node and of a lost recorder process also kill a recorder
 async def test_killed_record_command_leaves_playable_files_and_the_next_run_continues(tmp_path: Path) -> None:
     async with running_node() as node, participant(node, "alice") as alice:
         await alice.publish(TestPicture())
@@ -640,6 +643,7 @@ async def test_stale_recorder_that_shuts_down_does_not_end_the_recording_of_its_
             assert (alice.room.recorded, ends) == (True, [])
 
 
+@pytest.mark.release  # unit/signaling/test_recordings.py has the event, and another test here a full disk
 async def test_participants_get_the_reason_why_a_recording_ended(tmp_path: Path, failing_disk_library: Path) -> None:
     disk = FailingDisk.make(failing_disk_library, tmp_path / "calls", tmp_path / "disk")
     flags = ("--set", "media.embedded=true", "--set", "media.addresses=127.0.0.1")

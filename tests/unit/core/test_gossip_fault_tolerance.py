@@ -61,6 +61,7 @@ def test_packet_loss_reordering_and_duplication_evict_no_member(seed: int) -> No
     assert found["one_view"] < 90
 
 
+@pytest.mark.release  # the Rust simulations have crashes and restarts, too
 @pytest.mark.slow
 def test_two_hundred_gossip_nodes_converge_after_churn() -> None:
     faults = ""
