@@ -87,14 +87,14 @@ def test_token_command_warns_of_grants_that_restrict_nothing(tmp_path: Path) -> 
     ("arguments", "message"),
     [
         (["--ttl", "2d"], "at most auth.max_ttl_seconds"),
-        (["--ttl", "soon"], "is not a duration"),
-        (["--role", "king"], "--role"),
         (["--grant", "canPublsh=true"], "did you mean canPublish?"),
-        (["--grant", "diag=1"], "must be true or false"),
         (["--grant", "canPublishSources=cam"], "the node would refuse this token"),
-        (["--key", "other"], "there is no key other"),
-        (["--config", "/nowhere/palaver.toml"], "cannot be read: No such file"),
-        (["--name", "a\nb"], "without control characters"),
+        pytest.param(["--ttl", "soon"], "is not a duration", marks=pytest.mark.release),
+        pytest.param(["--role", "king"], "--role", marks=pytest.mark.release),
+        pytest.param(["--grant", "diag=1"], "must be true or false", marks=pytest.mark.release),
+        pytest.param(["--key", "other"], "there is no key other", marks=pytest.mark.release),
+        pytest.param(["--config", "/nowhere/palaver.toml"], "cannot be read: No such file", marks=pytest.mark.release),
+        pytest.param(["--name", "a\nb"], "without control characters", marks=pytest.mark.release),
     ],
 )
 def test_token_command_exits_with_code_2_and_a_message_on_invalid_arguments(

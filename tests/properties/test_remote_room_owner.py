@@ -9,8 +9,6 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.untimed
-
 TESTS = Path(__file__).resolve().parent.parent
 CALLS = (
     "administration",
@@ -26,7 +24,7 @@ CALLS = (
 )
 
 
-@pytest.mark.slow  # repeats unit tests in a second pytest
+@pytest.mark.release  # repeats unit tests in a second pytest
 def test_signaling_tests_pass_with_the_room_owner_at_another_node() -> None:
     plugin = ["-p", "harness.remote_owner_plugin", "-p", "no:cacheprovider"]
     files = [TESTS / f"unit/signaling/test_{each}.py" for each in CALLS]
