@@ -187,6 +187,7 @@ createRoot(document.getElementById("root")).render(<Call />);
 """
 
 
+@pytest.mark.release  # test_react.py renews a token, too
 async def test_a_renewed_token_keeps_the_session_of_the_react_call(meeting: Meeting, calls: Calls) -> None:
     build(calls, RENEWED)
     page = (await meeting.open(f"{calls.url}/react/")).page

@@ -237,6 +237,7 @@ async def test_a_moderator_sees_waiting_room_requests_and_admits_a_guest_whose_t
     assert await ben.locator("palaver-call").evaluate("(call) => call.client.you.role") == "presenter"
 
 
+@pytest.mark.release  # test_demo_page_errors.py has the same on the meeting page
 async def test_a_guest_who_arrives_before_the_room_opens_sees_the_opening_time_and_joins_automatically(
     meeting: Meeting,
 ) -> None:

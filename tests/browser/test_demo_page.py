@@ -11,7 +11,8 @@ import pytest_asyncio
 from playwright.async_api import expect
 
 from harness.browser import Launch, Participant, headless_shell_path
-from harness.meeting_page import MODES, NODE_MODE_IN_CI, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
+from harness.meeting_page import NODE_MODE_IN_CI, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
+from harness.suites import for_release
 
 Pair = tuple[Meeting, Participant, Participant]
 """Anna and ben, who see each other."""
@@ -125,7 +126,7 @@ async def test_a_guest_whose_browser_rejects_optional_features_is_seen_and_heard
     assert anna.problems == []
 
 
-@pytest.mark.parametrize("claims", [{"role": "observer"}, {"canPublish": False}])
+@pytest.mark.parametrize("claims", [{"role": "observer"}, *for_release({"canPublish": False})])
 async def test_a_view_only_participant_is_not_asked_for_a_camera(meeting: Meeting, claims: dict[str, Any]) -> None:
     anna = await meeting.join("anna", scripts=[NO_DEVICES], **claims)
     await expect(anna.page.locator("#notice")).to_contain_text("You are here to watch")
@@ -134,7 +135,7 @@ async def test_a_view_only_participant_is_not_asked_for_a_camera(meeting: Meetin
     await anna.wait_for_video("ben")
 
 
-@MODES
+@NODE_MODE_IN_CI
 async def test_meeting_page_publishes_only_the_media_sources_that_the_token_allows(meeting: Meeting, mode: str) -> None:
     anna = await meeting.join("anna", mode, canPublishSources=["camera"])
     ben = await meeting.join("ben", mode)

@@ -82,7 +82,8 @@ async def test_livekit_js_sdk_restores_lost_audio_from_redundant_copies(
         await wait_for_restored_audio(mike.page, losses=12)
 
 
-@pytest.mark.parametrize("has_two_connections", [False, *for_release(True)], ids=["one connection", "two connections"])
+@pytest.mark.release  # this SDK resumes above, and test_failure_table.py takes a LiveKit client's owner
+@pytest.mark.parametrize("has_two_connections", [False, True], ids=["one connection", "two connections"])
 async def test_a_call_with_the_livekit_js_sdk_continues_when_a_node_is_killed(
     browser: Browser, tmp_path: Path, has_two_connections: bool
 ) -> None:

@@ -296,6 +296,7 @@ async def test_each_viewer_of_an_svc_video_receives_the_layers_that_it_needs(mee
                 break
 
 
+@pytest.mark.release  # the tests around this one forward and record spatial layers
 async def test_meeting_page_and_documented_player_show_av1_with_spatial_layers_at_full_size(meeting: Meeting) -> None:
     node = await meeting.node(media={"engine": "native"}, doors=WHIP_ENABLED)
     anna = await meeting.client("anna")

@@ -25,6 +25,7 @@ WITHOUT_UDP = """const take = RTCPeerConnection.prototype.setRemoteDescription;
     };"""
 
 
+@pytest.mark.release  # test_one_port.py has a call over TCP
 async def test_a_call_works_over_tcp_when_udp_is_blocked(meeting: Meeting) -> None:
     await meeting.node(media={"engine": "native"})
     anna, _ = await meeting.two_participants(scripts=[WITHOUT_UDP])

@@ -153,6 +153,7 @@ async def test_firefox_plays_all_tracks_after_each_kind_of_renegotiation(meeting
     await renegotiate_in_every_way(await start_in_firefox(meeting, tmp_path))
 
 
+@pytest.mark.release  # test_livekit_tracks.py shows that no packet precedes the SDP of its track
 @needs_firefox
 async def test_early_packets_of_a_new_track_interrupt_no_other_track_of_livekit_client_in_firefox(
     meeting: Meeting, tmp_path: Path

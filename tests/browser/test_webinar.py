@@ -35,6 +35,7 @@ async def write(person: Participant, text: str) -> None:
     await person.page.locator("#line").press("Enter")
 
 
+@pytest.mark.release  # the next test has a smaller webinar, and test_rooms_span_nodes.py kills an owner
 async def test_moderator_runs_a_webinar_with_200_viewers_while_the_room_owner_is_killed(
     meeting: Meeting, tmp_path: Path
 ) -> None:
