@@ -328,8 +328,6 @@ async def test_messages_go_through_data_channels_in_both_directions() -> None:
 
 @pytest.mark.parametrize("engine", ["native", *for_release("far native")], indirect=True)
 async def test_file_sent_over_a_data_channel_reaches_a_slow_receiver_completely() -> None:
-    if media.ENGINE == "aiortc":
-        pytest.skip("the media node on aiortc has no data channels")
     states = RecordedMediaEvents()
     async with connected_peers("alice", "bob", states=states) as (node, (alice, bob)):
         sent = alice.sending.createDataChannel("file")
