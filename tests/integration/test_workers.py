@@ -117,7 +117,9 @@ def total(node: NodeProcess, metric: str) -> float:
 async def test_sockets_with_tls_1_3_move_to_the_worker_of_their_room_and_others_are_forwarded(tmp_path: Path) -> None:
     current, old = trusting_anybody(), trusting_anybody()
     old.maximum_version = ssl.TLSVersion.TLSv1_2
-    with serving_process(tmp_path, "[doors]\nlivekit = true\n", "--workers", "2", *tls_flags(tmp_path)) as node:
+    settings = f"{ADMIN_SETTINGS}[doors]\nlivekit = true\n"
+    with serving_process(tmp_path, settings, "--workers", "2", *tls_flags(tmp_path)) as node:
+        await wait_until_both_workers_own_rooms(node)
         async with AsyncExitStack() as stack:
             urls, clients = [worker["ownGateway"] for worker in node.where["workers"]], []
 
@@ -467,7 +469,8 @@ def test_commands_ask_another_worker_while_the_first_is_frozen(tmp_path: Path) -
         first, second = node.where["workers"]
         os.kill(first["pid"], signal.SIGSTOP)
         try:
-            assert find_node(None, None, tmp_path / "state").url == second["http"]
+            # On a busy machine, the second worker may also miss the command's time limit.
+            poll_until(lambda: find_node(None, None, tmp_path / "state").url == second["http"])
         finally:
             os.kill(first["pid"], signal.SIGCONT)
 
@@ -486,8 +489,8 @@ def test_auto_starts_a_worker_for_each_core_and_one_side_port_has_the_metrics_of
     with serving_process(tmp_path, "", "--workers", "auto", *flags, before=("taskset", "-c", cores)) as node:
         _, second = workers = node.where["workers"]
         scrape = partial(get, node.http, "/metrics?workers=all")
-        poll_until(lambda: 'palaver_links_open{worker="2"} 1.0' in scrape().text)
-        page = scrape().text
+        # Use the page that has both workers. On a busy machine, the next scrape may time out at the second.
+        page = poll_until(lambda: 'palaver_links_open{worker="2"} 1.0' in (text := scrape().text) and text)
         for worker in workers:
             own, number = get(worker["http"], "/metrics").text, str(worker["worker"])
             assert "worker=" not in own
