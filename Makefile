@@ -114,9 +114,11 @@ test-slow: $(VENV)/.tools ## run the other tests: simulations, real processes, n
 	$(PYTEST_SUITE) slow --numprocesses 2 --dist loadfile -p no:benchmark tests/browser
 
 test-release: $(VENV)/.tools ## run the further seeds and variants of tests, which CI leaves to release-check
-	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-release-alone .test-release
+	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-release-alone .test-release .test-properties
 
-.PHONY: .test-release-alone .test-release
+.PHONY: .test-release-alone .test-release .test-properties
+.test-properties: # with all 100 examples
+	$(PYTEST_SUITE) quick -m hypothesis --hypothesis-profile=seeded --numprocesses 2 --dist loadfile -p no:benchmark
 .test-release: # xdist would start the files with one test last, although some of those tests take longest
 	$(PYTEST_SUITE) release --numprocesses 2 --dist loadfile --no-loadscope-reorder --benchmark-disable tests benches
 
