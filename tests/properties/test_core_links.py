@@ -39,7 +39,7 @@ def test_an_encrypted_gossip_packet_with_a_flipped_bit_is_rejected(payload: byte
 @given(st.lists(st.integers(0, 1500), min_size=1, max_size=60))
 def test_each_gossip_packet_is_accepted_once_within_the_replay_window(order: list[int]) -> None:
     ada, ben = greeted()
-    packets = [ada.seal(BEN.node_id, b"") for _ in range(1501)]
+    packets = [ada.seal(BEN.node_id, b"") for _ in range(max(order) + 1)]
     taken: set[int] = set()
     newest = 0
     for number in order:

@@ -12,7 +12,7 @@ import pytest
 
 from harness.impatient_clients import IDLE_SECONDS, ImpatientClient
 from harness.loaded_cluster import Cost, LoadedCluster
-from harness.suites import seeds
+from harness.suites import for_release, seeds
 from palaver.protocol.close_codes import CloseCode
 from palaver.rooms import session_manager, turns
 from palaver.signaling import admission
@@ -122,12 +122,13 @@ class Rush:
 
 
 @pytest.mark.parametrize("seed", seeds(5, quick=1))
-@pytest.mark.parametrize("failure", ["killed", "frozen"])
+@pytest.mark.parametrize("failure", ["killed", *for_release("frozen")])
 def test_loss_of_a_loaded_node_costs_no_seat_and_disconnects_no_bystander(failure, seed):
     loss = NodeLoss(failure, seed)
     assert (loss.lost_seats, loss.disconnected_bystanders, loss.is_everybody_back) == (0, 0, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(5, quick=1))
 def test_rush_at_twice_the_capacity_keeps_goodput_and_ends_with_the_rush(seed):
     rush = Rush(seed)

@@ -114,4 +114,6 @@ def test_random_failover_scenarios_cover_room_handoffs_and_room_owners_killed_wi
         moving = Moving(seed)
         moving.run()
         seen += moving.seen
+        if min(seen["killed with events"], seen["handed over"]) > 5:
+            break
     assert min(seen["killed with events"], seen["handed over"]) > 5, seen

@@ -12,6 +12,7 @@ import pytest
 from harness.plane import Refusal, Stage
 from harness.replayed_room import ReplayedRoom
 from harness.settings import node_settings
+from harness.suites import seeds
 from palaver.admin.schemas import ParticipantBody
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import PrepareRoom
@@ -80,7 +81,7 @@ class History:
             self.stage.advance(self.chance.choice([0.0, 0.0, 2.0]))
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", seeds(60, quick=20))
 def test_replaying_the_events_of_a_room_reproduces_its_state(seed: int) -> None:
     history = History(seed)
     history.run()
@@ -96,10 +97,12 @@ def test_replaying_the_events_of_a_room_reproduces_its_state(seed: int) -> None:
 
 def test_random_room_scenarios_cover_at_least_15_event_types() -> None:
     seen: Counter[str] = Counter()
-    for seed in range(60):
+    for seed in range(20):  # the seeds that the quick suite replays
         history = History(seed)
         history.run()
         seen.update(each["event"] for each in history.told)
+        if len(seen) >= 15:
+            break
     assert len(seen) >= 15, seen
 
 
