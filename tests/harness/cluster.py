@@ -11,7 +11,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from harness.command import palaver
+from harness.command import palaver_in_process
 from harness.operator import ADMIN_TOKEN, ask
 from harness.process import NodeProcess, serving_process
 from harness.waiting import poll_until, wait_until
@@ -125,7 +125,7 @@ class ProcessCluster:
     def invite(self, name: str, authority: Path, *seeds: str, more: str = "") -> ClusterNode:
         """Start a node with an invitation from the authority and these seeds."""
         flags = [part for seed in seeds for part in ("--seed", seed)]
-        token = palaver("cluster", "invite", "--name", name, "--authority", str(authority), *flags)
+        token = palaver_in_process("cluster", "invite", "--name", name, "--authority", str(authority), *flags)
         file = self.directory / f"{name}.token"
         file.write_text(token)
         return self.start(name, "--set", f"cluster.invitation=file:{file}", join=False, more=more)

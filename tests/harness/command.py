@@ -23,6 +23,22 @@ def palaver(*arguments: str, code: int = 0, python: Path | str = sys.executable)
     return done.stdout if code == 0 else done.stdout + done.stderr
 
 
+def palaver_in_process(*arguments: str, code: int = 0) -> str:
+    """Run the command in this process, which saves the start of Python. Return the output and the error.
+
+    Use this function to prepare or inspect a test. Tests of a command itself use `palaver`.
+    """
+    # Fork servers and benchmarks import this module, and need none of these.
+    from typer.testing import CliRunner
+
+    from palaver.cli.app import build_app
+    from palaver.errors import PalaverError
+
+    result = CliRunner().invoke(build_app(), arguments)
+    assert result.exit_code == code, (result.output, result.exception)
+    return result.stdout + (str(result.exception) if isinstance(result.exception, PalaverError) else "")
+
+
 def run(*arguments: str, python: Path | str = sys.executable, **variables: str) -> subprocess.CompletedProcess[str]:
     """Run the command and return its result. `variables` are added to the environment."""
     command = [str(python), "-m", "palaver.cli", *arguments]

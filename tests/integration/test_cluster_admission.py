@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster
-from harness.command import palaver
+from harness.command import palaver, palaver_in_process
 from harness.operator import ADMIN_TOKEN, ask
 from harness.waiting import poll_until
 
@@ -22,7 +22,7 @@ Pair = tuple[ClusterNode, ClusterNode]
 @pytest.fixture
 def authority(tmp_path: Path) -> Path:
     directory = tmp_path / "authority"
-    palaver("cluster", "init", "--name", "test", "--authority", str(directory))
+    palaver_in_process("cluster", "init", "--name", "test", "--authority", str(directory))
     return directory
 
 
@@ -43,7 +43,7 @@ def pair(cluster: ProcessCluster, authority: Path) -> Pair:
 
 def ledger(authority: Path) -> Any:
     """What the authority knows of its keys and of those that it has invited."""
-    return json.loads(palaver("cluster", "keys", "list", "--json", "--authority", str(authority)))
+    return json.loads(palaver_in_process("cluster", "keys", "list", "--json", "--authority", str(authority)))
 
 
 def test_invited_nodes_form_a_cluster_and_others_are_refused(

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, alive_members, process_cluster
-from harness.command import palaver
+from harness.command import palaver_in_process
 from harness.process import write_settings
 from harness.waiting import poll_until
 
@@ -32,7 +32,10 @@ def refused(node: ClusterNode, other: str) -> bool:
 
 def test_config_reload_admits_an_added_node_key_to_the_cluster_and_refuses_a_removed_one(tmp_path: Path) -> None:
     by_keys = 'admission = "keys"\n'
-    public = {name: palaver("cluster", "id", "--state-dir", str(tmp_path / name / "state")).strip() for name in "ab"}
+    public = {
+        name: palaver_in_process("cluster", "id", "--state-dir", str(tmp_path / name / "state")).strip()
+        for name in "ab"
+    }
     with process_cluster(tmp_path) as cluster:
         first = cluster.start("a", more=listed("keys", [public["a"]], by_keys))
         second = cluster.start("b", more=listed("keys", public.values(), by_keys))
@@ -56,8 +59,8 @@ def test_config_reload_admits_nodes_of_an_added_cluster_authority_and_refuses_th
 ) -> None:
     keys: dict[str, str] = {}
     for name in ("ours", "theirs"):
-        palaver("cluster", "init", "--name", "test", "--authority", str(tmp_path / name))
-        told = json.loads(palaver("cluster", "keys", "list", "--json", "--authority", str(tmp_path / name)))
+        palaver_in_process("cluster", "init", "--name", "test", "--authority", str(tmp_path / name))
+        told = json.loads(palaver_in_process("cluster", "keys", "list", "--json", "--authority", str(tmp_path / name)))
         keys[name] = told["keys"][0]["publicKey"]
 
     both = listed("authorities", keys.values())

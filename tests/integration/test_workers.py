@@ -21,11 +21,10 @@ import pytest
 import trustme
 from aiohttp import ClientSession, WSServerHandshakeError
 from prometheus_client.parser import text_string_to_metric_families
-from typer.testing import CliRunner
 
 from harness.alerts import firing_alerts, needs_promtool, promtool
 from harness.cluster import ClusterNode, process_cluster
-from harness.command import palaver
+from harness.command import palaver, palaver_in_process
 from harness.livekit import raw_client as livekit
 from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask, metrics
 from harness.process import NodeProcess, serving_process
@@ -33,12 +32,10 @@ from harness.raw_client import RawClient, connected_client
 from harness.settings import KEY_ID, SECRET
 from harness.tls import certificate, trusting_anybody
 from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
-from palaver.cli.app import build_app
 from palaver.cli.local_node import find_node
 from palaver.cli.workers import reserve_port
 from palaver.client import Client, ConnectionLost, RequestRefused, connect
 from palaver.cluster import Authority, IdentityStore
-from palaver.errors import PalaverError
 from palaver.settings.workers import auto_workers
 from palaver.signaling.tokens import mint
 
@@ -530,13 +527,6 @@ def test_in_a_cluster_workers_and_other_nodes_have_the_same_bans(tmp_path: Path)
                 )
 
 
-def command(*arguments: str, code: int = 0) -> str:
-    """Run `palaver` in this process, which saves the start of Python. Return the output and the error."""
-    result = CliRunner().invoke(build_app(), arguments)
-    assert result.exit_code == code, (result.output, result.exception)
-    return result.stdout + (str(result.exception) if isinstance(result.exception, PalaverError) else "")
-
-
 def test_one_invitation_admits_any_number_of_workers_through_a_key_rotation_until_one_ban(tmp_path: Path) -> None:
     authority, token, machine = tmp_path / "authority", tmp_path / "b.token", tmp_path / "b"
     ours = ("--authority", str(authority))
@@ -548,18 +538,22 @@ def test_one_invitation_admits_any_number_of_workers_through_a_key_rotation_unti
     with process_cluster(tmp_path) as cluster:
         a = cluster.invite("a", authority)
         through_a = (*ours, "--url", a.http, "--admin-token", ADMIN_TOKEN)
-        token.write_text(command("cluster", "invite", "--name", "b", "--workers", "auto", "--seed", a.gossip, *ours))
-        assert command("cluster", "keys", "list", *ours).splitlines()[2].endswith("b (up to 64 workers)")
+        token.write_text(
+            palaver_in_process("cluster", "invite", "--name", "b", "--workers", "auto", "--seed", a.gossip, *ours)
+        )
+        assert palaver_in_process("cluster", "keys", "list", *ours).splitlines()[2].endswith("b (up to 64 workers)")
 
         with serving_process(machine, settings, "--workers", "2") as b:
             first_ids = [worker["nodeId"] for worker in b.where["workers"]]
             poll_until(lambda: a.statuses() == dict.fromkeys(("a", "b-1", "b-2"), "alive"))
             token.unlink()
-            keys = command("cluster", "id", "--workers", "auto", "--state-dir", str(machine / "state")).strip()
-            renewal = json.loads(command("cluster", "invite", "--key", keys, "--json", *ours))
+            keys = palaver_in_process(
+                "cluster", "id", "--workers", "auto", "--state-dir", str(machine / "state")
+            ).strip()
+            renewal = json.loads(palaver_in_process("cluster", "invite", "--key", keys, "--json", *ours))
             assert (renewal["nodeId"], renewal["workers"], renewal["holdsKey"]) == (first_ids[0], 64, False)
-            command("cluster", "keys", "rotate", *through_a)
-            command("cluster", "keys", "revoke", old_key, *through_a)
+            palaver_in_process("cluster", "keys", "rotate", *through_a)
+            palaver_in_process("cluster", "keys", "revoke", old_key, *through_a)
             poll_until(lambda: IdentityStore(machine / "state/cluster").credentials().serial == 3)
             b.stop()
 
@@ -567,15 +561,17 @@ def test_one_invitation_admits_any_number_of_workers_through_a_key_rotation_unti
             workers = [ClusterNode("b", b, worker) for worker in b.where["workers"]]
             assert [worker.node_id for worker in workers[:2]] == first_ids
             poll_until(lambda: a.statuses() == dict.fromkeys(("a", "b-1", "b-2", "b-3"), "alive"))
-            said = command("force-leave", "b", *through_a[2:], code=1)
+            said = palaver_in_process("force-leave", "b", *through_a[2:], code=1)
             assert said.splitlines() == [f"b-{number} is alive" for number in (1, 2, 3)]
 
             ban = ("cluster", "keys", "revoke", workers[1].node_id)
-            assert "through another machine" in command(*ban, *ours, "--state-dir", str(machine / "state"), code=1)
-            command(*ban, *through_a)
+            assert "through another machine" in palaver_in_process(
+                *ban, *ours, "--state-dir", str(machine / "state"), code=1
+            )
+            palaver_in_process(*ban, *through_a)
             poll_until(lambda: {worker.view()["state"] for worker in workers} == {"banned"})
             assert Counter(member["status"] for member in a.members()) == {"alive": 1, "banned": 64}
-            assert len(command("members", *through_a[2:]).splitlines()) == 2
+            assert len(palaver_in_process("members", *through_a[2:]).splitlines()) == 2
 
 
 @pytest.mark.parametrize(
