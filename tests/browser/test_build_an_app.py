@@ -123,6 +123,7 @@ async def test_two_people_with_the_same_name_stay_in_the_call(meeting: Meeting, 
         assert read_token(await token.text(), keys)["sub"] == own
 
 
+@pytest.mark.release  # the next example is a call in React, and test_react.py has this component
 async def test_the_react_component_provides_a_complete_call(meeting: Meeting, calls: Calls) -> None:
     build(calls, *shown("In React", "jsx"))
     anna, ben = await join_as_two_people(meeting, f"{calls.url}/react/")

@@ -10,7 +10,7 @@ from playwright.async_api import Browser, expect
 
 from harness.browser import KEPT, Participant, WebSocketProxy, participant
 from harness.limited_udp_proxy import limited_udp_proxy
-from harness.meeting_page import NODE_MODE_IN_CI, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
+from harness.meeting_page import MODES, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
 from harness.node import RunningNode
 from harness.restored_audio import wait_for_restored_audio
 from harness.still_screen import STILL_SCREEN, wait_until_sharp
@@ -154,7 +154,8 @@ async def test_low_bandwidth_selects_a_low_layer_until_the_bandwidth_recovers(me
     await gets(ben, "anna", 1280)
 
 
-@NODE_MODE_IN_CI
+@pytest.mark.release  # the next test needs the same redundancy
+@MODES
 async def test_browser_audio_is_sent_with_red_redundancy(meeting: Meeting, mode: str) -> None:
     anna, ben = await meeting.two_participants(mode, scripts=[KEPT])
     for each in (anna, ben):

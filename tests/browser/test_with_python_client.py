@@ -10,6 +10,7 @@ from playwright.async_api import expect
 
 from harness.browser import KEPT
 from harness.meeting_page import ROOM, Meeting
+from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.client.peer_call import PeerCall
 from palaver.rtc.patterns import TestPicture, TestTone
@@ -56,7 +57,7 @@ async def test_meeting_page_plays_audio_and_video_of_the_python_client(meeting: 
     await anna.wait_for_audio("bot")
 
 
-@pytest.mark.parametrize("place", TILES)
+@pytest.mark.parametrize("place", ["the meeting page", *for_release("<palaver-call>")])
 async def test_meeting_page_plays_two_microphones_of_a_python_client_and_shows_a_tile_per_camera(
     meeting: Meeting, place: str
 ) -> None:

@@ -63,6 +63,7 @@ def test_invited_nodes_form_a_cluster_and_others_are_refused(
     assert f"node {stranger.node_id} wants to join, but is refused: its ticket is not signed by" in said
 
 
+@pytest.mark.release  # test_workers.py restarts invited workers without their invitation
 def test_invited_node_rejoins_after_a_restart_without_its_invitation(
     tmp_path: Path, cluster: ProcessCluster, pair: Pair
 ) -> None:

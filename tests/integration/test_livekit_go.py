@@ -16,6 +16,7 @@ from harness.livekit.go_sdk import build_go_participant, needs_go
 from harness.livekit.scenarios import ROOM, follow_a_move, join, ours
 from harness.node import RunningNode, running_node
 from harness.settings import KEY_ID, SECRET
+from harness.suites import for_release
 from harness.video_measurements import NATIVE, joined_client
 from harness.waiting import wait_until
 from palaver.doors import websocket
@@ -44,6 +45,11 @@ async def gus(program: list[Path], request: pytest.FixtureRequest) -> AsyncItera
         yield client
 
 
+two_connections_in_ci = pytest.mark.parametrize(
+    "gus", [True, *for_release(False)], ids=["two connections", "one connection"], indirect=True
+)
+
+
 async def test_livekit_go_sdk_receives_tracks_published_before_it_joins(node: RunningNode, gus: LiveKitClient) -> None:
     async with ours(node, "otto") as otto:
         await otto.publish(TestPicture(160, 90, fps=5), source="camera")
@@ -52,6 +58,7 @@ async def test_livekit_go_sdk_receives_tracks_published_before_it_joins(node: Ru
         await gus.receives("otto", "audio", "video")
 
 
+@two_connections_in_ci
 async def test_livekit_go_sdk_receives_audio_published_after_it_joins(node: RunningNode, gus: LiveKitClient) -> None:
     await join(gus, node, "gus")
     async with ours(node, "otto") as otto, ours(node, "nora") as nora:
@@ -100,6 +107,7 @@ async def test_livekit_go_sdk_keeps_receiving_a_track_after_a_resume(node: Runni
         assert (await gus.run("state"))["log"] == ["subscribed otto audio audio/opus", "reconnected"]
 
 
+@two_connections_in_ci
 async def test_livekit_go_sdk_subscribes_to_a_muted_track_and_receives_it_when_unmuted(
     node: RunningNode, gus: LiveKitClient
 ) -> None:
@@ -159,6 +167,7 @@ async def test_two_livekit_go_sdk_clients_receive_each_others_audio(
         await gus.receives("gina", "audio")
 
 
+@two_connections_in_ci
 async def test_livekit_go_sdk_receives_more_tracks_after_it_has_published(
     node: RunningNode, gus: LiveKitClient
 ) -> None:

@@ -28,11 +28,15 @@ from palaver.rtc.patterns import TestPicture, TestTone, read_number
 from palaver.signaling.ports import BadSdp, Candidate, MediaUnavailable, Restart, SdpWithConsumerMids, SfuTransportId
 
 
-@pytest.fixture(autouse=True, params=["aiortc", "native", "far native"])
+@pytest.fixture(autouse=True, params=["aiortc", "native", *for_release("far native")])
 def engine(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(media, "ENGINE", request.param)
 
 
+with_all_engines = pytest.mark.parametrize("engine", ["aiortc", "native", "far native"], indirect=True)
+
+
+@with_all_engines
 async def test_media_node_forwards_video_and_audio_to_two_subscribers() -> None:
     async with connected_peers("alice", "bob", "carol") as (node, (alice, bob, carol)):
         await alice.publish(camera=TestPicture(), microphone=TestTone())
@@ -60,6 +64,7 @@ async def test_video_frame_forwarded_by_the_media_node_matches_a_published_frame
         assert 0 < read_number(sink.last) <= picture.frames
 
 
+@with_all_engines
 async def test_pausing_a_producer_stops_its_frames_and_resuming_continues_with_rising_timestamps() -> None:
     async with connected_peers("alice", "bob", "carol") as (node, (alice, bob, carol)):
         picture = TestPicture()
