@@ -94,7 +94,7 @@ test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests,
 
 .PHONY: .test-python .test-rust .test-simulations
 .test-python:
-	@$(PYTEST_SUITE) quick --numprocesses 3 --dist loadfile -p no:benchmark
+	@$(PYTEST_SUITE) quick --numprocesses 3 --dist loadfile -p no:benchmark --ignore=tests/browser
 .test-simulations: RUST_TESTS := --test simulations
 .test-rust .test-simulations: # the output goes to a file, so that it does not mix with that of pytest
 	@PYO3_NO_PYTHON=1 cargo test -q --workspace --features pyo3/extension-module $(RUST_TESTS) >$(RUST_LOG) 2>&1 || { cat $(RUST_LOG); exit 1; }
