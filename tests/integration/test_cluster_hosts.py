@@ -24,7 +24,8 @@ from harness.waiting import poll_until
 
 HOSTS = int(os.environ.get("HOSTS", "20"))
 FAILED = DEAF, HARD_OF_HEARING = 4, 5
-pytestmark = [pytest.mark.timeout(600), needs_hosts(), pytest.mark.default_timeouts]
+# CI simulates these faults in test_gossip_fault_tolerance.py, and has real nodes in test_cluster_processes.py.
+pytestmark = [pytest.mark.release, pytest.mark.timeout(600), needs_hosts(), pytest.mark.default_timeouts]
 
 
 @pytest.fixture(scope="module")
@@ -47,9 +48,7 @@ def test_cluster_nodes_started_together_converge_without_false_failure_detection
     assert_no_false_failures(MembershipLog([]), cluster.alive)
 
 
-@pytest.mark.parametrize(
-    ("host", "share"), [(DEAF, 1.0), pytest.param(HARD_OF_HEARING, 0.8, marks=pytest.mark.release)]
-)
+@pytest.mark.parametrize(("host", "share"), [(DEAF, 1.0), (HARD_OF_HEARING, 0.8)])
 def test_node_with_inbound_packet_loss_does_not_get_healthy_members_marked_as_failed(
     cluster: HostCluster, host: int, share: float
 ) -> None:
@@ -65,7 +64,6 @@ def test_node_with_inbound_packet_loss_does_not_get_healthy_members_marked_as_fa
     assert_no_false_failures(since, others)
 
 
-@pytest.mark.release  # test_gossip_fault_tolerance.py and test_client_failover.py have partitions
 def test_cluster_split_into_equal_halves_declares_no_member_dead_and_heals(cluster: HostCluster) -> None:
     left = [node for node in cluster.alive if node.host <= HOSTS // 2]
     right = cluster.others(*left)
