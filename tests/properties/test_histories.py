@@ -19,8 +19,6 @@ KNOWN_FAULTS = {
     "two holders",
     "falling number",
     "stranger",
-    "ambiguous event id",
-    "repeated message",
 }
 """Kinds of violation that the product still has in these seeds."""
 
