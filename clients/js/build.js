@@ -25,7 +25,7 @@ const MOVED = {
 };
 /** Modules that dist/ has only as parts of their one importer, which saves a page requests and the bytes of imports and exported names. */
 const INLINED = {
-  "palaver": ["happy-eyeballs", "heartbeat", "peer-requests", "reconnector", "room", "route", "unreliable-channel"],
+  "palaver": ["happy-eyeballs", "heartbeat", "lease-keeper", "peer-requests", "reconnector", "room", "route", "unreliable-channel"],
   "palaver-call": ["stats"],
   "palaver-media-node": ["subscriptions"],
 };
@@ -55,7 +55,7 @@ async function inline(importer, parts) {
   const { build } = await import("esbuild");
   const external = readdirSync("dist").filter((name) => name !== importer && !parts.includes(name)).map((name) => `./${name}`);
   const files = { absWorkingDir: resolve("dist"), entryPoints: [importer], outfile: importer, allowOverwrite: true };
-  await build({ ...files, bundle: true, format: "esm", external, logLevel: "warning", tsconfigRaw: {} });
+  await build({ ...files, bundle: true, format: "esm", minifySyntax: true, external, logLevel: "warning", tsconfigRaw: {} });
   for (const part of parts) rmSync(`dist/${part}`);
 }
 

@@ -2,7 +2,8 @@
 /** Short notification sounds, synthesised in the page. */
 
 import { isEnabled } from "./demo-preferences.js";
-import { onGesture, chosenSpeaker } from "./palaver-playback.js";
+import { onGesture } from "./palaver-dom.js";
+import { chosenSpeaker } from "./palaver-playback.js";
 
 /** Tones of each sound: frequency in Hz, start and duration in seconds. */
 const SOUNDS = /** @type {const} */ ({

@@ -8,7 +8,7 @@ import { showNotice, dropStaleNotices, hasNotice } from "./demo-notice.js";
 import { isWebinar } from "./demo-roles.js";
 import { ScreenTile, CameraTile, ParticipantViews } from "./demo-tile.js";
 import { splitByCamera } from "./palaver-call-controller.js";
-import { onGesture } from "./palaver-playback.js";
+import { onGesture } from "./palaver-dom.js";
 
 /** @typedef {import("./palaver-call-state.js").Participant} Participant */
 /** @typedef {import("./demo-layout.js").TileId} TileId */

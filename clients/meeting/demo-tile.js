@@ -4,7 +4,8 @@
 import { icon, make, showText } from "./demo-dom.js";
 import { withText, translate } from "./demo-language.js";
 import { isolated } from "./isolated.js";
-import { initials, missingMedia, tracksOf } from "./palaver-call-state.js";
+import { tracksOf } from "./palaver-call-state.js";
+import { initials, missingMedia } from "./palaver-dom.js";
 import { EarlyAudio } from "./palaver-early-audio.js";
 import { playThroughSpeaker } from "./palaver-playback.js";
 import { Viewer } from "./palaver-viewer.js";

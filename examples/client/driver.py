@@ -23,7 +23,7 @@ async def main() -> None:
         room = await client.join("garden")
         robot = next(peer.id for peer in room.peers.values() if peer.identity == "robot")
         number = await take_wheel(client)
-        while True:
+        while room.leases.holds("wheel", number):
             print("the robot is at", await client.ask(robot, "drive", {"number": number, "steps": 1}))
             await asyncio.sleep(1)
 

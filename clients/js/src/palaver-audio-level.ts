@@ -1,6 +1,6 @@
 /** Audio level of a microphone, and detection of speech. */
 
-import { onGesture } from "./palaver-playback.js";
+import { onGesture } from "./palaver-dom.js";
 
 /** Interval between two measurements of the audio level, in ms. */
 const MEASURE_MS = 100;

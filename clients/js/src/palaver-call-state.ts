@@ -88,18 +88,6 @@ export const tracksOf = ({ tracks, more = [] }: Participant, source: Source): Me
   ...(tracks[source] ? [tracks[source]] : []), ...more.filter((extra) => extra.source === source).map(({ track }) => track),
 ];
 
-/** Return what the tile of a participant, or of the participant's screen, lacks because of a limit. Sound is named first. */
-export function missingMedia({ missing }: Participant, isScreen: boolean): "unheard" | "unseen" | undefined {
-  if (missing?.[isScreen ? "screenAudio" : "microphone"]) return "unheard";
-  return missing?.[isScreen ? "screen" : "camera"] && "unseen";
-}
-
-/** Return the initials that a page shows in place of a video. */
-export function initials(name: string): string {
-  const words = name.split(/[\s._-]+/u).filter(Boolean);
-  return words.slice(0, 2).map((word) => [...word][0]?.toLocaleUpperCase()).join("") || "?";
-}
-
 /**
  * Participants, active speakers and recording state of a call, for rendering. `call.state` is always current.
  *

@@ -4,7 +4,12 @@ import { watchLevel, detectSpeech } from "./palaver-audio-level.js";
 import type { Call, Source, Tracks } from "./palaver-call.js";
 import { DEVICES, mediaDevices, type Device, type Devices } from "./palaver-devices.js";
 import { PalaverError } from "./palaver-errors.js";
-import { SCREEN_CONSTRAINTS } from "./palaver-simulcast.js";
+
+/** `getDisplayMedia` constraints: a low frame rate in favour of sharp text, and stereo audio without speech processing. */
+const SCREEN_CONSTRAINTS = {
+  video: { frameRate: { ideal: 15 } },
+  audio: { channelCount: { ideal: 2 }, echoCancellation: false, noiseSuppression: false, autoGainControl: false },
+};
 
 /** Return whether the browser can share a screen. Browsers on phones cannot. */
 export const canShareScreen = (): boolean => Boolean(globalThis.navigator?.mediaDevices?.getDisplayMedia);

@@ -52,6 +52,14 @@ const peerOf = (info: PeerInfo): Peer => ({ attributes: {}, suspended: false, mu
 export class Leases extends Map<string, Lease> {
   /** Highest fencing token seen so far. The room assigns a higher token to each new holder of any lease. */
   #newest = 0;
+  /** Test for a lease that this client may no longer show as its own, although no event has said so yet. Set by the client. */
+  isVoid?: (name: string, lease: Lease) => boolean;
+
+  /** Remove the leases for which `isVoid` is true. */
+  prune(): this {
+    for (const [name, lease] of this) if (this.isVoid?.(name, lease)) this.delete(name);
+    return this;
+  }
 
   override set(name: string, { peer, number }: Lease): this {
     this.#newest = Math.max(this.#newest, number);
@@ -64,7 +72,7 @@ export class Leases extends Map<string, Lease> {
    * A token newer than the known ones is accepted, because the command may have overtaken the event `leaseTaken`.
    */
   holds(name: string, number: number): boolean {
-    return number >= (this.get(name)?.number ?? this.#newest + 1);
+    return number >= (this.prune().get(name)?.number ?? this.#newest + 1);
   }
 
   /** Replace all leases with the leases of a room snapshot. Yield the differences as `leaseEnded` and `leaseTaken` events. */
@@ -111,8 +119,7 @@ export class Room {
       if (producer) producer.paused = result.paused.self || result.paused.moderator;
     } else if (method === "setRole") this.apply("peerRole", { ...params, role: result.role, grants: this.peers.get(params.peer)?.grants });
     else if (method === "refreshToken" && this.you) this.you.grants = result.grants ?? this.you.grants;
-    else if (method === "claim" && this.you) this.leases.set(params.name, { peer: this.you.peer, number: result.number });
-    else if (method === "release" && result.changed) this.leases.delete(params.name);
+    else if (method === "release" && result.changed) this.apply("leaseEnded", params);
     else if (method === "lockRoom") this.apply("roomLocked", { mode: params.mode ?? "closed" });
     else if (method === "unlockRoom") this.apply("roomUnlocked", {});
   }
@@ -174,7 +181,7 @@ export class Room {
     else if (type === "producerPaused" && producer) producer.paused = params.paused ?? true;
     else if (type === "producerResumed" && producer) producer.paused = false;
     else if (type === "leaseTaken") this.leases.set(params.name, params);
-    else if (type === "leaseEnded") this.leases.delete(params.name);
+    else if (type === "leaseEnded" && [undefined, this.leases.get(params.name)?.number].includes(params.number)) this.leases.delete(params.name);
     else if (type === "roomLocked" && this.details) this.details.locked = params.mode ?? true;
     else if (type === "roomUnlocked" && this.details) this.details.locked = false;
     else if ((type === "recordingStarted" || type === "recordingEnded") && this.details) this.details.recorded = type === "recordingStarted";

@@ -9,11 +9,6 @@ import type { Local, Source } from "./palaver-call.js";
 import type { Palaver } from "./palaver.js";
 import type { Encoding } from "./protocol.js";
 
-/** `getDisplayMedia` constraints: a low frame rate in favour of sharp text, and stereo audio without speech processing. */
-export const SCREEN_CONSTRAINTS = {
-  video: { frameRate: { ideal: 15 } },
-  audio: { channelCount: { ideal: 2 }, echoCancellation: false, noiseSuppression: false, autoGainControl: false },
-};
 /** Initial capture resolution of a camera, in pixels. */
 export const CAMERA_CONSTRAINTS = { width: { ideal: 640 }, height: { ideal: 360 } };
 const HD_CONSTRAINTS = { width: { ideal: 1280 }, height: { ideal: 720 } };

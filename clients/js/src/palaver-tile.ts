@@ -1,9 +1,9 @@
 /** `<palaver-tile>`: one participant with video, audio, name and mute state, or the screen that a participant shares. */
 
-import { initials, missingMedia, tracksOf, type Participant } from "./palaver-call-state.js";
-import { adopt, defineElement, ElementBase, make, styleSheet, upgradeProperty } from "./palaver-dom.js";
+import { tracksOf, type Participant } from "./palaver-call-state.js";
+import { adopt, defineElement, ElementBase, initials, make, missingMedia, onGesture, styleSheet, upgradeProperty } from "./palaver-dom.js";
 import { EarlyAudio } from "./palaver-early-audio.js";
-import { onGesture, playThroughSpeaker } from "./palaver-playback.js";
+import { playThroughSpeaker } from "./palaver-playback.js";
 import { Viewer } from "./palaver-viewer.js";
 
 /** User-visible texts of a tile. `small`, `none` and `codec` label the values of `Participant.reduced`. */

@@ -19,6 +19,7 @@ import { Emitter, type KeyOrString } from "./palaver-emitter.js";
 import { diagnoseHandshake, ConnectionLost, PalaverError, PeerRefused, RequestRefused } from "./palaver-errors.js";
 import { openFirst, RECONNECT_MS, type OpenSocket, type Socket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import { NETWORK_CHANGED_MS, Heartbeat, MEDIA_STOPPED_MS } from "./palaver-heartbeat.js";
+import { LeaseKeeper } from "./palaver-lease-keeper.js";
 import { PeerRequests, type Answering } from "./palaver-peer-requests.js";
 import { joinRetryMs, Reconnector, type ReconnectAttempt } from "./palaver-reconnector.js";
 import { newId, PendingRequests } from "./palaver-requests.js";
@@ -115,6 +116,7 @@ export class Palaver extends Emitter<ClientEvents> {
   #requests = new PendingRequests();
   #room = new Room();
   #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
+  #leaseKeeper = new LeaseKeeper(this.#room.leases, this.#request.bind(this), this.#onEvent.bind(this));
   #unreliableChannel = new UnreliableChannel((type, params) => this.#onEvent(type, params));
   /** Whether the media node supports data channels. */
   #hasDataChannels = false;
@@ -176,7 +178,7 @@ export class Palaver extends Emitter<ClientEvents> {
 
   /** Leases of the room and their holders, as in `leases.get("wheel")?.peer`. */
   get leases(): Leases {
-    return this.#room.leases;
+    return this.#room.leases.prune();
   }
 
   /**
@@ -217,6 +219,11 @@ export class Palaver extends Emitter<ClientEvents> {
   call<Verb extends KeyOrString<Verbs>>(method: Verb, ...args: CallArguments<Verb>): Promise<Result<Verb>>;
   async call(method: string, params: any = {}, { timeoutMs }: CallOptions = {}): Promise<any> {
     const expiresAt = Date.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
+    if (method !== "claim" && method !== "release") return this.#request(method, params, expiresAt);
+    return this.#leaseKeeper.call(method, params, expiresAt).finally(() => this.emit("changed", {}));
+  }
+
+  async #request(method: string, params: any, expiresAt = Date.now() + REQUEST_MS): Promise<any> {
     for (;;) {
       if (this.state === "closed" || this.state === "idle") {
         const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
@@ -303,6 +310,7 @@ export class Palaver extends Emitter<ClientEvents> {
 
   /** Send a request on the socket that has the session, a `join` on the new one, and `leave` on both. */
   #send({ method, text }: EncodedRequest): void {
+    if (method === "leave") this.#leaseKeeper.setPeer("", "left");
     const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
     for (const socket of sockets) if (socket?.readyState === OPEN) socket.send(text);
   }
@@ -539,6 +547,7 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#closeError = error;
     this.#watchPage("removeEventListener");
     this.#setState("closed", { error });
+    this.#leaseKeeper.setPeer("");
     this.#rejectEnded(error);
     this.#stopReconnecting();
     this.#takeSilent()?.close(1000);
@@ -598,9 +607,14 @@ export class Palaver extends Emitter<ClientEvents> {
     if (type === "youToken") void this.#credentials.handleExpiry(this, params.token);
     // Deferred, because the event may be one of several in the reply to a resume.
     if (type === "youMoved") queueMicrotask(() => this.#followMove(params));
-    if (!this.#room.apply(type, params) || this.#peerRequests.handleEvent(type, params, this.peers)) return;
+    if (!this.#room.apply(type, params) || this.#intercept(type, params)) return;
     this.emit(type, params);
     this.emit("changed", {});
+  }
+
+  /** Pass an event to the parts of the client. Return true if the application must not get the event. */
+  #intercept(type: string, params: any): boolean {
+    return this.#peerRequests.handleEvent(type, params, this.peers) || this.#leaseKeeper.handleEvent(type, params);
   }
 
   /** Leave the room, and join the destination of a move as a new session with the same name and attributes. */
@@ -608,6 +622,7 @@ export class Palaver extends Emitter<ClientEvents> {
     const { name, attributes } = this.you ?? {};
     this.#joinParams = { ...this.#joinParams, room, ...(name && { name }), ...(attributes && { attributes }) };
     this.#ticket = null;
+    this.#leaseKeeper.setPeer("", "left");
     this.#returnToSilent();
     if (token) this.#credentials.storeForNewRoom(token);
     if (this.#socket?.readyState === OPEN) this.#socket.send(JSON.stringify({ jsonrpc: "2.0", method: "leave", params: {} }));
@@ -631,6 +646,7 @@ export class Palaver extends Emitter<ClientEvents> {
       this.#requests.fail(lost);
       this.#peerRequests.fail(lost);
     }
+    this.#leaseKeeper.setPeer(reply.you.peer);
     const pending = this.#requests.messages;
     this.state = "joined"; // set before the events, because their listeners may send requests
     if (resumed && Array.isArray(reply.missed)) {
@@ -640,7 +656,7 @@ export class Palaver extends Emitter<ClientEvents> {
     } else {
       const changes = this.#room.replace(reply, !resumed);
       this.emit("snapshot", { fresh: !resumed });
-      for (const [type, params] of changes) if (!this.#peerRequests.handleEvent(type, params, this.peers)) this.emit(type, params);
+      for (const [type, params] of changes) if (!this.#intercept(type, params)) this.emit(type, params);
       this.emit("changed", {});
     }
     this.#seq = reply.seq;

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from msgspec import Struct, convert, field
@@ -77,6 +77,13 @@ class Leases(dict[str, Lease]):
 
     _highest_number = 0
     """Highest fencing token that this client has seen for any lease."""
+    is_void: Callable[[str, Lease], bool] | None = None
+
+    def prune(self) -> Leases:
+        """Remove the leases that this client may no longer show as its own, although no event has said so yet."""
+        for name in [name for name, lease in self.items() if self.is_void and self.is_void(name, lease)]:
+            del self[name]
+        return self
 
     def set_holder(self, name: str, peer: str, number: int) -> None:
         self._highest_number = max(self._highest_number, number)
@@ -87,7 +94,7 @@ class Leases(dict[str, Lease]):
 
         An unknown higher number is accepted, because the command may have arrived before the event about the lease.
         """
-        known = self.get(name)
+        known = self.prune().get(name)
         return number > self._highest_number if known is None else number >= known.number
 
     def replace(self, leases: Mapping[str, Mapping[str, Any]]) -> list[Event]:
@@ -107,7 +114,7 @@ class Leases(dict[str, Lease]):
 class Room:
     """Client-side state of the joined room. `peers` and `producers` contain only the other participants and their producers."""
 
-    def __init__(self, reply: Mapping[str, Any]) -> None:
+    def __init__(self, reply: Mapping[str, Any], leases: Leases | None = None) -> None:
         self.peers: dict[str, Peer] = {}
         self.producers: dict[str, Producer] = {}
         self.own: set[str] = _own_producers(reply)
@@ -118,10 +125,14 @@ class Room:
         """Ids of the last messages, used as an ordered set."""
         self._deletions = deque[dict[str, Any]](reply.get("deletions", ()), MAX_MESSAGE_IDS)
         """Deletions of messages that need no further event."""
-        self.leases = Leases()
+        self._leases = Leases() if leases is None else leases
         self._set_room_state(reply)
         self._set_members(reply)
         self.leases.replace(reply["room"].get("leases", {}))
+
+    @property
+    def leases(self) -> Leases:
+        return self._leases.prune()
 
     def _set_room_state(self, reply: Mapping[str, Any]) -> None:
         self.you = Peer.from_wire(reply["you"])
@@ -285,10 +296,8 @@ class Room:
                     peer.role = result["role"]
                 elif params["peer"] == self.you.id:
                     self.you.role = result["role"]
-            case "claim":
-                self.leases.set_holder(params["name"], self.you.id, result["number"])
             case "release" if result["changed"]:
-                self.leases.pop(params["name"], None)
+                self.apply(Event("leaseEnded", params))
             case "lockRoom" | "unlockRoom":
                 self.locked, self.mode = method == "lockRoom", params.get("mode", "closed")
         if "iceServers" in result:
@@ -389,8 +398,9 @@ class Room:
                 producer.paused = event.name == "producerPaused"
             case "leaseTaken":
                 self.leases.set_holder(event["name"], event["peer"], event["number"])
-            case "leaseEnded":
-                self.leases.pop(event["name"], None)
+            case "leaseEnded" if lease := self.leases.get(event["name"]):
+                if event.get("number") in (None, lease.number):
+                    del self._leases[event["name"]]
             case "roomLocked" | "roomUnlocked":
                 self.locked, self.mode = event.name == "roomLocked", event.get("mode", "closed")
             case "recordingStarted" | "recordingEnded":

@@ -21,6 +21,7 @@ from palaver.client.codec import Codec, Encoding, Message
 from palaver.client.credentials import Credentials, Token
 from palaver.client.errors import ClientError, ConnectionLost, RequestRefused, RequestTimeout, SessionLost
 from palaver.client.events import Event, EventStream
+from palaver.client.lease_keeper import LeaseKeeper
 from palaver.client.node_selector import NodeSelector
 from palaver.client.peer_requests import PeerRequests
 from palaver.client.pending_requests import SOCKET_BOUND_METHODS, PendingRequest, PendingRequests, TraceParent
@@ -127,6 +128,7 @@ class Session:
         self._sockets: set[SessionSocket] = set()
         self._requests = PendingRequests(traceparent, self._codec)
         self.peer_requests = PeerRequests(self.call)
+        self._lease_keeper = LeaseKeeper(self._call, self._emit)
         self.unreliable_channel = UnreliableChannel(self._emit)
         self._ticket: str | None = None
         self._ticket_url = self.url
@@ -259,6 +261,11 @@ class Session:
         return await self._credentials.token()
 
     async def call(self, method: str, params: dict[str, Any], seconds: float | None) -> dict[str, Any]:
+        if method in ("claim", "release") and isinstance(params.get("name"), str):
+            return await self._lease_keeper.call(method, params, seconds or self._timeout)
+        return await self._call(method, params, seconds)
+
+    async def _call(self, method: str, params: dict[str, Any], seconds: float | None) -> dict[str, Any]:
         """Send a request now, or after the current reconnect.
 
         If the node asks for a repetition (`retry: "same"` with `afterMs`), repeat the request after that delay, within
@@ -319,7 +326,8 @@ class Session:
             return
         self.state, self._end_error = "closed", error
         self._ended.set()
-        for task in self._tasks.values():
+        self._lease_keeper.set_peer("")
+        for task in (*self._tasks.values(), *self._lease_keeper.tasks):
             if task is not asyncio.current_task():
                 task.cancel()
         self._take_silent()
@@ -332,8 +340,8 @@ class Session:
 
     async def closed(self) -> None:
         """Wait for all tasks and sockets of an ended session."""
-        tasks = {*self._tasks.values(), *self.peer_requests.answer_tasks} - {asyncio.current_task()}
-        if tasks:
+        tasks = {*self._tasks.values(), *self.peer_requests.answer_tasks, *self._lease_keeper.tasks}
+        if tasks := tasks - {asyncio.current_task()}:
             await asyncio.wait(tasks)
         for connection in list(self._sockets):
             await connection.closed.wait()
@@ -356,8 +364,9 @@ class Session:
         is_rejoin = self.room is not None
         resumed = is_rejoin and bool(reply.get("resumed"))
         waiting = list(self._requests)
+        self._lease_keeper.set_peer(reply["you"]["peer"])
         if self.room is None:
-            self.room = Room(reply)
+            self.room = Room(reply, self._lease_keeper.leases)
             changes = [*self.room.news(reply)]
         elif resumed and isinstance(missed, list):
             self.room.resumed(reply)
@@ -438,6 +447,8 @@ class Session:
 
     def _send(self, request: PendingRequest) -> None:
         """Send a request on the socket that has the session, a `join` on the new one, and `leave` on both."""
+        if request.method == "leave":
+            self._lease_keeper.set_peer("", "left")
         if self._silent is not None and request.method != "join":
             self._silent.connection.socket.send(request.message, self._codec.binary)
         if self._socket is not None and (self._silent is None or request.method in ("join", "leave")):
@@ -494,7 +505,7 @@ class Session:
                     self._emit(Event("producerClosed", {"id": id, **params}))
             if not self.room.apply(event):
                 return
-        if self.room is not None and self.peer_requests.handle_event(self.room, event):
+        if self.room and (self.peer_requests.handle_event(self.room, event) or self._lease_keeper.handle_event(event)):
             return
         for listener in list(self.listeners.get(event.name, {}).values()):
             try:
@@ -512,6 +523,7 @@ class Session:
         you = self.room.you
         self.join_params |= {"room": event["room"], "name": you.name or None, "attributes": you.attributes}
         self._ticket = None
+        self._lease_keeper.set_peer("", "left")
         self._return_to_silent()
         if token := event.get("token"):
             self._credentials = Credentials(token)  # a token function would return tokens for the previous room

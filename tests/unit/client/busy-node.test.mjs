@@ -1,5 +1,6 @@
 /** The TypeScript client at nodes that are slow, busy or silent, on a simulated clock. */
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Palaver } from "../../../clients/js/dist/index.js";
 
@@ -263,3 +264,48 @@ test("a join without `wait` reports a busy node when its timeout is over", async
   await Promise.all([joining, pass(15_100)]);
   assert.deepEqual([states, sockets.length, sockets[0].methods.length], [["connecting", "closed"], 1, 15]);
 });
+
+// test_lease_keeper.py describes the steps.
+for (const [name, steps] of Object.entries(JSON.parse(readFileSync(new URL("leases.json", import.meta.url), "utf-8"))))
+  test(name, async (t) => {
+    const { client, sockets, answers, joined, pass, join } = setUp(t);
+    let [sleptMs, seq, lastId] = [0, 10, 0];
+    t.mock.method(performance, "now", () => Date.now() - sleptMs);
+    const [seen, told, leases] = [[], [], client.leases];
+    for (const method of ["claim", "release", "leave"]) answers[method] = (_, socket) => void seen.push(socket.requests.at(-1));
+    for (const type of ["leaseTaken", "leaseEnded"]) client.on(type, ({ epoch, seq, prev, ...params }) => told.push([type, params]));
+    const actions = {
+      call: (method, params) =>
+        void client.call(method, params).then((result) => told.push(["answered", result]), ({ reason }) => told.push(["refused", { reason }])),
+      take: (ttlMs) => play([
+        ["call", "claim", { name: "wheel", ttlMs }], ["sees", "claim", { name: "wheel", ttlMs: Math.min(ttlMs ?? 6000, 6000) }],
+        ["reply", { number: 5 }], ["tells", "answered", { number: 5 }],
+      ]),
+      sees: (...expected) => {
+        const { id, method, params } = seen.shift() ?? {};
+        assert.deepEqual([method, params], expected);
+        if (method === "claim" || steps.some(([kind, called]) => kind === "call" && called === method)) lastId = id;
+      },
+      reply: (result) => sockets.at(-1).receive({ id: lastId, result }),
+      refuse: (reason, retry) => sockets.at(-1).receive({ id: lastId, ...refusal(reason, retry) }),
+      event: (method, params) => sockets.at(-1).receive({ method, params: { epoch: 1, prev: seq, seq: ++seq, ...params } }),
+      resume: async (changes) => {
+        answers.join = (params) => joined(params, changes);
+        sockets.at(-1).close(1006);
+        for (let count = 0; count < 20; count++) (await turn(), t.mock.timers.tick(0));
+      },
+      tells: (...expected) => assert.deepEqual(told.shift(), expected),
+      shows: (number) => {
+        if (steps[0][0] === "take") assert.equal(leases.holds("wheel", 5), number === 5);
+        assert.equal(client.leases.get("wheel")?.number ?? null, number);
+      },
+      pass,
+      sleep: (ms) => ((sleptMs += ms), t.mock.timers.setTime(Date.now() + ms)),
+    };
+    const play = async (steps) => {
+      for (const [kind, ...args] of steps) (await actions[kind](...args), await turn());
+    };
+    await join();
+    await play(steps);
+    assert.deepEqual([seen, told], [[], []]);
+  });

@@ -82,7 +82,7 @@ class Socket(WSListener):
             kind = WSMsgType.BINARY if self.binary else WSMsgType.TEXT
         self.transport.send(kind, payload, fin, rsv1)
 
-    def event(self, name: str, seq: int, prev: int | None = None, **params: object) -> None:
+    def event(self, name: str, /, seq: int, prev: int | None = None, **params: object) -> None:
         head = {"epoch": self.node.epoch, "seq": seq, "prev": seq - 1 if prev is None else prev}
         self.send({"jsonrpc": "2.0", "method": name, "params": {**head, **params}})
 

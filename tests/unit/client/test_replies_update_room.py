@@ -60,7 +60,6 @@ CASES: list[tuple[str, dict[str, Any], dict[str, Any], dict[str, Any]]] = [
     ("mute", {"target": "self"}, {}, {}),
     ("refreshToken", {}, {"grants": {"canPublish": False}}, {"grants": {"canPublish": False}}),
     ("refreshToken", {}, {}, {}),
-    ("claim", {"name": "wheel"}, {"number": 7}, {"leases": {"pen": ["p2", 5], "wheel": ["p1", 7]}}),
     (
         "release",
         {"name": "pen"},
@@ -68,6 +67,7 @@ CASES: list[tuple[str, dict[str, Any], dict[str, Any], dict[str, Any]]] = [
         {"leases": {}, "holds": [["pen", 8], ["wheel", 8]]},
     ),
     ("release", {"name": "pen", "number": 4}, {"changed": False}, {}),
+    ("release", {"name": "pen", "number": 4}, {"changed": True}, {}),
     (
         "mute",
         {"target": {"producer": "b-cam"}},

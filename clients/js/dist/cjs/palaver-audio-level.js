@@ -3,7 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.watchLevel = watchLevel;
 exports.detectSpeech = detectSpeech;
 exports.createMeter = createMeter;
-const palaver_playback_js_1 = require("./palaver-playback.js");
+const palaver_dom_js_1 = require("./palaver-dom.js");
 const MEASURE_MS = 100;
 const SAMPLES = 8192;
 const REPORT_MS = 1000;
@@ -12,7 +12,7 @@ const GAIN = 8;
 let context;
 function createContext() {
     const created = new AudioContext();
-    (0, palaver_playback_js_1.onGesture)(() => {
+    (0, palaver_dom_js_1.onGesture)(() => {
         if (created.state !== "running")
             void created.resume().catch(() => { });
     });

@@ -68,10 +68,6 @@ export interface Participant {
 }
 /** Return all tracks of one source of a participant, the main track first. All audio tracks should be played together. */
 export declare const tracksOf: ({ tracks, more }: Participant, source: Source) => MediaStreamTrack[];
-/** Return what the tile of a participant, or of the participant's screen, lacks because of a limit. Sound is named first. */
-export declare function missingMedia({ missing }: Participant, isScreen: boolean): "unheard" | "unseen" | undefined;
-/** Return the initials that a page shows in place of a video. */
-export declare function initials(name: string): string;
 /**
  * Participants, active speakers and recording state of a call, for rendering. `call.state` is always current.
  *

@@ -1,23 +1,12 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.CallStateTracker = exports.tracksOf = exports.SOURCES = void 0;
-exports.missingMedia = missingMedia;
-exports.initials = initials;
 exports.SOURCES = ["microphone", "camera", "screen", "screenAudio"];
 const REDUCED_DELAY_MS = 5000;
 const tracksOf = ({ tracks, more = [] }, source) => [
     ...(tracks[source] ? [tracks[source]] : []), ...more.filter((extra) => extra.source === source).map(({ track }) => track),
 ];
 exports.tracksOf = tracksOf;
-function missingMedia({ missing }, isScreen) {
-    if (missing?.[isScreen ? "screenAudio" : "microphone"])
-        return "unheard";
-    return missing?.[isScreen ? "screen" : "camera"] && "unseen";
-}
-function initials(name) {
-    const words = name.split(/[\s._-]+/u).filter(Boolean);
-    return words.slice(0, 2).map((word) => [...word][0]?.toLocaleUpperCase()).join("") || "?";
-}
 class CallStateTracker {
     speakers = [];
     #call;

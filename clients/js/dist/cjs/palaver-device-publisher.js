@@ -4,7 +4,10 @@ exports.DevicePublisher = exports.canShareScreen = void 0;
 const palaver_audio_level_js_1 = require("./palaver-audio-level.js");
 const palaver_devices_js_1 = require("./palaver-devices.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
-const palaver_simulcast_js_1 = require("./palaver-simulcast.js");
+const SCREEN_CONSTRAINTS = {
+    video: { frameRate: { ideal: 15 } },
+    audio: { channelCount: { ideal: 2 }, echoCancellation: false, noiseSuppression: false, autoGainControl: false },
+};
 const canShareScreen = () => Boolean(globalThis.navigator?.mediaDevices?.getDisplayMedia);
 exports.canShareScreen = canShareScreen;
 class DevicePublisher {
@@ -143,7 +146,7 @@ class DevicePublisher {
         const devices = (0, palaver_devices_js_1.mediaDevices)();
         if (!(0, exports.canShareScreen)())
             throw new palaver_errors_js_1.PalaverError("this browser cannot share a screen", "unsupported");
-        const stream = await devices.getDisplayMedia(palaver_simulcast_js_1.SCREEN_CONSTRAINTS).catch((error) => this.onShareFailed(error));
+        const stream = await devices.getDisplayMedia(SCREEN_CONSTRAINTS).catch((error) => this.onShareFailed(error));
         if (!stream)
             return;
         const [screen, screenAudio] = [stream.getVideoTracks()[0], stream.getAudioTracks()[0]];

@@ -1,4 +1,5 @@
-/** Shared parts of the custom elements: base class, style sheets, icons and buttons. */
+/** Shared parts of the custom elements and pages: base class, style sheets, icons, buttons, labels of tiles and user gestures. */
+import type { Participant } from "./palaver-call-state.js";
 /** Base class of custom elements. Servers have no HTMLElement, but may import this module. */
 export declare const ElementBase: {
     new (): HTMLElement;
@@ -38,4 +39,15 @@ export declare const fill: (text: string | undefined, values: Record<string, str
 export declare function reconcile<Item extends {
     id: string;
 }, Child extends HTMLElement>(list: HTMLElement, items: readonly Item[], make: (item: Item) => Child, update?: (element: Child, item: Item) => void): void;
+/** Return what the tile of a participant, or of the participant's screen, lacks because of a limit. Sound is named first. */
+export declare function missingMedia({ missing }: Participant, isScreen: boolean): "unheard" | "unseen" | undefined;
+/** Return the initials that a page shows in place of a video. */
+export declare function initials(name: string): string;
+/**
+ * Call `listener` for each tap, click and key press in the page. Return a function that removes the listener.
+ *
+ * A scroll also ends with `touchend`, but is no activation. A listener must expect that the browser still refuses audio, and should remove
+ * itself only after playback has succeeded.
+ */
+export declare function onGesture(listener: () => void): () => void;
 export {};

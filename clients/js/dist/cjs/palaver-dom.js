@@ -9,6 +9,9 @@ exports.make = make;
 exports.makeControl = makeControl;
 exports.setCaption = setCaption;
 exports.reconcile = reconcile;
+exports.missingMedia = missingMedia;
+exports.initials = initials;
+exports.onGesture = onGesture;
 exports.ElementBase = globalThis.HTMLElement ?? class {
 };
 function upgradeProperty(element, name) {
@@ -101,4 +104,20 @@ function reconcile(list, items, make, update) {
     }
     for (const element of old.values())
         element.remove();
+}
+function missingMedia({ missing }, isScreen) {
+    if (missing?.[isScreen ? "screenAudio" : "microphone"])
+        return "unheard";
+    return missing?.[isScreen ? "screen" : "camera"] && "unseen";
+}
+function initials(name) {
+    const words = name.split(/[\s._-]+/u).filter(Boolean);
+    return words.slice(0, 2).map((word) => [...word][0]?.toLocaleUpperCase()).join("") || "?";
+}
+const ACTIVATIONS = ["touchend", "click", "keydown"];
+function onGesture(listener) {
+    const controller = new AbortController();
+    for (const type of ACTIVATIONS)
+        addEventListener(type, listener, { capture: true, passive: true, signal: controller.signal });
+    return () => controller.abort();
 }

@@ -4,7 +4,6 @@ exports.chosenSpeaker = exports.canChooseSpeaker = void 0;
 exports.playThroughSpeaker = playThroughSpeaker;
 exports.restoreSpeaker = restoreSpeaker;
 exports.chooseSpeaker = chooseSpeaker;
-exports.onGesture = onGesture;
 const players = new Set();
 let speaker = "";
 const canChooseSpeaker = () => "setSinkId" in (globalThis.HTMLMediaElement?.prototype ?? {});
@@ -26,11 +25,4 @@ function chooseSpeaker(id) {
 }
 function setSink(player) {
     void player.setSinkId?.(speaker).catch(() => { });
-}
-const ACTIVATIONS = ["touchend", "click", "keydown"];
-function onGesture(listener) {
-    const controller = new AbortController();
-    for (const type of ACTIVATIONS)
-        addEventListener(type, listener, { capture: true, passive: true, signal: controller.signal });
-    return () => controller.abort();
 }

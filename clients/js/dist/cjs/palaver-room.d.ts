@@ -31,6 +31,10 @@ type RoomEvent = {
  */
 export declare class Leases extends Map<string, Lease> {
     #private;
+    /** Test for a lease that this client may no longer show as its own, although no event has said so yet. Set by the client. */
+    isVoid?: (name: string, lease: Lease) => boolean;
+    /** Remove the leases for which `isVoid` is true. */
+    prune(): this;
     set(name: string, { peer, number }: Lease): this;
     /**
      * Check the fencing token `number` that came with a command: return false if the sender has since lost the lease `name`.

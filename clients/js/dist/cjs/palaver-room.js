@@ -14,12 +14,19 @@ const isDeepEqual = (value, other) => {
 const peerOf = (info) => ({ attributes: {}, suspended: false, muted: [], grants: {}, ...info, id: info.peer });
 class Leases extends Map {
     #newest = 0;
+    isVoid;
+    prune() {
+        for (const [name, lease] of this)
+            if (this.isVoid?.(name, lease))
+                this.delete(name);
+        return this;
+    }
     set(name, { peer, number }) {
         this.#newest = Math.max(this.#newest, number);
         return super.set(name, { peer, number });
     }
     holds(name, number) {
-        return number >= (this.get(name)?.number ?? this.#newest + 1);
+        return number >= (this.prune().get(name)?.number ?? this.#newest + 1);
     }
     *replace(leases = {}) {
         const current = new Map(Object.entries(leases));
@@ -73,10 +80,8 @@ class Room {
             this.apply("peerRole", { ...params, role: result.role, grants: this.peers.get(params.peer)?.grants });
         else if (method === "refreshToken" && this.you)
             this.you.grants = result.grants ?? this.you.grants;
-        else if (method === "claim" && this.you)
-            this.leases.set(params.name, { peer: this.you.peer, number: result.number });
         else if (method === "release" && result.changed)
-            this.leases.delete(params.name);
+            this.apply("leaseEnded", params);
         else if (method === "lockRoom")
             this.apply("roomLocked", { mode: params.mode ?? "closed" });
         else if (method === "unlockRoom")
@@ -149,7 +154,7 @@ class Room {
             producer.paused = false;
         else if (type === "leaseTaken")
             this.leases.set(params.name, params);
-        else if (type === "leaseEnded")
+        else if (type === "leaseEnded" && [undefined, this.leases.get(params.name)?.number].includes(params.number))
             this.leases.delete(params.name);
         else if (type === "roomLocked" && this.details)
             this.details.locked = params.mode ?? true;

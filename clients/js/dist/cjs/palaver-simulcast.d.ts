@@ -7,22 +7,6 @@
 import type { Local, Source } from "./palaver-call.js";
 import type { Palaver } from "./palaver.js";
 import type { Encoding } from "./protocol.js";
-/** `getDisplayMedia` constraints: a low frame rate in favour of sharp text, and stereo audio without speech processing. */
-export declare const SCREEN_CONSTRAINTS: {
-    video: {
-        frameRate: {
-            ideal: number;
-        };
-    };
-    audio: {
-        channelCount: {
-            ideal: number;
-        };
-        echoCancellation: boolean;
-        noiseSuppression: boolean;
-        autoGainControl: boolean;
-    };
-};
 /** Initial capture resolution of a camera, in pixels. */
 export declare const CAMERA_CONSTRAINTS: {
     width: {

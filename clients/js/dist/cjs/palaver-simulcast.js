@@ -1,14 +1,10 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.SimulcastState = exports.canReuse = exports.CAMERA_CONSTRAINTS = exports.SCREEN_CONSTRAINTS = void 0;
+exports.SimulcastState = exports.canReuse = exports.CAMERA_CONSTRAINTS = void 0;
 exports.allowUpgrade = allowUpgrade;
 exports.encodingsOf = encodingsOf;
 exports.setEncodings = setEncodings;
 exports.sendUpTo = sendUpTo;
-exports.SCREEN_CONSTRAINTS = {
-    video: { frameRate: { ideal: 15 } },
-    audio: { channelCount: { ideal: 2 }, echoCancellation: false, noiseSuppression: false, autoGainControl: false },
-};
 exports.CAMERA_CONSTRAINTS = { width: { ideal: 640 }, height: { ideal: 360 } };
 const HD_CONSTRAINTS = { width: { ideal: 1280 }, height: { ideal: 720 } };
 const HD_HEIGHT = 720;

@@ -69,11 +69,11 @@ class PalaverTile extends palaver_dom_js_1.ElementBase {
         const { words } = this.constructor;
         const isScreen = this.hasAttribute("screen");
         const video = (this.#video ??= this.#build());
-        this.#part("face").textContent = isScreen ? "" : (0, palaver_call_state_js_1.initials)(who.name);
+        this.#part("face").textContent = isScreen ? "" : (0, palaver_dom_js_1.initials)(who.name);
         Object.assign(this.#part("name"), { textContent: who.name, title: who.name });
         this.#part("muted").hidden = isScreen || who.on.microphone;
         const level = who.reduced?.[isScreen ? "screen" : "camera"];
-        const reduced = who.encrypted ? "encrypted" : (0, palaver_call_state_js_1.missingMedia)(who, isScreen) ?? (level && who.overloaded ? "overloaded" : level);
+        const reduced = who.encrypted ? "encrypted" : (0, palaver_dom_js_1.missingMedia)(who, isScreen) ?? (level && who.overloaded ? "overloaded" : level);
         Object.assign(this.#part("line"), { hidden: !reduced, textContent: reduced ? words[reduced] : "" });
         const shown = isScreen ? undefined : who.cameras?.at(-1);
         const [camera, screen] = [shown ? shown.track : who.tracks.camera, who.tracks.screen];
@@ -113,7 +113,7 @@ class PalaverTile extends palaver_dom_js_1.ElementBase {
             if (error.name !== "NotAllowedError" || this.#isAudioBlocked || !this.isConnected)
                 return;
             this.#setAudioBlocked(true);
-            this.#stopWaiting ??= (0, palaver_playback_js_1.onGesture)(() => {
+            this.#stopWaiting ??= (0, palaver_dom_js_1.onGesture)(() => {
                 this.#setAudioBlocked(false);
                 void this.#play();
             });

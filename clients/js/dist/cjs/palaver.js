@@ -12,6 +12,7 @@ Object.defineProperty(exports, "PeerRefused", { enumerable: true, get: function 
 Object.defineProperty(exports, "RequestRefused", { enumerable: true, get: function () { return palaver_errors_js_1.RequestRefused; } });
 const palaver_happy_eyeballs_js_1 = require("./palaver-happy-eyeballs.js");
 const palaver_heartbeat_js_1 = require("./palaver-heartbeat.js");
+const palaver_lease_keeper_js_1 = require("./palaver-lease-keeper.js");
 const palaver_peer_requests_js_1 = require("./palaver-peer-requests.js");
 const palaver_reconnector_js_1 = require("./palaver-reconnector.js");
 const palaver_requests_js_1 = require("./palaver-requests.js");
@@ -44,6 +45,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #requests = new palaver_requests_js_1.PendingRequests();
     #room = new palaver_room_js_1.Room();
     #peerRequests = new palaver_peer_requests_js_1.PeerRequests((params, options) => this.call("sendMessage", params, options));
+    #leaseKeeper = new palaver_lease_keeper_js_1.LeaseKeeper(this.#room.leases, this.#request.bind(this), this.#onEvent.bind(this));
     #unreliableChannel = new palaver_unreliable_channel_js_1.UnreliableChannel((type, params) => this.#onEvent(type, params));
     #hasDataChannels = false;
     #seq = 0;
@@ -89,7 +91,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         return this.#room.producers;
     }
     get leases() {
-        return this.#room.leases;
+        return this.#room.leases.prune();
     }
     async join({ token, wait = false, ...rest }) {
         await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
@@ -108,6 +110,11 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     async call(method, params = {}, { timeoutMs } = {}) {
         const expiresAt = Date.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
+        if (method !== "claim" && method !== "release")
+            return this.#request(method, params, expiresAt);
+        return this.#leaseKeeper.call(method, params, expiresAt).finally(() => this.emit("changed", {}));
+    }
+    async #request(method, params, expiresAt = Date.now() + REQUEST_MS) {
         for (;;) {
             if (this.state === "closed" || this.state === "idle") {
                 const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
@@ -174,6 +181,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         return reply;
     }
     #send({ method, text }) {
+        if (method === "leave")
+            this.#leaseKeeper.setPeer("", "left");
         const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
         for (const socket of sockets)
             if (socket?.readyState === OPEN)
@@ -420,6 +429,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#closeError = error;
         this.#watchPage("removeEventListener");
         this.#setState("closed", { error });
+        this.#leaseKeeper.setPeer("");
         this.#rejectEnded(error);
         this.#stopReconnecting();
         this.#takeSilent()?.close(1000);
@@ -485,15 +495,19 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             void this.#credentials.handleExpiry(this, params.token);
         if (type === "youMoved")
             queueMicrotask(() => this.#followMove(params));
-        if (!this.#room.apply(type, params) || this.#peerRequests.handleEvent(type, params, this.peers))
+        if (!this.#room.apply(type, params) || this.#intercept(type, params))
             return;
         this.emit(type, params);
         this.emit("changed", {});
+    }
+    #intercept(type, params) {
+        return this.#peerRequests.handleEvent(type, params, this.peers) || this.#leaseKeeper.handleEvent(type, params);
     }
     #followMove({ room, token }) {
         const { name, attributes } = this.you ?? {};
         this.#joinParams = { ...this.#joinParams, room, ...(name && { name }), ...(attributes && { attributes }) };
         this.#ticket = null;
+        this.#leaseKeeper.setPeer("", "left");
         this.#returnToSilent();
         if (token)
             this.#credentials.storeForNewRoom(token);
@@ -518,6 +532,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             this.#requests.fail(lost);
             this.#peerRequests.fail(lost);
         }
+        this.#leaseKeeper.setPeer(reply.you.peer);
         const pending = this.#requests.messages;
         this.state = "joined";
         if (resumed && Array.isArray(reply.missed)) {
@@ -530,7 +545,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             const changes = this.#room.replace(reply, !resumed);
             this.emit("snapshot", { fresh: !resumed });
             for (const [type, params] of changes)
-                if (!this.#peerRequests.handleEvent(type, params, this.peers))
+                if (!this.#intercept(type, params))
                     this.emit(type, params);
             this.emit("changed", {});
         }

@@ -1,5 +1,5 @@
 /** Audio level of a microphone, and detection of speech. */
-import { onGesture } from "./palaver-playback.js";
+import { onGesture } from "./palaver-dom.js";
 /** Interval between two measurements of the audio level, in ms. */
 const MEASURE_MS = 100;
 /** Number of samples per measurement. 8192 samples last 170 ms at 48 kHz, so successive measurements overlap. */

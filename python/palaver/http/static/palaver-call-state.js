@@ -8,17 +8,6 @@ const REDUCED_DELAY_MS = 5000;
 export const tracksOf = ({ tracks, more = [] }, source) => [
     ...(tracks[source] ? [tracks[source]] : []), ...more.filter((extra) => extra.source === source).map(({ track }) => track),
 ];
-/** Return what the tile of a participant, or of the participant's screen, lacks because of a limit. Sound is named first. */
-export function missingMedia({ missing }, isScreen) {
-    if (missing?.[isScreen ? "screenAudio" : "microphone"])
-        return "unheard";
-    return missing?.[isScreen ? "screen" : "camera"] && "unseen";
-}
-/** Return the initials that a page shows in place of a video. */
-export function initials(name) {
-    const words = name.split(/[\s._-]+/u).filter(Boolean);
-    return words.slice(0, 2).map((word) => [...word][0]?.toLocaleUpperCase()).join("") || "?";
-}
 /** Implementation of `call.state` that computes its properties on access, and batches the changes of one task into one `state` event. */
 export class CallStateTracker {
     speakers = [];

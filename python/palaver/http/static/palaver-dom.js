@@ -1,4 +1,4 @@
-/** Shared parts of the custom elements: base class, style sheets, icons and buttons. */
+/** Shared parts of the custom elements and pages: base class, style sheets, icons, buttons, labels of tiles and user gestures. */
 /** Base class of custom elements. Servers have no HTMLElement, but may import this module. */
 export const ElementBase = globalThis.HTMLElement ?? class {
 };
@@ -102,4 +102,32 @@ export function reconcile(list, items, make, update) {
     }
     for (const element of old.values())
         element.remove();
+}
+/** Return what the tile of a participant, or of the participant's screen, lacks because of a limit. Sound is named first. */
+export function missingMedia({ missing }, isScreen) {
+    if (missing?.[isScreen ? "screenAudio" : "microphone"])
+        return "unheard";
+    return missing?.[isScreen ? "screen" : "camera"] && "unseen";
+}
+/** Return the initials that a page shows in place of a video. */
+export function initials(name) {
+    const words = name.split(/[\s._-]+/u).filter(Boolean);
+    return words.slice(0, 2).map((word) => [...word][0]?.toLocaleUpperCase()).join("") || "?";
+}
+/**
+ * DOM events that count as user activation. `pointerdown` on a touch screen does not count, because it may start a scroll (HTML § 6.4.2).
+ * Safari sends no `click` for elements that are not clickable, so `touchend` is needed, too.
+ */
+const ACTIVATIONS = ["touchend", "click", "keydown"];
+/**
+ * Call `listener` for each tap, click and key press in the page. Return a function that removes the listener.
+ *
+ * A scroll also ends with `touchend`, but is no activation. A listener must expect that the browser still refuses audio, and should remove
+ * itself only after playback has succeeded.
+ */
+export function onGesture(listener) {
+    const controller = new AbortController();
+    for (const type of ACTIVATIONS)
+        addEventListener(type, listener, { capture: true, passive: true, signal: controller.signal });
+    return () => controller.abort();
 }

@@ -21,6 +21,15 @@ const peerOf = (info) => ({ attributes: {}, suspended: false, muted: [], grants:
 export class Leases extends Map {
     /** Highest fencing token seen so far. The room assigns a higher token to each new holder of any lease. */
     #newest = 0;
+    /** Test for a lease that this client may no longer show as its own, although no event has said so yet. Set by the client. */
+    isVoid;
+    /** Remove the leases for which `isVoid` is true. */
+    prune() {
+        for (const [name, lease] of this)
+            if (this.isVoid?.(name, lease))
+                this.delete(name);
+        return this;
+    }
     set(name, { peer, number }) {
         this.#newest = Math.max(this.#newest, number);
         return super.set(name, { peer, number });
@@ -31,7 +40,7 @@ export class Leases extends Map {
      * A token newer than the known ones is accepted, because the command may have overtaken the event `leaseTaken`.
      */
     holds(name, number) {
-        return number >= (this.get(name)?.number ?? this.#newest + 1);
+        return number >= (this.prune().get(name)?.number ?? this.#newest + 1);
     }
     /** Replace all leases with the leases of a room snapshot. Yield the differences as `leaseEnded` and `leaseTaken` events. */
     *replace(leases = {}) {
@@ -87,10 +96,8 @@ export class Room {
             this.apply("peerRole", { ...params, role: result.role, grants: this.peers.get(params.peer)?.grants });
         else if (method === "refreshToken" && this.you)
             this.you.grants = result.grants ?? this.you.grants;
-        else if (method === "claim" && this.you)
-            this.leases.set(params.name, { peer: this.you.peer, number: result.number });
         else if (method === "release" && result.changed)
-            this.leases.delete(params.name);
+            this.apply("leaseEnded", params);
         else if (method === "lockRoom")
             this.apply("roomLocked", { mode: params.mode ?? "closed" });
         else if (method === "unlockRoom")
@@ -170,7 +177,7 @@ export class Room {
             producer.paused = false;
         else if (type === "leaseTaken")
             this.leases.set(params.name, params);
-        else if (type === "leaseEnded")
+        else if (type === "leaseEnded" && [undefined, this.leases.get(params.name)?.number].includes(params.number))
             this.leases.delete(params.name);
         else if (type === "roomLocked" && this.details)
             this.details.locked = params.mode ?? true;

@@ -4,11 +4,6 @@
  * A camera opens at 360p, which suits calls that encode the video once per receiver. The camera switches to 720p if the SFU accepts
  * simulcast.
  */
-/** `getDisplayMedia` constraints: a low frame rate in favour of sharp text, and stereo audio without speech processing. */
-export const SCREEN_CONSTRAINTS = {
-    video: { frameRate: { ideal: 15 } },
-    audio: { channelCount: { ideal: 2 }, echoCancellation: false, noiseSuppression: false, autoGainControl: false },
-};
 /** Initial capture resolution of a camera, in pixels. */
 export const CAMERA_CONSTRAINTS = { width: { ideal: 640 }, height: { ideal: 360 } };
 const HD_CONSTRAINTS = { width: { ideal: 1280 }, height: { ideal: 720 } };

@@ -18,6 +18,7 @@ import { Emitter } from "./palaver-emitter.js";
 import { diagnoseHandshake, ConnectionLost, PalaverError, PeerRefused, RequestRefused } from "./palaver-errors.js";
 import { openFirst, RECONNECT_MS } from "./palaver-happy-eyeballs.js";
 import { NETWORK_CHANGED_MS, Heartbeat, MEDIA_STOPPED_MS } from "./palaver-heartbeat.js";
+import { LeaseKeeper } from "./palaver-lease-keeper.js";
 import { PeerRequests } from "./palaver-peer-requests.js";
 import { joinRetryMs, Reconnector } from "./palaver-reconnector.js";
 import { newId, PendingRequests } from "./palaver-requests.js";
@@ -66,6 +67,7 @@ export class Palaver extends Emitter {
     #requests = new PendingRequests();
     #room = new Room();
     #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
+    #leaseKeeper = new LeaseKeeper(this.#room.leases, this.#request.bind(this), this.#onEvent.bind(this));
     #unreliableChannel = new UnreliableChannel((type, params) => this.#onEvent(type, params));
     /** Whether the media node supports data channels. */
     #hasDataChannels = false;
@@ -121,7 +123,7 @@ export class Palaver extends Emitter {
     }
     /** Leases of the room and their holders, as in `leases.get("wheel")?.peer`. */
     get leases() {
-        return this.#room.leases;
+        return this.#room.leases.prune();
     }
     /**
      * Connect and join the room. May be called once. Rejects with RequestRefused or ConnectionLost if the first attempt fails, unless `wait`
@@ -153,6 +155,11 @@ export class Palaver extends Emitter {
     }
     async call(method, params = {}, { timeoutMs } = {}) {
         const expiresAt = Date.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
+        if (method !== "claim" && method !== "release")
+            return this.#request(method, params, expiresAt);
+        return this.#leaseKeeper.call(method, params, expiresAt).finally(() => this.emit("changed", {}));
+    }
+    async #request(method, params, expiresAt = Date.now() + REQUEST_MS) {
         for (;;) {
             if (this.state === "closed" || this.state === "idle") {
                 const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
@@ -238,6 +245,8 @@ export class Palaver extends Emitter {
     }
     /** Send a request on the socket that has the session, a `join` on the new one, and `leave` on both. */
     #send({ method, text }) {
+        if (method === "leave")
+            this.#leaseKeeper.setPeer("", "left");
         const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
         for (const socket of sockets)
             if (socket?.readyState === OPEN)
@@ -499,6 +508,7 @@ export class Palaver extends Emitter {
         this.#closeError = error;
         this.#watchPage("removeEventListener");
         this.#setState("closed", { error });
+        this.#leaseKeeper.setPeer("");
         this.#rejectEnded(error);
         this.#stopReconnecting();
         this.#takeSilent()?.close(1000);
@@ -567,16 +577,21 @@ export class Palaver extends Emitter {
         // Deferred, because the event may be one of several in the reply to a resume.
         if (type === "youMoved")
             queueMicrotask(() => this.#followMove(params));
-        if (!this.#room.apply(type, params) || this.#peerRequests.handleEvent(type, params, this.peers))
+        if (!this.#room.apply(type, params) || this.#intercept(type, params))
             return;
         this.emit(type, params);
         this.emit("changed", {});
+    }
+    /** Pass an event to the parts of the client. Return true if the application must not get the event. */
+    #intercept(type, params) {
+        return this.#peerRequests.handleEvent(type, params, this.peers) || this.#leaseKeeper.handleEvent(type, params);
     }
     /** Leave the room, and join the destination of a move as a new session with the same name and attributes. */
     #followMove({ room, token }) {
         const { name, attributes } = this.you ?? {};
         this.#joinParams = { ...this.#joinParams, room, ...(name && { name }), ...(attributes && { attributes }) };
         this.#ticket = null;
+        this.#leaseKeeper.setPeer("", "left");
         this.#returnToSilent();
         if (token)
             this.#credentials.storeForNewRoom(token);
@@ -601,6 +616,7 @@ export class Palaver extends Emitter {
             this.#requests.fail(lost);
             this.#peerRequests.fail(lost);
         }
+        this.#leaseKeeper.setPeer(reply.you.peer);
         const pending = this.#requests.messages;
         this.state = "joined"; // set before the events, because their listeners may send requests
         if (resumed && Array.isArray(reply.missed)) {
@@ -613,7 +629,7 @@ export class Palaver extends Emitter {
             const changes = this.#room.replace(reply, !resumed);
             this.emit("snapshot", { fresh: !resumed });
             for (const [type, params] of changes)
-                if (!this.#peerRequests.handleEvent(type, params, this.peers))
+                if (!this.#intercept(type, params))
                     this.emit(type, params);
             this.emit("changed", {});
         }

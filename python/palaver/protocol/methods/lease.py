@@ -8,6 +8,7 @@ from msgspec import Meta
 
 from palaver.protocol.types import Count, Name, Params, Result
 
+MIN_TTL_MS: Final = 500
 MAX_HOLD_MS: Final = 6000
 """Longest time for which one successful `claim` keeps other participants from a lease, in milliseconds."""
 
@@ -17,7 +18,7 @@ class ClaimLease(Params):
 
     name: Annotated[Name, Meta(description="Name of the lease, chosen by the application.")]
     ttl_ms: Annotated[
-        Annotated[int, Meta(ge=500, le=86_400_000)] | None,
+        Annotated[int, Meta(ge=MIN_TTL_MS, le=86_400_000)] | None,
         Meta(description="Lifetime in milliseconds, which a new claim extends. Omitted: until the connection is lost."),
     ] = None
     number: Annotated[
