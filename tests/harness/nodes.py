@@ -81,6 +81,7 @@ class Node:
             observer=stage.observer_at(name),
             media=media_nodes,
             spawn=stage.spawn,
+            new_future=lambda: VirtualFuture(clock.later),
             turns=TurnScheduler(
                 self._read_work_clock,
                 lambda call: clock.later(stage.turn_seconds, call),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from collections.abc import Coroutine, Sequence
 from typing import Any
@@ -188,6 +189,7 @@ def make_plane(stage: Stage, **others: Any) -> SignalingPlane:
         "wall": lambda: stage.now + 1_700_000_000,
         "entropy": stage._chance.randbytes,
         "spawn": stage.spawned.append,
+        "new_future": asyncio.Future,
         "drain": stage.drains.append,
     }
     return SignalingPlane(stage.settings, **(parts | others))

@@ -271,6 +271,7 @@ class NodeComponents(NodeParts):
             within=wait_for_media_node,
             join_policy=self.join_authorizer,
             expects_media=expects_media,
+            new_future=lambda: asyncio.get_running_loop().create_future(),
             refetch_keys=lambda: self.key_sets.refresh_for_unknown_key(),
             why_no_recording=lambda: self.recorders.why_no_recording(),
             turns=TurnScheduler(

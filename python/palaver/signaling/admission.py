@@ -24,7 +24,14 @@ from palaver.rooms.session import SignalingSession, State
 from palaver.settings import LimitSettings, LiveSettings
 from palaver.settings.addresses import limit_key
 from palaver.signaling.join_queue import JoinKind, JoinQueue
-from palaver.signaling.message import ClientConnectionState, Message, RateLimitState, RateLimitTable, not_a_message
+from palaver.signaling.message import (
+    ClientConnectionState,
+    Message,
+    RateLimitState,
+    RateLimitTable,
+    Wait,
+    not_a_message,
+)
 from palaver.signaling.ports import Connection
 
 log = logging.getLogger(__name__)
@@ -274,10 +281,10 @@ class AdmissionController:
             blocked.add("open_room")
         self.joins.update(now, frozenset(blocked), is_saturated=is_saturated)
 
-    def admit_join(self, message: Message, room: str, *, is_open: bool, needs_media: bool) -> None:
-        """Admit a new participant. Raise JoinMustWait if the node is busy. `is_open`: the room has participants."""
-        if needs_media or self.overload != ("media_threads",):
-            self.joins.admit(message, room, "open_room" if is_open else "new_room")
+    def admit_join(self, message: Message, room: str, *, is_open: bool, needs_media: bool) -> Wait | None:
+        """Admit a new participant, or return its wait if the node is busy. `is_open`: the room has participants."""
+        is_exempt = not needs_media and self.overload == ("media_threads",)
+        return None if is_exempt else self.joins.admit(message, room, "open_room" if is_open else "new_room")
 
     def validate(self, message: Message) -> None:
         """Check whether a request is admitted. Raise ProtocolError rate_limited, unauthenticated, wrong_state or forbidden."""

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import math
 from collections import Counter, OrderedDict
-from collections.abc import Callable
+from functools import partial
 from typing import Final, Literal
 
 from msgspec import Struct
 
 from palaver.protocol.errors import NodeBusyError
 from palaver.protocol.methods.session import KEEP_WAITING_SECONDS
-from palaver.signaling.message import Message
+from palaver.rooms.session import SignalingSession
+from palaver.signaling.message import Message, Resume, Wait, ask_again
 
 JoinKind = Literal["open_room", "new_room"]
 
@@ -21,6 +22,10 @@ MAX_KEPT_BYTES: Final = 8 << 10
 """Size of the largest join for which `keepWaiting` applies, in bytes. Bounds the memory of a full queue."""
 MAX_WAITING: Final = 10_000
 """Maximum number of waiting joins: a minute of arrivals at twice a core's capacity. Further ones are refused at once."""
+MAX_REQUESTS_BEHIND_JOIN: Final = 32
+"""Maximum number of one client's requests that wait with its join, which is the size of a batch."""
+MAX_BYTES_BEHIND_JOIN: Final = 64 << 10
+"""Maximum total size of one client's requests that wait with its join, in bytes. Exceeds two offers of a browser."""
 FAIR_SECONDS: Final = 2.0
 """Wait of the oldest join up to which new rooms are admitted in order of arrival, in seconds. Beyond that the newest go first:
 in a lasting overload, the oldest are about to give up, and the work for their calls would be wasted."""
@@ -44,20 +49,12 @@ CALM_SECONDS: Final = 5.0
 """Time without overload and waiting joins after which admissions are no longer paced, in seconds."""
 
 
-class JoinMustWait(NodeBusyError):
-    """Signal that a join must wait in the JoinQueue. A caller that cannot wait passes it on as a refusal."""
-
-    def __init__(self, room: str, kind: JoinKind, after_ms: int) -> None:
-        super().__init__(after_ms)
-        self.room = room
-        self.kind = kind
-
-
 class _WaitingJoin(Struct):
     room: str
     kind: JoinKind
     since: float
-    finish: Callable[[NodeBusyError | None], None]
+    session: SignalingSession
+    resume: Resume
 
 
 class JoinQueue:
@@ -95,8 +92,6 @@ class JoinQueue:
         """Number of joins admitted since the last `update`."""
         self._average_rate = 0.0
         self._updated_at = self._needed_at = -math.inf
-        self._released: Message | None = None
-        """Join that is being handled again after its wait."""
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -106,14 +101,10 @@ class JoinQueue:
         """Whether joins are blocked or paced, so that a burst of them would mostly be added to this queue."""
         return self._pace < math.inf
 
-    def is_released(self, message: Message) -> bool:
-        """Return whether a join is being handled again after its wait."""
-        return message is self._released
-
-    def admit(self, message: Message, room: str, kind: JoinKind) -> None:
-        """Count a join as admitted. Raise JoinMustWait if it must first be passed to `add`."""
-        if message is not self._released and (self._order[kind] or not self._may_admit(kind)):
-            raise JoinMustWait(room, kind, self._retry_ms(message))
+    def admit(self, message: Message, room: str, kind: JoinKind) -> Wait | None:
+        """Count a join as admitted, or return its wait in this queue."""
+        if not message.is_admitted and (self._order[kind] or not self._may_admit(kind)):
+            return Wait(partial(self._add, message, room, kind), NodeBusyError(self._retry_ms(message)))
         self._admitted += 1
         self._credit -= 1
         if kind == "new_room":
@@ -122,28 +113,30 @@ class JoinQueue:
                 del self._order[kind][companion]
                 self._order["open_room"][companion] = None
                 self._waiting[companion].kind = "open_room"
+        return None
 
-    def add(self, message: Message, wait: JoinMustWait, finish: Callable[[NodeBusyError | None], None]) -> None:
-        """Let a join wait. `finish` gets None when the join must be handled again, or the error with which it is refused."""
+    def _add(self, message: Message, room: str, kind: JoinKind, resume: Resume) -> None:
+        join = _WaitingJoin(room, kind, message.now, message.session, resume)
         if len(self._waiting) >= MAX_WAITING:
-            self._record_refusal(wait.room, wait.kind, message.now)
-            finish(wait)
+            self._refuse(message, join, message.now)
             return
-        self.held[wait.kind] += 1
-        self._waiting[message] = _WaitingJoin(wait.room, wait.kind, message.now, finish)
-        self._order[wait.kind][message] = None
+        message.session.is_joining, message.caller.behind_join = True, {}
+        self.held[kind] += 1
+        self._waiting[message] = join
+        self._order[kind][message] = None
         if not message.params.keep_waiting or message.size > MAX_KEPT_BYTES:
             self._impatient[message] = None
-        if wait.kind == "new_room":
-            self._by_new_room.setdefault(wait.room, {})[message] = None
+        if kind == "new_room":
+            self._by_new_room.setdefault(room, {})[message] = None
             # If repeated joins counted as the newest, they would displace newcomers, who would be refused and return in turn.
-            if wait.room in self._refused_rooms:
-                self._order[wait.kind].move_to_end(message, last=False)
+            if room in self._refused_rooms:
+                self._order[kind].move_to_end(message, last=False)
 
     def discard(self, message: Message) -> None:
-        """Forget a request of a client that has gone, if the request is a waiting join."""
+        """Forget a request of a client that has gone, with the requests behind it, if the request is a waiting join."""
         if message in self._waiting:
             self._remove(message)
+            message.caller.pending, message.caller.behind_join = {}, None  # the garbage collector skips messages
 
     def update(self, now: float, blocked: frozenset[JoinKind], *, is_saturated: bool) -> None:
         """Adapt the pace of admissions. Joins of the `blocked` kinds wait until the next call.
@@ -177,17 +170,14 @@ class JoinQueue:
         for kind, order in self._order.items():
             if order and self._may_admit(kind):
                 message = next(reversed(order) if kind == "new_room" and waited > FAIR_SECONDS else iter(order))
-                self._released = message
-                self._remove(message).finish(None)
-                self._released = None
+                message.is_admitted = True
+                _finish(message, self._remove(message), None)
                 return True
         if waited < KEEP_WAITING_SECONDS:
             oldest = next(iter(self._impatient), oldest)
             if oldest not in self._impatient or now - self._waiting[oldest].since < HOLD_SECONDS:
                 return False
-        join = self._remove(oldest)
-        self._record_refusal(join.room, join.kind, now)
-        join.finish(NodeBusyError(self._retry_ms(oldest)))
+        self._refuse(oldest, self._remove(oldest), now)
         return True
 
     def _may_admit(self, kind: JoinKind) -> bool:
@@ -195,13 +185,14 @@ class JoinQueue:
             return False
         return self._credit > -self._pace if kind == "open_room" else self._credit >= 1
 
-    def _record_refusal(self, room: str, kind: JoinKind, now: float) -> None:
-        self.refused[kind] += 1
-        if kind == "new_room":
-            self._refused_rooms[room] = now
-            self._refused_rooms.move_to_end(room)
+    def _refuse(self, message: Message, join: _WaitingJoin, now: float) -> None:
+        self.refused[join.kind] += 1
+        if join.kind == "new_room":
+            self._refused_rooms[join.room] = now
+            self._refused_rooms.move_to_end(join.room)
             if len(self._refused_rooms) > MAX_WAITING:
                 self._refused_rooms.popitem(last=False)
+        _finish(message, join, NodeBusyError(self._retry_ms(message)))
 
     def _remove(self, message: Message) -> _WaitingJoin:
         join = self._waiting.pop(message)
@@ -217,3 +208,18 @@ class JoinQueue:
         """Return a retry delay that grows with the queue. The golden ratio spreads the delays of different connections."""
         seconds = min(MIN_RETRY_SECONDS + 4 * len(self._waiting) / self._pace, MAX_RETRY_SECONDS)
         return int(1000 * seconds * (0.7 + message.caller.connection.id * 0.618034 % 1 * 0.3))
+
+
+def wait_behind_join(waiting: dict[Message, Resume], message: Message, after_ms: int) -> Wait | NodeBusyError:
+    """Return the outcome of a request that would have found its client in the room if the join had been admitted at once."""
+    size = message.size + sum(earlier.size for earlier in waiting)
+    is_full = len(waiting) >= MAX_REQUESTS_BEHIND_JOIN or size > MAX_BYTES_BEHIND_JOIN
+    return NodeBusyError(after_ms) if is_full else Wait(partial(waiting.setdefault, message))
+
+
+def _finish(message: Message, join: _WaitingJoin, refusal: NodeBusyError | None) -> None:
+    """Resume a join, and then the requests behind it, which share a transient failure of the join."""
+    followers, message.caller.behind_join, join.session.is_joining = message.caller.behind_join or {}, None, False
+    join.resume(None if refusal is None else lambda: refusal)
+    for resume in followers.values():
+        resume((lambda: refusal or ask_again()) if message.error_reason == "unavailable" else None)

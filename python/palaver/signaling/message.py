@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Coroutine, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, NamedTuple, TypeAlias
 from weakref import WeakValueDictionary
 
 from msgspec import UNSET, Raw, Struct, UnsetType
@@ -22,6 +22,28 @@ from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.turns import NO_ROOM
 from palaver.signaling.ports import Connection, Span, Tracer
+
+Outcome: TypeAlias = "Struct | Exception | Wait | Forward | Coroutine[Any, Any, Outcome]"
+"""What a handler returns: a result, an error (which it may also raise), a wait, a forward, or a coroutine that returns one."""
+Step: TypeAlias = Callable[[], Outcome]
+"""Rest of a handler, which runs after a wait. The room and the session may have changed meanwhile."""
+Resume: TypeAlias = Callable[[Step | None], None]
+"""Function that ends a wait by running a step, or with None the whole handler again. Does nothing if the request is answered.
+Must not be called by the handler of another request, whose reply would then follow the events of this one."""
+
+
+class Wait(NamedTuple):
+    """Outcome of a request that has changed nothing yet. `begin` is called at once, and must call its argument now or later."""
+
+    begin: Callable[[Resume], object]
+    refusal: Exception | None = None
+    """Error that a program gets instead of waiting. Without one, the program gets a coroutine, and the wait needs a step."""
+
+
+class Forward(NamedTuple):
+    """Outcome of a request about a room of another node. A join takes its connection there; another request only its params."""
+
+    room: str
 
 
 class RateLimiter:
@@ -185,7 +207,7 @@ class ClientConnectionState:
     """Requests that wait, each with its queued reply or that of its batch, if any."""
     wanted_room: str = NO_ROOM
     """Room that the client has last asked to join. The client's requests use this room's share of a turn before the join, too."""
-    behind_join: list[Message] | None = None
+    behind_join: dict[Message, Resume] | None = None
     """Requests that need a seat and have followed a join that waits for admission. None if no join waits."""
     backlog: ClientBacklog | None = None
     """Input that waits for a later turn of the event loop, or None."""
@@ -227,6 +249,11 @@ class Message(Struct, eq=False, gc=False):
     """Code and reason with which the connection is closed after the reply."""
     work: int = 0
     """Number of items that the handler examined or changed. The rate limiter charges one request for every 20."""
+    is_admitted: bool = False
+    """Whether the request is a join that has waited for admission, and must not be counted or wait there again."""
+    has_awaited_keys: bool = False
+    error_reason: str = ""
+    """Reason of the error with which the request was answered, if any."""
     is_applied: bool = False
     """Whether the request has made its change, and only its reply waits for the room's successor."""
     finish: Callable[[Message, Any], Any] | None = None
@@ -317,6 +344,10 @@ def apply_idempotently(
     result = change()
     actor.reply_cache.add(key, result)
     return result
+
+
+def ask_again() -> ProtocolError:
+    return ProtocolError("unavailable", "ask again", after_ms=100)
 
 
 def not_a_message(value: object) -> TypeError:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import math
 from collections import OrderedDict
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
 from types import CoroutineType
@@ -19,7 +19,7 @@ from palaver.observe.histogram import JOIN_SECONDS
 from palaver.observe.logs import trace_context
 from palaver.protocol.close_codes import KEEPALIVE_METHOD, CloseCode
 from palaver.protocol.codec import JSON, MSGPACK, Codec
-from palaver.protocol.errors import NodeBusyError, ProtocolError
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import SendMessage
 from palaver.protocol.methods.session import Join
 from palaver.protocol.methods.transport import IceCandidate, SdpAnswer, SdpOffer
@@ -31,16 +31,22 @@ from palaver.rooms.turns import NO_ROOM, Steps
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, RELAYED, AdmissionController, ClientErrorLimiter, RefusedJoins
 from palaver.signaling.handlers.auth import AuthHandler
-from palaver.signaling.join_queue import JoinMustWait
+from palaver.signaling.join_queue import wait_behind_join
 from palaver.signaling.media import BUSY_RETRY_MS
 from palaver.signaling.message import (
     MAX_BACKLOG_BYTES,
     ClientBacklog,
     ClientConnectionState,
+    Forward,
     Message,
+    Outcome,
     QueuedReply,
+    Resume,
+    Step,
+    Wait,
     answer_heartbeat,
     as_heartbeat,
+    ask_again,
     not_a_message,
 )
 from palaver.signaling.ports import (
@@ -50,14 +56,14 @@ from palaver.signaling.ports import (
     ClientForwarder,
     Connection,
     ForwardedClient,
-    KeyRefreshPending,
     QueryNeedsOwnerError,
     RoomDirectory,
     RoomOwnedByOtherNode,
     Tracer,
     is_pausable,
 )
-from palaver.signaling.router import FastPathFactory, Outcome, SignalingRouter, query_owner
+from palaver.signaling.router import FastPathFactory, SignalingRouter, query_owner
+from palaver.signaling.write_queue import ResultFuture, completed
 
 log = logging.getLogger(__name__)
 
@@ -67,16 +73,13 @@ NEWCOMERS: Final = "\0newcomers"
 """Name of the queue of the joins that arrive when the budget of a turn is spent. No room has such a name."""
 WAITING_JOINS: Final = "\0joins"
 """Name of the share of a turn for the joins that have waited for admission. No room has such a name."""
-MAX_REQUESTS_BEHIND_JOIN: Final = 32
-"""Maximum number of one client's requests that wait with its join, which is the size of a batch."""
-MAX_BYTES_BEHIND_JOIN: Final = 64 << 10
-"""Maximum total size of one client's requests that wait with its join, in bytes. Exceeds two offers of a browser."""
 KEEPALIVE_SECONDS: Final = 0.75
 """Interval between two keepalive notifications to a client whose socket is not read, in seconds. Clients suspect a node that
 sends nothing for 1.5 s after a heartbeat."""
 _KEEPALIVE: Final = {"jsonrpc": "2.0", "method": KEEPALIVE_METHOD, "params": {}}
 _KEEPALIVE_JSON: Final = msgspec.json.encode(_KEEPALIVE)
 _KEEPALIVE_MSGPACK: Final = msgspec.msgpack.encode(_KEEPALIVE)
+_WAITING_OUTCOMES: Final = frozenset({Wait, Forward, CoroutineType})
 
 _MessageOrCaller = Message | ClientConnectionState | None
 
@@ -105,6 +108,7 @@ class SignalingMessageHandler:
     clock: Callable[[], float]
     wall: Callable[[], float]
     spawn: Callable[[Coroutine[Any, Any, None]], None]
+    new_future: Callable[[], ResultFuture]
     tracer: Tracer | None
     forwarding: ClientForwarder | None
     directory: RoomDirectory
@@ -188,10 +192,9 @@ class SignalingMessageHandler:
                     return
             joined_room, began = caller.session.room, turns.clock()
             try:
-                self._handle_message(caller, message)
-            except RoomOwnedByOtherNode as error:
-                self._forward(caller, error, messages[index:])
-                return
+                if (join := self._handle_message(caller, message)) is not None:
+                    self._forward(join, messages[index:])
+                    return
             finally:
                 turns.charge(caller.wanted_room if joined_room is None else joined_room.id, began)
             if not connection.is_open:
@@ -211,7 +214,7 @@ class SignalingMessageHandler:
         if request is None or request.id is not UNSET:
             return
         if isinstance(request.params, SendMessage) and request.params.lossy:
-            self._route(Message(caller, JSON, request.method, UNSET, now, size, request.params), None)
+            self._dispatch(Message(caller, JSON, request.method, UNSET, now, size, request.params), None)
 
     def send_message(self, session: SignalingSession, params: SendMessage) -> None:
         """Send a chat message on behalf of a participant whose client uses another protocol, such as LiveKit's.
@@ -284,16 +287,18 @@ class SignalingMessageHandler:
             room.media.announce_failed_transports(participant)
         self.sessions.deliver_all()
 
-    def _forward(self, caller: ClientConnectionState, error: RoomOwnedByOtherNode, messages: list[bytes]) -> None:
-        """Forward a connection to the node that owns the room, together with the message that asks to join."""
+    def _forward(self, join: Message, messages: list[bytes]) -> None:
+        """Forward a connection to the node that owns the room, together with the message that contains the join."""
         assert self.forwarding is not None, "a single node owns every room"
-        connection, session = caller.connection, caller.session
+        caller, connection, session, params = join.caller, join.caller.connection, join.session, join.params
         del self._callers[connection.id]
         session.sink = None
         session.transition("end")
         connection.authenticated = True  # The token of the join, or an earlier one, was valid.
         self.forwarding.forward(
-            ForwardedClient(connection, error.room, session.session_id, caller.token, messages, error.span, error.token)
+            ForwardedClient(
+                connection, params.room, session.session_id, caller.token, messages, join.span, params.token
+            )
         )
 
     # --- input that waits for a later turn ---
@@ -374,10 +379,8 @@ class SignalingMessageHandler:
                 backlog.messages.clear()  # a newcomer who has given up must not take a seat
             while backlog.messages:
                 message, was_open = backlog.take(), connection.is_open
-                try:
-                    self._handle_message(caller, message)
-                except RoomOwnedByOtherNode as error:
-                    self._forward(caller, error, [message, *backlog.messages])
+                if (join := self._handle_message(caller, message)) is not None:
+                    self._forward(join, [message, *backlog.messages])
                     break
                 if was_open and not connection.is_open:
                     break
@@ -409,11 +412,7 @@ class SignalingMessageHandler:
         """Handle a `join`: let the sender enter a room, or resume its session."""
         if type(message) is not Message or message.method != "join":
             message = self._from_caller("join", message or caller, join)
-        if not self.admission.joins.is_released(message):
-            return self.router.route(message)
-        outcome = self.router.call_handler(message)  # the join was counted and validated before its wait
-        self.admission.charge_work(message)
-        return outcome
+        return self.router.route(message)
 
     def handle_offer(
         self, message: _MessageOrCaller = None, offer: SdpOffer | None = None, *, caller: _MessageOrCaller = None
@@ -476,53 +475,58 @@ class SignalingMessageHandler:
         )
 
     def _finish_for_program(self, message: Message, outcome: Outcome) -> Outcome:
-        """Replicate the changes of a program's request and send its events, as soon as its handler has finished."""
+        """Turn the outcome of a program's request into a result, a coroutine or an exception. Replicate and send its changes."""
 
-        async def finish_later(work: Coroutine[Any, Any, Struct]) -> Struct:
-            result = await work
-            self._finish_for_program(message, result)
-            return result
+        async def finish_later(work: Awaitable[Any], is_step: bool) -> Any:
+            value = await work
+            return await completed(self._finish_for_program(message, value() if is_step else value))
 
+        if isinstance(outcome, Forward):
+            raise (RoomOwnedByOtherNode if message.method == "join" else QueryNeedsOwnerError)(outcome.room)
+        if isinstance(error := outcome.refusal if isinstance(outcome, Wait) else outcome, Exception):
+            raise error
+        if isinstance(outcome, Wait):
+            future = self.new_future()
+            outcome.begin(cast("Resume", lambda step: future.done() or future.set_result(step)))  # done: cancelled
+            return finish_later(future, is_step=True)
         if isinstance(outcome, Coroutine):
-            return finish_later(outcome)
-        message.caller.pending[message] = None
-        self._succeed_after_wait(message, outcome, None)
+            return finish_later(outcome, is_step=False)
+        self._dispatch(message, None, lambda: outcome)
         return outcome
 
     # --- request processing ---
 
-    def _handle_message(self, caller: ClientConnectionState, message: bytes) -> None:
-        """Handle a request or a batch. Raise RoomOwnedByOtherNode if the connection must be forwarded with this message."""
+    def _handle_message(self, caller: ClientConnectionState, message: bytes) -> Message | None:
+        """Handle a request or a batch. Return the join, if any, for which the connection must be forwarded with this message."""
         connection, faults = caller.connection, self.sessions.faults
         if not connection.is_open and caller.session.sink is not connection:
-            return  # the session has ended or moved while the message was waiting
+            return None  # the session has ended or moved while the message was waiting
         if faults.active and faults.is_partitioned(caller.session):
-            return
+            return None
         if self.sessions.undelivered:
             self.sessions.deliver_all()  # earlier events precede the reply
         if connection.fast_path is None and b"sendMessage" in message:
             self._enable_fast_path_early(caller)
         fast = connection.fast_path
         if fast is not None and fast.pass_on(message):
-            return
+            return None
         if len(message) > LARGE_BYTES and not self.admission.admits_large(caller, len(message), self.clock()):
             connection.close(CloseCode.RATE_LIMITED, "the client sends more bytes than the rate limit allows")
-            return
+            return None
         codec = MSGPACK if connection.binary else JSON
         request = codec.request(message)
         if request is None:
-            self._handle_envelopes(caller, codec, message)
-            return
+            return self._handle_envelopes(caller, codec, message)
         if type(request.params) is Join:
             caller.wanted_room = request.params.room
-        self._handle_request(caller, codec, request, len(message), None)
+        return self._handle_request(caller, codec, request, len(message), None)
 
     def _enable_fast_path_early(self, caller: ClientConnectionState) -> None:
         """Give a connection the fast path for its first chat message, unless Python has yet to see a request succeed."""
         if self.tracer is None and not (caller.is_waiting or caller.refusals or caller.session.previous_ticket):
             self.fast_paths.enable(caller)
 
-    def _handle_envelopes(self, caller: ClientConnectionState, codec: Codec, message: bytes) -> None:
+    def _handle_envelopes(self, caller: ClientConnectionState, codec: Codec, message: bytes) -> Message | None:
         """Handle a batch, or a request that could not be decoded in one pass."""
         requests, is_batch = codec.requests(message)
         batch = QueuedReply(len(requests), codec) if is_batch else None
@@ -533,9 +537,11 @@ class SignalingMessageHandler:
                 self._respond(caller, reply, None, batch)
             else:
                 size = len(memoryview(entry.params)) if is_batch else len(message)
-                self._handle_request(caller, codec, entry, size, batch)
+                if (join := self._handle_request(caller, codec, entry, size, batch)) is not None:
+                    return join
         if batch is not None and batch.unanswered:
             self._send_replies(caller)
+        return None
 
     def _handle_request(
         self,
@@ -544,7 +550,7 @@ class SignalingMessageHandler:
         request: Request | Envelope,
         size: int,
         batch: QueuedReply | None,
-    ) -> None:
+    ) -> Message | None:
         now = self.clock()
         if caller.session.previous_ticket or caller.session.has_foreign_seq:
             caller.session.confirm_ticket()
@@ -554,82 +560,68 @@ class SignalingMessageHandler:
             message = Message(caller, codec, request.method, request.id, now, size, request.params)
         if self.tracer is not None:
             message.begin_span(self.tracer, request.traceparent, self._methods)
-        if request.traceparent is UNSET:
-            self._route(message, batch)
-        else:
-            with trace_context(request.traceparent):
-                self._route(message, batch)
-
-    def _route(self, message: Message, batch: QueuedReply | None) -> None:
         if batch is not None:
             batch.joins += message.method == "join"
-        entry_point = self._entry_points.get(message.method)
+        if request.traceparent is UNSET:
+            return self._dispatch(message, batch)
+        with trace_context(request.traceparent):
+            return self._dispatch(message, batch)
+
+    def _dispatch(self, message: Message, queued: QueuedReply | None, step: Step | None = None) -> Message | None:
+        """Run a request's handler, or its `step` after a wait, and act on the outcome. Every wait ends in `_resume`.
+
+        Return the request if it is a join whose connection must be forwarded, for which the caller has the client's messages.
+        """
+        caller = message.caller
         try:
-            outcome = self.router.route(message) if entry_point is None else entry_point(message)
-        except KeyRefreshPending as pending:
-            outcome = self._route_after_key_refresh(message, pending)
-        except RoomOwnedByOtherNode as error:
-            if batch is not None and batch.joins > 1:
-                # Forwarding the first join would lead back to this node.
-                rule = "the rooms of this batch are on several nodes: send this request alone"
-                self._fail(message, ProtocolError("unavailable", rule, after_ms=0), batch)
-                return
-            error.span, error.token = message.span, message.params.token
-            raise  # `received_together` forwards the connection with the whole message.
-        except JoinMustWait as wait:
-            message.caller.pending[message] = batch
-            message.session.is_joining, message.caller.behind_join = True, []
-            self.admission.joins.add(message, wait, partial(self._finish_waiting_join, message, message.session, batch))
-            return
-        except QueryNeedsOwnerError as query:
-            message.caller.pending[message] = batch
-            self._ask_owner(query.room, message, batch)
-            return
+            outcome: Any = step() if step else self._entry_points.get(message.method, self.router.route)(message)
         except Exception as error:
-            waiting = message.caller.behind_join
-            if waiting is not None and isinstance(error, ProtocolError) and error.reason == "wrong_state":
-                self._wait_behind_join(waiting, message, batch)
+            if step or caller.behind_join is None or getattr(error, "reason", "") != "wrong_state":
+                self._fail(message, error, queued)
+                return None
+            outcome = wait_behind_join(caller.behind_join, message, BUSY_RETRY_MS)
+        kind = type(outcome)
+        if kind is Forward and message.method == "join":
+            if queued is None or queued.joins == 1:
+                return message
+            rule = "the rooms of this batch are on several nodes: send this request alone"  # the first join would lead back
+            self._fail(message, ProtocolError("unavailable", rule, after_ms=0), queued)
+        elif kind in _WAITING_OUTCOMES:
+            caller.pending[message], resume = queued, partial(self._resume, message)
+            if kind is Wait:
+                outcome.begin(resume)
+            elif kind is Forward:
+                query_owner(self.forwarding, outcome.room, message, resume)
             else:
-                self._fail(message, error, batch)
-            return
-        if type(outcome) is CoroutineType:
-            message.caller.pending[message] = batch
-            self.spawn(self._await_outcome(message, outcome, batch))
+                self.spawn(_resume_after(outcome, partial(resume, has_changed=True)))
+        elif isinstance(outcome, Exception):
+            self._fail(message, outcome, queued)
         elif self.forwarding is not None and self._needs_replication_first(message):
-            message.caller.pending[message] = batch
-            self._reply_after_replication(message, outcome, batch, self.forwarding)
+            self._reply_after_replication(message, outcome, queued, self.forwarding)
         else:
-            self._succeed(message, outcome, batch)
+            self._succeed(message, outcome, queued)
+        return None
 
-    async def _route_after_key_refresh(self, message: Message, pending: KeyRefreshPending) -> Any:
-        await pending.fetched
-        outcome = self._entry_points.get(message.method, self.router.route)(message)
-        return await outcome if isinstance(outcome, Coroutine) else outcome
+    def _resume(self, message: Message, step: Step | None, *, has_changed: bool = False) -> None:
+        """Continue a waiting request with a step, or with None from its start, unless the request has been answered.
 
-    async def _await_outcome(
-        self, message: Message, outcome: Coroutine[Any, Any, Any], batch: QueuedReply | None
-    ) -> None:
-        try:
-            result = await outcome
-        except QueryNeedsOwnerError as query:
-            self._ask_owner(query.room, message, batch)
-        except Exception as error:
-            self._fail_after_wait(message, error, batch)
-        else:
-            self._succeed_after_wait(message, result, batch)
-
-    def _succeed_after_wait(self, message: Message, result: Any, batch: QueuedReply | None) -> None:
-        if self.forwarding is not None and self._needs_replication_first(message):
-            self._reply_after_replication(message, result, batch, self.forwarding)
-        else:
-            self._complete(message, result)
-
-    def _fail_after_wait(self, message: Message, error: Exception, batch: QueuedReply | None) -> None:
-        if isinstance(error, RoomOwnedByOtherNode) and batch is None and self._forward_join(message, error):
+        Undelivered events precede the reply, unless the request `has_changed` the room already.
+        """
+        caller = message.caller
+        if message not in caller.pending:
             return
-        if isinstance(error, RoomOwnedByOtherNode | KeyRefreshPending):
-            error = _ask_again()
-        self._complete(message, error)
+        if not has_changed:
+            self.sessions.deliver_all()
+        queued, is_open = caller.pending.pop(message), caller.connection.is_open
+        if self._dispatch(message, queued, step or (None if is_open else ask_again)) is not None:
+            # The room has moved while the join waited. Other input of the client could not follow the join in order.
+            is_alone = not (queued or caller.pending or caller.backlog or caller.session.room)
+            if is_alone and is_open and message.id is not UNSET:
+                self._forward(message, [message.codec.encode_request(message.id, message.method, message.params)])
+            else:
+                self._fail(message, ask_again(), queued)
+        if queued is not None and queued.unanswered:
+            self._send_replies(caller)
 
     def finish_waiting_joins(self) -> None:
         """Handle the waiting joins that are admitted now, and refuse the overdue ones. Must be called regularly."""
@@ -641,94 +633,30 @@ class SignalingMessageHandler:
         if self.admission.joins and WAITING_JOINS not in self._turns.queues:
             self._turns.run(WAITING_JOINS, steps())
 
-    def _wait_behind_join(self, waiting: list[Message], message: Message, batch: QueuedReply | None) -> None:
-        """Keep a request that would have found its client in the room if the client's join had been admitted at once."""
-        size = message.size + sum(earlier.size for earlier in waiting)
-        if len(waiting) >= MAX_REQUESTS_BEHIND_JOIN or size > MAX_BYTES_BEHIND_JOIN:
-            self._fail(message, NodeBusyError(BUSY_RETRY_MS), batch)
-        else:
-            message.caller.pending[message] = batch
-            waiting.append(message)
-
-    def _finish_waiting_join(
-        self, message: Message, session: SignalingSession, batch: QueuedReply | None, refusal: NodeBusyError | None
-    ) -> None:
-        """Handle a join after its wait, and then the requests behind it. These share a transient failure of the join."""
-        caller = message.caller
-        followers, caller.behind_join, session.is_joining = caller.behind_join or [], None, False
-        if not caller.connection.is_open:
-            for request in (message, *followers):
-                caller.pending.pop(request, None)
-            return
-        try:
-            if refusal is not None:
-                raise refusal
-            outcome = self.handle_join(message)
-        except (NodeBusyError, RoomOwnedByOtherNode, KeyRefreshPending) as error:
-            self._fail_after_wait(message, error, batch)
-            for request in followers:
-                self._complete(request, refusal or _ask_again())
-        except Exception as error:
-            self._fail_after_wait(message, error, batch)
-        else:
-            if type(outcome) is CoroutineType:
-                self.spawn(self._await_outcome(message, outcome, batch))
-            else:
-                self._succeed_after_wait(message, outcome, batch)
-        for request in followers:
-            if request in caller.pending:
-                self._route(request, caller.pending.pop(request))
-
-    def _forward_join(self, message: Message, error: RoomOwnedByOtherNode) -> bool:
-        """Forward a join whose room has moved while the join waited. Return False if the client has other input waiting."""
-        caller = message.caller
-        is_alone = [*caller.pending] == [message] and caller.backlog is None
-        if not is_alone or message.id is UNSET or not caller.connection.is_open or caller.session.room is not None:
-            return False
-        caller.pending.clear()
-        error.span, error.token = message.span, message.params.token
-        self._forward(caller, error, [message.codec.encode_request(message.id, message.method, message.params)])
-        return True
-
-    def _ask_owner(self, room: str, message: Message, batch: QueuedReply | None) -> None:
-        """Forward a request to the owner of the room and reply with the owner's answer."""
-        query_owner(self.forwarding, room, message, partial(self._complete, message))
-
     def _needs_replication_first(self, message: Message) -> bool:
-        """Return whether the reply to a request must wait until its change is replicated to the room's standby node.
+        """Return whether the reply to a request must still wait until its change is replicated to the room's successor.
 
         A `join` that repeats an earlier one changes nothing and need not wait.
         """
-        method = message.method
-        return self._methods[method].copied == "first" and (message.reply_precedes_events or method != "join")
+        is_first = self._methods[message.method].copied == "first" and not message.is_applied
+        return is_first and (message.reply_precedes_events or message.method != "join")
 
     def _reply_after_replication(
-        self, message: Message, result: Any, batch: QueuedReply | None, forwarding: ClientForwarder
+        self, message: Message, result: Struct, queued: QueuedReply | None, forwarding: ClientForwarder
     ) -> None:
-        """Delay the reply until the change is replicated to the room's standby node, if the room has one."""
+        """Delay the reply until the change is replicated to the room's successor, if the room has one."""
         caller, room, participant = message.caller, message.session.room, message.session.participant
         if room is None or participant is None:
-            self._complete(message, result)
+            self._succeed(message, result, queued)
             return
-        message.is_applied = True
+        message.is_applied, caller.pending[message] = True, queued
         room.mark_changed(participant.peer)
-        forwarding.confirm(room.id, partial(self._complete, message, result), message.method == "join")
+        resume = partial(self._resume, message, lambda: result, has_changed=True)
+        forwarding.confirm(room.id, resume, message.method == "join")
         if message in caller.pending:
-            reply = caller.pending[message] = batch or QueuedReply()
+            reply = caller.pending[message] = queued or QueuedReply()
             reply.take_place(caller)
             self._send_replies(caller)
-
-    def _complete(self, message: Message, result: Any) -> None:
-        """Reply to a waiting request with a result or an exception, unless it has been answered already."""
-        if message not in message.caller.pending:
-            return
-        batch = message.caller.pending.pop(message)
-        if isinstance(result, Exception):
-            self._fail(message, result, batch)
-        else:
-            self._succeed(message, result, batch)
-        if batch is not None and batch.unanswered:
-            self._send_replies(message.caller)
 
     def _refuse_pending(self, caller: ClientConnectionState) -> None:
         """Refuse the waiting requests that have changed nothing yet, because the socket is about to close."""
@@ -737,7 +665,7 @@ class SignalingMessageHandler:
                 error = ProtocolError("wrong_state", "the session has ended in the meantime")
             else:
                 error = ProtocolError("unavailable", "the socket is closing; repeat the request on the next one")
-            self._complete(message, error)
+            self._fail(message, error, caller.pending.pop(message))
 
     def _succeed(self, message: Message, result: Any, batch: QueuedReply | None) -> None:
         caller = message.caller
@@ -756,10 +684,11 @@ class SignalingMessageHandler:
     def _fail(self, message: Message, error: Exception, batch: QueuedReply | None) -> None:
         if not isinstance(error, ProtocolError):
             reference = self.sessions.new_id("e")
-            log.exception("handler failed", extra={"method": message.method, "ref": reference})
+            log.error("handler failed", exc_info=error, extra={"method": message.method, "ref": reference})
             error = ProtocolError("internal", ref=reference)
         if message.span is not None:
             message.span.end(message.session.session_id, message.session.room_id, error.code, error.reason)
+        message.error_reason = error.reason
         self._error_limiter.count(message.caller, error, message.now)
         self.refused_joins.record_failure(message, error)
         reply = None if message.id is UNSET else message.codec.failure(message.id, error)
@@ -819,5 +748,10 @@ class SignalingMessageHandler:
             message.caller.connection.close(*message.close_after_reply)
 
 
-def _ask_again() -> ProtocolError:
-    return ProtocolError("unavailable", "ask again", after_ms=100)
+async def _resume_after(work: Coroutine[Any, Any, Any], resume: Resume) -> None:
+    try:
+        outcome = await work
+    except Exception as error:
+        outcome = error
+    resume(lambda: outcome)
+    outcome = None  # the traceback of an error refers to this frame

@@ -62,7 +62,7 @@ from palaver.signaling.replicated_store import ReplicatedEntryStore
 from palaver.signaling.router import RoomQueryHandler, SignalingRouter
 from palaver.signaling.saved_rooms import SavedRooms
 from palaver.signaling.tokens import TokenVerifier
-from palaver.signaling.write_queue import DiskWriter, WriteQueue
+from palaver.signaling.write_queue import DiskWriter, ResultFuture, WriteQueue
 
 RESUME_DELAY_SECONDS: Final = 1.0
 """Time for which a node must be behind without a break before grace periods are prolonged, in seconds."""
@@ -111,6 +111,7 @@ class SignalingPlane:
         wall: Callable[[], float],
         entropy: Callable[[int], bytes],
         spawn: Callable[[Coroutine[Any, Any, None]], None],
+        new_future: Callable[[], ResultFuture],
         drain: Callable[[float], None],
         observer: Observer | None = None,
         tracer: Tracer | None = None,
@@ -255,6 +256,7 @@ class SignalingPlane:
             clock=clock,
             wall=wall,
             spawn=spawn,
+            new_future=new_future,
             tracer=tracer,
             forwarding=forwarding,
             directory=directory,

@@ -427,23 +427,15 @@ class ClientForwarder(Protocol):
 
 
 class RoomOwnedByOtherNode(PalaverError):
-    """Raised for a join to a room that another node owns. The connection must be forwarded; nothing has been changed."""
+    """Raised to a program for a join to a room of another node, and within a join whose room has moved. Nothing has changed."""
 
     def __init__(self, room: str) -> None:
         super().__init__(f"the room {room} is owned by another node")
         self.room = room
-        self.span: Span | None = None
-        """Trace span of the join request, which the node that forwards the client ends later."""
-        self.token: str | None = None
-        """Access token in the params of the join request, if any, which is passed on with the forwarded connection."""
 
 
-class QueryNeedsOwnerError(PalaverError):
-    """Raised for a request about a room that another node owns, from a client outside the room. The owner must answer it."""
-
-    def __init__(self, room: str) -> None:
-        super().__init__(f"the room {room} is owned by another node")
-        self.room = room
+class QueryNeedsOwnerError(RoomOwnedByOtherNode):
+    """Raised to a program for a request about a room that another node owns, from a client outside the room."""
 
 
 class KeyRefreshPending(PalaverError):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Protocol
@@ -23,18 +23,9 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, WORK_PER_REQUEST, AdmissionController
 from palaver.signaling.app_methods import DEFAULT_SECONDS, AppCallRunner, AppHandler, AppMethod, run_without_limits
-from palaver.signaling.message import ClientConnectionState, Message, not_a_message
-from palaver.signaling.ports import (
-    ClientForwarder,
-    Connection,
-    FastPathHandler,
-    KeyRefreshPending,
-    QueryNeedsOwnerError,
-    RoomDirectory,
-)
+from palaver.signaling.message import ClientConnectionState, Forward, Message, Outcome, Resume, Wait, not_a_message
+from palaver.signaling.ports import ClientForwarder, Connection, FastPathHandler, RoomDirectory
 
-Outcome = Struct | Coroutine[Any, Any, Struct]
-"""Result of a handler, or a coroutine that returns one after waiting for a media node."""
 HandlerMethod = Callable[[Message, Any], Outcome]
 AcceptedMessage = tuple[str, str, str, int, list[SignalingSession]]
 """Chat message that the fast path may send: the sender's peer id and identity, the message's id and time, and the recipients."""
@@ -93,7 +84,7 @@ class SignalingRouter:
     def route(self, message: Message) -> Outcome:
         """Admit a request, decode its params and call its handler. Raise ProtocolError, with nothing changed.
 
-        Return the result, or a coroutine that must be awaited if the handler waits for a media node or the application.
+        A program gets the result, or a coroutine that must be awaited if the handler waits, for example for a media node.
         """
         try:
             method = message.method
@@ -101,8 +92,9 @@ class SignalingRouter:
             raise not_a_message(message) from None
         if method not in self._handlers:
             raise ProtocolError("method_not_found", f"there is no method {method!r}")
-        self.calls[method] += 1
-        self._admission.validate(message)
+        if not message.is_admitted:
+            self.calls[method] += 1
+            self._admission.validate(message)
         if message.params is None:
             message.params = message.codec.decode_params(message.raw, self.methods[method].params)
         room = message.caller.session.room
@@ -112,7 +104,7 @@ class SignalingRouter:
         outcome = self.call_handler(message)
         if room is not None:
             message.work += room.dispatcher.work - before
-        if message.work >= WORK_PER_REQUEST:
+        if message.work >= WORK_PER_REQUEST and not isinstance(outcome, Wait | Forward):
             self._admission.charge_work(message)
         return outcome if message.finish is None else message.finish(message, outcome)
 
@@ -221,14 +213,12 @@ class RoomQueryReply(Struct, frozen=True, array_like=True):
 _encode = msgspec.msgpack.encode
 
 
-def query_owner(
-    forwarding: ClientForwarder | None, room: str, message: Message, on_reply: Callable[[Any], None]
-) -> None:
-    """Forward a request to the owner of a room. `on_reply` is called with the result or with a ProtocolError."""
+def query_owner(forwarding: ClientForwarder | None, room: str, message: Message, resume: Resume) -> None:
+    """Forward a request to the owner of a room, and resume the request with the owner's result or error."""
     assert forwarding is not None, "a single node owns every room"
     params = Raw(_encode(message.params))
     query = _encode(ForwardedRoomQuery(message.method, room, message.session.claims, params))
-    forwarding.ask(room, query, lambda encoded: on_reply(_decode_reply(encoded)))
+    forwarding.ask(room, query, lambda encoded: resume(partial(_decode_reply, encoded)))
 
 
 def _decode_reply(encoded: bytes | None) -> Any:
@@ -263,15 +253,15 @@ class RoomQueryHandler:
     def answer(self, query: bytes) -> bytes:
         """Execute an encoded query from another node, and return the encoded result or error. Never raise."""
         try:
-            reply = _encode(RoomQueryReply(self._execute(query)))
+            outcome = self._execute(query)
         except ProtocolError as error:
             return _encode_error(error)
-        except QueryNeedsOwnerError:
+        except (msgspec.MsgspecError, KeyError):  # the query is from another release
+            return _encode(RoomQueryReply())
+        if isinstance(outcome, Forward):
             rule = "the request concerns rooms of two nodes: check tokens for other rooms with a token for any room"
             return _encode_error(ProtocolError("unavailable", rule, retry="never"))
-        except (msgspec.MsgspecError, KeyError, KeyRefreshPending):
-            # The query is from another release, or its client must repeat it.
-            return _encode(RoomQueryReply())
+        reply = _encode(RoomQueryReply(None if isinstance(outcome, Wait) else outcome))  # None: the client asks again
         if len(reply) > MAX_REPLY_BYTES:
             return _encode_error(ProtocolError("too_large", "the reply is too large: request fewer fields"))
         return reply

@@ -12,8 +12,8 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.session import KEEP_WAITING_SECONDS
 from palaver.rooms.session_manager import MAX_GRACE_EXTENSION_SECONDS
 from palaver.signaling import join_queue
+from palaver.signaling.join_queue import MAX_BYTES_BEHIND_JOIN
 from palaver.signaling.media import SLOW_REQUESTS, MediaNegotiator
-from palaver.signaling.message_handler import MAX_BYTES_BEHIND_JOIN
 from palaver.signaling.plane import NodePressure
 
 TICK = 0.05

@@ -27,8 +27,8 @@ from palaver.signaling.admission import RefusedJoins, require_grant, require_mod
 from palaver.signaling.bans import BanStore
 from palaver.signaling.invitations import Invitations
 from palaver.signaling.media import StreamRouter
-from palaver.signaling.message import ClientConnectionState, Message
-from palaver.signaling.ports import KeyRefreshPending, QueryNeedsOwnerError
+from palaver.signaling.message import ClientConnectionState, Forward, Message, Outcome, Resume, Wait, ask_again
+from palaver.signaling.ports import KeyRefreshPending
 from palaver.signaling.router import HandlerMethod
 from palaver.signaling.tokens import (
     ACCEPTED,
@@ -118,8 +118,20 @@ class AuthHandler:
         if caller.connection.is_open and caller.session.state == "new":
             self.authenticate_handshake(caller, bearer)
 
-    def claims_of(self, message: Message, token: str | None) -> Claims:
-        """Return the claims of a verified token, or those of the session if the request has none.
+    def _wait_for_keys(self, message: Message, pending: KeyRefreshPending) -> Wait:
+        """Return the wait for the key sets. Raise ProtocolError unavailable if the request has waited for them before."""
+
+        async def resume_later(resume: Resume) -> None:
+            await pending.fetched
+            resume(None)
+
+        if message.has_awaited_keys:
+            raise ask_again()
+        message.has_awaited_keys = True
+        return Wait(lambda resume: self.spawn(resume_later(resume)), pending)
+
+    def claims_of(self, message: Message, token: str | None) -> Claims | Wait:
+        """Return the claims of a verified token, those of the session if the request has none, or a wait for the token's key.
 
         Raise ProtocolError. After three bad tokens on a new session, the connection is closed (protocol § 4). Nothing
         else is changed.
@@ -133,6 +145,8 @@ class AuthHandler:
             raise ProtocolError("unauthenticated")
         try:
             claims = self._verify(token, message.caller)
+        except KeyRefreshPending as pending:
+            return self._wait_for_keys(message, pending)
         except ProtocolError:
             if session.state == "new":
                 session.failed_auths += 1
@@ -208,8 +222,9 @@ class AuthHandler:
 
     # --- methods ---
 
-    def auth(self, message: Message, params: Auth) -> AuthResult:
-        claims = self.claims_of(message, params.token)
+    def auth(self, message: Message, params: Auth) -> AuthResult | Wait:
+        if isinstance(claims := self.claims_of(message, params.token), Wait):
+            return claims
         self.invitations.check(claims)  # Guests should learn before the join that their invitation has ended.
         self.assign_claims(message.caller, claims)
         message.caller.token = params.token
@@ -226,7 +241,7 @@ class AuthHandler:
             limits=self._client_limits(),
         )
 
-    def validate(self, message: Message, params: ValidateToken) -> ValidateTokenResult:
+    def validate(self, message: Message, params: ValidateToken) -> Outcome:
         """Check a token and return its claims and whether it permits an action. Only moderators may check tokens of others."""
         own = message.session.claims
         assert own is not None, "the method requires an authenticated session"
@@ -236,34 +251,40 @@ class AuthHandler:
                 self.ban_store.check_token(own, self.wall())
             else:
                 claims = self._verify(params.token)
+        except KeyRefreshPending as pending:
+            return self._wait_for_keys(message, pending)
         except ProtocolError as error:
             own_json = _claims_json(own) if params.token is None else None
             return _refusal(params, error, own_json, is_valid=False)
         if claims.identity != own.identity:
-            require_moderator(self._role(message.session, own, message.session.room_id or own.grants.room))
+            role = self._role(message.session, own, message.session.room_id or own.grants.room)
+            if isinstance(role, Forward):
+                return role
+            require_moderator(role)
         try:
-            self._check_action(message.session, claims, params)
+            forward = self._check_action(message.session, claims, params)
         except ProtocolError as error:
             return _refusal(params, error, _claims_json(claims), is_valid=True)
-        return ValidateTokenResult(True, _claims_json(claims), True, None)
+        return forward or ValidateTokenResult(True, _claims_json(claims), True, None)
 
-    def _check_action(self, session: SignalingSession, claims: Claims, params: ValidateToken) -> None:
-        """Raise the ProtocolError with which the action named in `validateToken` would fail."""
+    def _check_action(self, session: SignalingSession, claims: Claims, params: ValidateToken) -> Forward | None:
+        """Raise the ProtocolError with which the action named in `validateToken` would fail, unless another node must tell."""
         action = params.action
         if action == "list":
             require_grant(claims, "roomList")
-            return
+            return None
         room = params.room or session.room_id or claims.grants.room
         claims.grants.check_room(room)
         self.check_bans(claims, room)
         if action == "enter":
             if room and not self.is_here(room):
-                raise QueryNeedsOwnerError(room)
+                return Forward(room)
             self.check_entry(claims, room)
-            return
+            return None
         if session.room_id != room:
             self.invitations.check(claims)
-        role = self._role(session, claims, room)
+        if isinstance(role := self._role(session, claims, room), Forward):
+            return role
         if (overrides := self.sessions.overrides_at(room, claims)) is not None:
             claims = overrides.claims
         if action == "publish":
@@ -277,22 +298,22 @@ class AuthHandler:
             raise ProtocolError("forbidden", need="chaos")
         elif action != "join":
             require_grant(claims, _ACTION_GRANTS[action])
+        return None
 
-    def _role(self, session: SignalingSession, claims: Claims, room: str) -> Role:
+    def _role(self, session: SignalingSession, claims: Claims, room: str) -> Role | Forward:
         """Return an identity's role in a room: the caller's current role, or else the role that a join would give."""
         participant = session.participant
         if participant is not None and session.room_id == room and participant.identity == claims.identity:
             return participant.role
-        if room and not self.is_here(room):
-            raise QueryNeedsOwnerError(room)
-        return self.sessions.role_at(room, claims)
+        return Forward(room) if room and not self.is_here(room) else self.sessions.role_at(room, claims)
 
-    def refresh(self, message: Message, params: RefreshToken) -> RefreshTokenResult:
+    def refresh(self, message: Message, params: RefreshToken) -> RefreshTokenResult | Wait:
         """Accept a newer token from the client, or issue one if this node has the signing secret."""
         session = message.session
         renewed = None
         if params.token is not None:
-            newer = self.claims_of(message, params.token)
+            if isinstance(newer := self.claims_of(message, params.token), Wait):
+                return newer
             if session.room_id is not None and not newer.grants.admits(session.room_id):
                 raise ProtocolError(
                     "forbidden", "the token is for another room than the one that you are in", need="room"

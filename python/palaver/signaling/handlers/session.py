@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from msgspec import Raw
 from msgspec.structs import replace
@@ -60,14 +60,12 @@ from palaver.signaling.admission import (
     require_moderator,
 )
 from palaver.signaling.invitations import Invitations
-from palaver.signaling.join_queue import JoinMustWait
 from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, client_address, retry_at_media_nodes
-from palaver.signaling.message import NO_NODES, ClientConnectionState, Message
+from palaver.signaling.message import NO_NODES, ClientConnectionState, Forward, Message, Outcome, Wait
 from palaver.signaling.ports import (
     ClientForwarder,
     JoinPolicy,
     MediaNode,
-    QueryNeedsOwnerError,
     RoomDirectory,
     RoomOwnedByOtherNode,
     SfuTransportId,
@@ -90,7 +88,7 @@ PAGE: Final = 200
 class JoinAuthenticator(Protocol):
     """Methods of AuthHandler that SessionHandler needs. An interface, because handlers must not import each other."""
 
-    def claims_of(self, message: Message, token: str | None) -> Claims: ...
+    def claims_of(self, message: Message, token: str | None) -> Claims | Wait: ...
 
     def assign_claims(
         self,
@@ -141,17 +139,17 @@ class SessionHandler:
 
     # --- join ---
 
-    def join(self, message: Message, params: Join) -> JoinResult | Coroutine[Any, Any, JoinResult]:
+    def join(self, message: Message, params: Join) -> Outcome:
         """Join a room, or resume a session in it.
 
-        All checks precede the first change, so a rejected join changes nothing, not even the session's token. Raise
-        RoomOwnedByOtherNode for a room that another node owns.
+        All checks precede the first change, so a rejected join changes nothing, not even the session's token.
         """
         session = message.caller.session
-        claims = self.auth.claims_of(message, params.token)
+        if isinstance(claims := self.auth.claims_of(message, params.token), Wait):
+            return claims
         claims.grants.check_room(params.room)
         if session.state != "joined" and not (self.is_here(params.room) or self._claim_locally(params.room)):
-            raise RoomOwnedByOtherNode(params.room)
+            return Forward(params.room)
         open_room = self.sessions.rooms.get(params.room)
         message.work = len(params.producers) + (0 if open_room is None else _snapshot_size(open_room))
         if session.state == "joined":
@@ -163,9 +161,12 @@ class SessionHandler:
             return self._recover_join(message, params, claims, earlier_session)
         if params.attributes:
             check_kind_unchanged(claims.attributes, params.attributes)
-        if claims.job:
-            return self._join_as_agent(message, params, claims)
-        return self._join_as_new_participant(message, params, claims, open_room, earlier_session)
+        try:
+            if claims.job:
+                return self._join_as_agent(message, params, claims)
+            return self._join_as_new_participant(message, params, claims, open_room, earlier_session)
+        except RoomOwnedByOtherNode:  # this node is full, and has given the room up
+            return Forward(params.room)
 
     def _repeat_join(self, message: Message, params: Join, claims: Claims) -> JoinResult:
         """Return a snapshot to a caller that has already joined. Raise ProtocolError wrong_state for another room."""
@@ -209,7 +210,7 @@ class SessionHandler:
         claims: Claims,
         open_room: Room | None,
         earlier_session: SignalingSession | None,
-    ) -> JoinResult | Coroutine[Any, Any, JoinResult]:
+    ) -> Outcome:
         """Add a participant. Return a coroutine if the join must wait for the application, a media node or the disk.
 
         The participant replaces `earlier_session`, which remains from a join with an offer whose reply was lost.
@@ -249,8 +250,8 @@ class SessionHandler:
         joining = self._joining.get(claims.identity, 0)
         if session.is_joining or (has_to_wait and joining >= JOINS_IN_FLIGHT):
             raise ProtocolError("unavailable", "a join of this client is already in progress", after_ms=100)
-        if not is_preapproved:
-            self._admit(message, request, open_room)
+        if not is_preapproved and (wait := self._admit(message, request, open_room)):
+            return wait
         broadcast_bytes = message.size - len(params.token or "") + attributes_size(claims.attributes)
         self.admission.charge_join(claims.identity, broadcast_bytes, message.now)
         if has_to_wait:
@@ -259,18 +260,16 @@ class SessionHandler:
             return self._join_async(message, request, params, join_policy)
         return self._add_participant(message, request, params)
 
-    def _admit(self, message: Message, request: JoinRequest, room: Room | None) -> None:
-        """Raise JoinMustWait if the node is too busy for a newcomer. Those who have a seat, and agent workers, always pass."""
+    def _admit(self, message: Message, request: JoinRequest, room: Room | None) -> Wait | None:
+        """Return a wait if the node is too busy for a newcomer. Those who have a seat, and agent workers, always pass."""
         if request.room.startswith(REGISTRY) or (room is not None and request.claims.identity in room.peer_of):
-            return
+            return None
         is_open, call = room is not None and bool(room.participants), request.call if room is None else room.call
-        try:
-            self.admission.admit_join(message, request.room, is_open=is_open, needs_media=call == "node")
-        except JoinMustWait:
+        if wait := self.admission.admit_join(message, request.room, is_open=is_open, needs_media=call == "node"):
             self._authenticate_while_waiting(message, request.token_claims)
             if request.token_claims.expires_at < self.wall() + KEEP_WAITING_SECONDS:
                 message.params = replace(message.params, keep_waiting=False)  # lets the client get a new token in time
-            raise
+        return wait
 
     def check_entry(self, claims: Claims, room: str) -> None:
         """Raise the ProtocolError with which the state of a room of this node would refuse a join now. Change nothing.
@@ -447,7 +446,7 @@ class SessionHandler:
 
     async def _join_async(
         self, message: Message, request: JoinRequest, params: Join, join_policy: JoinPolicy | None
-    ) -> JoinResult:
+    ) -> JoinResult | Forward:
         """Join after the application's authorization and the media node's answer. If either refuses, nothing has been changed."""
         session = message.session
         try:
@@ -462,6 +461,8 @@ class SessionHandler:
                 await self._store_guest(message, request, params)
                 return self._add_participant(message, request, params)
             return await self._negotiate_and_join(message, request, params, params.offer)
+        except RoomOwnedByOtherNode:
+            return Forward(request.room)
         finally:
             session.is_joining = False
             self._joining[request.claims.identity] -= 1
@@ -639,10 +640,12 @@ class SessionHandler:
 
     # --- room information ---
 
-    def room_info(self, message: Message, params: RoomInfo) -> RoomInfoResult | NotModifiedResult:
+    def room_info(self, message: Message, params: RoomInfo) -> RoomInfoResult | NotModifiedResult | Forward:
         room, viewer = message.session.room, message.session.participant
         if room is None or params.room not in (None, room.id):
-            room, viewer = self._find_other_room(message, params.room), None
+            if isinstance(other_room := self._find_other_room(message, params.room), Forward):
+                return other_room
+            room, viewer = other_room, None
         if params.audience:
             require_moderator("observer" if viewer is None else viewer.role)
         elif params.if_version == room.version:  # the audience changes without a new version
@@ -671,8 +674,8 @@ class SessionHandler:
             result.cursor = str(start + PAGE)
         return result
 
-    def _find_other_room(self, message: Message, id: str | None) -> Room:
-        """Return a room that the caller is not in. Raise ProtocolError, or QueryNeedsOwnerError if another node owns the room."""
+    def _find_other_room(self, message: Message, id: str | None) -> Room | Forward:
+        """Return a room that the caller is not in, or a forward if another node owns the room. Raise ProtocolError."""
         if id is None:
             raise ProtocolError("wrong_state", "join a room, or specify one")
         claims = message.session.claims
@@ -682,7 +685,7 @@ class SessionHandler:
         if id in self.sessions.rooms:
             return self.sessions.rooms[id]
         if not self.is_here(id):
-            raise QueryNeedsOwnerError(id)
+            return Forward(id)
         raise ProtocolError("not_found", "there is no such room")
 
 
