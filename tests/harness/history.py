@@ -32,6 +32,8 @@ REPLICATION_SECONDS: Final = 3.0
 """Time after a crash in which a room may still lack a new replica: the link timeout, the takeover and the transfer."""
 UNCONFIRMED_SECONDS: Final = 2.0
 """Time before a power loss in which a message may be acknowledged, but not replicated."""
+SESSION_LOSSES: Final = ("rejoined", "closed")
+"""Names of `Seen` for a client that has lost its session."""
 DEFAULTS: Final = {"lock": False, "role": "participant", "mute": False, "chat": "participants"}
 """Values of a new room by key. All other keys begin as None."""
 
@@ -63,7 +65,7 @@ class Grant:
 
 
 class Seen(NamedTuple):
-    """Event that a client has received, or "rejoined" for the loss of its session."""
+    """Event that a client has received, or a change of its connection."""
 
     at: float
     client: str
@@ -110,7 +112,7 @@ class History:
     """Values by key that a new client found after the repair, or None if it could not join."""
 
     def has_lost_session(self, client: str, since: float = -math.inf) -> bool:
-        return any(seen.name == "rejoined" and seen.client == client and seen.at >= since for seen in self.seen)
+        return any(seen.name in SESSION_LOSSES and seen.client == client and seen.at >= since for seen in self.seen)
 
     def describe(self) -> str:
         """Return the history as text, without the events that merely repeat a request."""
@@ -130,7 +132,7 @@ class History:
         lines += [
             (seen.at, f"{seen.client}: {seen.name} {seen.params or ''}")
             for seen in self.seen
-            if seen.name in ("disconnected", "resumed", "rejoined")
+            if seen.name in ("disconnected", "resumed", *SESSION_LOSSES)
         ]
         body = (f"{at:7.2f}  {text}" for at, text in sorted(lines, key=lambda line: line[0]))
         return "\n".join([f"room {self.room}", *body, f"overruled: {self.overruled}", f"final: {self.final}"])

@@ -16,8 +16,8 @@ from typing import Any, Final, Protocol
 
 from harness.history import DEFAULTS, LOCK_SPREAD_SECONDS, Crash, Grant, History, Partition, Request, Seen, judge
 
-MAX_HOLD_SECONDS: Final = 6.0
-"""Longest time for which a client relies on one confirmed claim."""
+RENEW_SECONDS: Final = 1.0
+"""Interval at which a holder renews its lease."""
 REQUEST_SECONDS: Final = 15.0
 """Timeout of a request, as in Palaver's clients."""
 RECOVERY_SECONDS: Final = 20.0
@@ -80,6 +80,7 @@ class Scenario:
     partition: Partition
     faults: tuple[str, ...]
     has_workers: bool = False
+    over_nats: bool = False
     calls: int = 1
 
 

@@ -20,10 +20,10 @@ MINIMAL_SETTINGS = ("--set", "media.embedded=false", "--set", "cluster.port=7882
 
 
 class HostNode(ClusterNode):
-    """Node whose admin API is on the loopback interface of its own host."""
+    """Node whose admin API is on the loopback interface of its own host. The first worker stands for a node with several."""
 
     def __init__(self, host: int, process: NodeProcess, network: HostNetwork) -> None:
-        super().__init__(f"host-{host}", process, process.where)
+        super().__init__(f"host-{host}", process, process.where.get("workers", [process.where])[0])
         self.host = host
         self._network = network
 
@@ -44,6 +44,10 @@ class HostCluster:
         """Additional flags for the node by host."""
         self.pythons: dict[int, Path] = {}
         """Interpreter by host, for nodes of another release."""
+        self.workers: dict[int, int] = {}
+        """Number of workers by host, for nodes with several."""
+        self.prefixes: dict[int, tuple[str, ...]] = {}
+        """Command by host that prepares the node's process, and then becomes the node."""
         self.variables: dict[str, str] = {}
         """Additional environment variables of all nodes."""
         self.tolerates_stalls = False
@@ -63,12 +67,15 @@ class HostCluster:
         with ThreadPoolExecutor(4) as pool:
             list(pool.map(self.launch, hosts))
 
-    def prepare(self, host: int) -> None:
-        """Create the node's directory with an invitation."""
+    def prepare(self, host: int, seed: int = 0) -> None:
+        """Create the node's directory with an invitation. `seed` replaces the usual host of its seed."""
         directory = self.directory / str(host)
         directory.mkdir()
-        seed = self.network.address(2 if host == 1 else 1)
-        invitation = self._authority.invite(name=f"host-{host}", ttl_seconds=TICKET_SECONDS, seeds=[f"{seed}:7882"])
+        seeds = [f"{self.network.address(seed or (2 if host == 1 else 1))}:7882"]
+        workers = self.workers.get(host, 1)
+        invitation = self._authority.invite(
+            name=f"host-{host}", ttl_seconds=TICKET_SECONDS, seeds=seeds, workers=workers
+        )
         (directory / "invitation").write_text(invitation.token())
 
     def launch(self, host: int) -> HostNode:
@@ -81,8 +88,9 @@ class HostCluster:
                 *("--set", "cluster.enabled=true", "--set", f"cluster.host={self.network.address(host)}"),
                 *("--set", f"cluster.invitation=file:{directory / 'invitation'}"),
                 *("--set", f"node.name=host-{host}", "--set", f"http.admin_token={ADMIN_TOKEN}"),
+                *(("--workers", str(self.workers[host])) if host in self.workers else ()),
                 *self.flags.get(host, ()),
-                before=self.network.command(host),
+                before=(*self.network.command(host), *self.prefixes.get(host, ())),
                 python=self.pythons.get(host, sys.executable),
                 tolerates_stalls=self.tolerates_stalls,
                 **self.variables,

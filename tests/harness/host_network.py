@@ -13,7 +13,7 @@ import shutil
 import socket
 import subprocess
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from functools import cache
 from itertools import permutations
@@ -174,6 +174,11 @@ class HostNetwork:
         """Drop this share of the packets to these hosts. Packets that they send still arrive."""
         chance = "" if share == 1.0 else f"numgen random mod 1000 < {share * 1000:.0f} "
         self._rule([f"ether type ip oifname {_ports(hosts)} {chance}drop"])
+
+    def drop_between(self, shares: Mapping[tuple[int, int], float]) -> None:
+        """Drop a share of the IP packets for each pair of sending and receiving host."""
+        rule = 'ether type ip iifname "{}" oifname "{}" numgen random mod 1000 <= {} drop'
+        self._rule([rule.format(*map(_port, way), round(share * 1000) - 1) for way, share in shares.items() if share])
 
     def allow_only(self, host: int, *to: int | str, tcp: Collection[int] = (), udp: Collection[int] = ()) -> None:
         """Put a host behind a firewall that only lets it reach these ports of some other hosts or addresses."""

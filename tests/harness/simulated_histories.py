@@ -14,7 +14,7 @@ import msgspec
 from harness.history import Grant, History, Seen
 from harness.history_workload import (
     FAULTS,
-    MAX_HOLD_SECONDS,
+    RENEW_SECONDS,
     REQUEST_SECONDS,
     TRANSIENT_FAULTS,
     Failed,
@@ -24,10 +24,10 @@ from harness.history_workload import (
 from harness.nodes import Cluster, ClusterClient
 from harness.settings import node_settings
 from harness.virtual_time import VirtualTime
+from palaver.protocol.methods.lease import MAX_HOLD_MS
 from palaver.rooms.observer import Observer, RoomChangeEvent
 from palaver.settings import Settings
 
-RENEW_SECONDS: Final = 1.0
 JOIN_SECONDS: Final = 6.0
 """Time after which a client tries its join at another node."""
 HEARTBEAT_SECONDS: Final = 10.0
@@ -316,7 +316,7 @@ class SimulatedSession:
             del self._pending[id]
 
     async def hold(self, lease: str, ttl_seconds: float, seconds: float, grants: list[Grant]) -> None:
-        now, ttl = self._testbed.now, min(ttl_seconds, MAX_HOLD_SECONDS)
+        now, ttl = self._testbed.now, min(ttl_seconds, MAX_HOLD_MS / 1000)
         claim = partial(self.call, "claim", name=lease, ttlMs=round(ttl * 1000))
         while True:
             sent = now()

@@ -9,7 +9,7 @@ from aiohttp import web
 
 
 @asynccontextmanager
-async def serve_application(*routes: web.AbstractRouteDef) -> AsyncIterator[str]:
+async def serve_application(*routes: web.AbstractRouteDef, host: str = "127.0.0.1") -> AsyncIterator[str]:
     """Serve these routes on a free port during the block. Yield the URL without a trailing slash."""
     app = web.Application()
     app.add_routes(routes)
@@ -17,8 +17,8 @@ async def serve_application(*routes: web.AbstractRouteDef) -> AsyncIterator[str]
     runner = web.AppRunner(app, access_log=None, shutdown_timeout=0.1)
     await runner.setup()
     try:
-        await web.TCPSite(runner, "127.0.0.1", 0).start()
-        host, port = runner.addresses[0][:2]
+        await web.TCPSite(runner, host, 0).start()
+        port = runner.addresses[0][1]
         yield f"http://{host}:{port}"
     finally:
         await runner.cleanup()

@@ -51,9 +51,9 @@ class WebhookReceiver:
 
 
 @asynccontextmanager
-async def webhook_receiver(secret: str = SECRET) -> AsyncIterator[WebhookReceiver]:
+async def webhook_receiver(secret: str = SECRET, host: str = "127.0.0.1") -> AsyncIterator[WebhookReceiver]:
     """Run the receiver during the block."""
     one = WebhookReceiver(secret)
-    async with serve_application(web.post("/hook", one.take)) as server:
+    async with serve_application(web.post("/hook", one.take), host=host) as server:
         one.url = f"{server}/hook"
         yield one

@@ -1,21 +1,28 @@
-"""Soak test of decisions, leases and locks: a judge checks what clients saw during faults of 2 to 5 simulated nodes.
+"""Soak test of decisions, leases and locks: a judge checks what clients saw during faults of 2 to 5 nodes.
 
-    make soak-histories                                     # ten thousand histories
+    make soak-histories                                     # ten thousand simulated histories
     make soak-histories ARGS="--seed 4711"                  # print one history
     make soak-histories ARGS="--count 200 --fault freeze --nodes 3 --partition refuse"
+    make soak-histories ARGS=--real                         # 48 runs with real nodes; --count 288 has all combinations
+    make soak-histories ARGS="--real --seed 0 --nodes 5 --variant nats --fault halve"
 
-The program prints the seeds of each kind of violation, and exits with 1 if there was one.
+Real nodes need root, `ip`, `nft` and `nats-server`. The program prints the seeds of each kind of violation, and exits with 1 if
+there was one. To repeat a seed, pass the same options that choose the cluster and the faults.
 """
 
 from __future__ import annotations
 
 import argparse
+import asyncio
+import io
 import logging
 import os
 import sys
+import tempfile
 import time
 import traceback
 from collections import defaultdict
+from contextlib import redirect_stdout
 from dataclasses import replace
 from functools import partial
 from multiprocessing import Pool
@@ -23,7 +30,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from harness.history import Violation, judge
+from harness.history import History, Violation, judge
 from harness.history_workload import FAULTS, Scenario
 from harness.simulated_histories import scenario_of, simulate
 
@@ -32,36 +39,65 @@ EXAMPLES = 6
 
 
 def choose_scenario(options: argparse.Namespace, seed: int) -> Scenario:
+    if options.real:
+        from harness.real_histories import real_scenario_of
+
+        scenario = real_scenario_of(seed)
+    else:
+        scenario = scenario_of(seed)
+    if options.variant:
+        scenario = replace(scenario, has_workers=options.variant == "workers", over_nats=options.variant == "nats")
     chosen = {"machines": options.nodes, "partition": options.partition, "faults": tuple(options.fault)}
-    return replace(scenario_of(seed), **{name: value for name, value in chosen.items() if value})
+    return replace(scenario, **{name: value for name, value in chosen.items() if value})
 
 
-def check(scenario: Scenario) -> tuple[Scenario, list[Violation]]:
-    try:
-        return scenario, [violation for history in simulate(scenario) for violation in judge(history)]
-    except Exception:
-        return scenario, [Violation("exception", traceback.format_exc().strip().splitlines()[-1])]
+def run(is_real: bool, scenario: Scenario) -> list[History]:
+    if not is_real:
+        return simulate(scenario)
+    from harness.real_histories import run_on_hosts
+
+    with tempfile.TemporaryDirectory(prefix="palaver-histories-") as directory:
+        return asyncio.run(run_on_hosts(Path(directory), scenario))
 
 
-def print_history(scenario: Scenario) -> int:
-    histories = simulate(scenario)
+def describe(scenario: Scenario, histories: list[History]) -> str:
     violations = [f"{history.room}: {kind}: {detail}" for history in histories for kind, detail in judge(history)]
-    print(scenario, *(history.describe() for history in histories), "\n".join(violations) or "no violation", sep="\n\n")
-    return 1 if violations else 0
+    parts = [str(scenario), *(history.describe() for history in histories), "\n".join(violations) or "no violation"]
+    return "\n\n".join(parts)
 
 
-def check_all(scenarios: list[Scenario], processes: int) -> int:
+def check(is_real: bool, scenario: Scenario) -> tuple[Scenario, list[Violation]]:
+    """Run and judge a scenario. A run with real nodes cannot be repeated exactly, so a violation saves its history and logs."""
+    with redirect_stdout(io.StringIO()) as output:
+        try:
+            histories = run(is_real, scenario)
+        except Exception as error:
+            violations = [Violation("exception", repr(error))]
+            print(traceback.format_exc())
+        else:
+            violations = [violation for history in histories for violation in judge(history)]
+            print(describe(scenario, histories) if is_real else "")
+    if is_real and violations:
+        file = Path(__file__).parents[2] / "target" / "histories" / f"{scenario.seed}.txt"
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(output.getvalue())
+        print(f"seed {scenario.seed} broke a promise: see {file}", flush=True)
+    return scenario, violations
+
+
+def check_all(is_real: bool, scenarios: list[Scenario], processes: int) -> int:
     logging.disable(logging.WARNING)
     began = time.monotonic()
     found: dict[str, dict[Scenario, str]] = defaultdict(dict)
     with Pool(processes) as pool:
-        for scenario, violations in pool.imap(check, scenarios, chunksize=8):
+        for scenario, violations in pool.imap(partial(check, is_real), scenarios):
             for kind, detail in violations:
                 found[kind].setdefault(scenario, detail)
     for kind, details in found.items():
         print(f"{kind}: {len(details)} histories")
         for scenario, detail in [*details.items()][:EXAMPLES]:
-            cluster = f"{scenario.machines} nodes{' with workers' * scenario.has_workers}, {scenario.partition}"
+            variant = " with workers" * scenario.has_workers + " over NATS" * scenario.over_nats
+            cluster = f"{scenario.machines} nodes{variant}, {scenario.partition}"
             print(f"  --seed {scenario.seed}  # {cluster}, {' + '.join(scenario.faults)}: {detail[:200]}")
     broken = len({scenario for details in found.values() for scenario in details})
     print(f"{broken} of {len(scenarios)} histories broke a promise ({time.monotonic() - began:.0f} s)")
@@ -70,18 +106,25 @@ def check_all(scenarios: list[Scenario], processes: int) -> int:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--real", action="store_true", help="run node processes in network namespaces")
     parser.add_argument("--seed", type=int, help="print the history of this seed")
-    parser.add_argument("--count", type=int, default=10_000)
+    parser.add_argument("--count", type=int)
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--processes", type=int, default=os.cpu_count())
     parser.add_argument("--nodes", type=int, choices=range(2, 6))
     parser.add_argument("--partition", choices=("serve", "refuse"))
+    parser.add_argument("--variant", choices=("plain", "workers", "nats"))
     parser.add_argument("--fault", choices=FAULTS, action="append", default=[], help="repeat for faults in a row")
     options = parser.parse_args()
+    if options.variant == "nats" and not options.real:
+        parser.error("--variant nats needs --real")
     if options.seed is not None:
-        return print_history(choose_scenario(options, options.seed))
-    seeds = range(options.first, options.first + options.count)
-    return check_all([*map(partial(choose_scenario, options), seeds)], options.processes)
+        scenario = choose_scenario(options, options.seed)
+        histories = run(options.real, scenario)
+        print(describe(scenario, histories))
+        return 1 if any(map(judge, histories)) else 0
+    seeds = range(options.first, options.first + (options.count or (48 if options.real else 10_000)))
+    return check_all(options.real, [choose_scenario(options, seed) for seed in seeds], options.processes)
 
 
 if __name__ == "__main__":
