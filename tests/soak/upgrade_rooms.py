@@ -10,9 +10,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from itertools import count
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -22,7 +23,7 @@ from harness.media import LOOPBACK, Sink
 from harness.spanning_rooms import FPS, exchange_video, media_nodes, wait_for_video
 from harness.video_measurements import NATIVE, without_ice_timeout
 from harness.waiting import poll_until, wait_until
-from palaver.client import Client, connect
+from palaver.client import Client, ClientError, RequestRefused, connect
 from palaver.rtc.patterns import TestTone
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 
@@ -86,6 +87,51 @@ async def test_a_large_room_loses_no_message_in_a_mixed_version_cluster(
                 await asyncio.sleep(0.05)  # keeps the host below its rate limit
             await wait_until(lambda: all(len(numbers) >= MESSAGES for numbers in received), "all messages arrive", 90)
             assert received == [[*range(MESSAGES)]] * PEOPLE
+
+
+@pytest.mark.parametrize("partition", ["serve", "refuse"])
+async def test_a_lease_and_a_lock_hold_throughout_a_rolling_upgrade(tmp_path: Path, partition: str) -> None:
+    with process_cluster(tmp_path, "", "--set", f"rooms.partition={partition}") as cluster:
+        for name in "abc":
+            cluster.start(name, more=SETTINGS, python=earlier_python(RELEASE))
+        await wait_until_clients_know_all_nodes(cluster)
+        a, b, c = (node.running for node in cluster.nodes.values())
+
+        def upgrade_all() -> None:
+            for name, before in [*cluster.nodes.items()]:
+                before.running.stop()
+                gateway, gossip = urlsplit(before.running.url).port, before.gossip.rpartition(":")[2]
+                cluster.start(name, "--port", str(gateway), "--set", f"cluster.port={gossip}", more=SETTINGS)
+                poll_until(cluster.is_settled)
+
+        async with connect(a.url, a.token("host", role="owner")) as host, connect(b.url, b.token("rival")) as rival:
+            await host.join("cockpit")
+            await rival.join("cockpit")
+            await host.call("lockRoom")
+            number = (await host.call("claim", name="wheel", ttlMs=3_600_000))["number"]
+
+            async def check_lease_and_lock() -> None:
+                with pytest.raises(RequestRefused) as refusal:
+                    await rival.call("claim", name="wheel")
+                assert refusal.value.reason == "held"
+                lease = host.room.leases["wheel"]
+                assert (lease.peer, lease.number) == (host.room.you.id, number)
+                for node in (a, b, c):
+                    with suppress(ClientError):  # also while the node is down
+                        async with connect(node.url, node.token("stranger"), reconnect=False, timeout=1) as stranger:
+                            await stranger.join("cockpit")
+                            pytest.fail("a stranger has entered the locked room")
+
+            upgrade = asyncio.create_task(asyncio.to_thread(upgrade_all))
+            try:
+                while not (await asyncio.wait([upgrade], timeout=0.2))[0]:
+                    await check_lease_and_lock()
+            finally:
+                await upgrade
+            await check_lease_and_lock()
+            assert (await host.call("roomInfo"))["room"]["locked"]
+            await host.call("release", name="wheel")
+            assert (await rival.call("claim", name="wheel"))["number"] > number
 
 
 class Calls:
