@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from palaver.protocol.errors import ExceededLimit, ProtocolError
@@ -36,6 +36,15 @@ class Capacity:
     wall: Callable[[], float]
     is_draining: bool = False
     """Whether new participants are refused. Existing ones remain and may resume."""
+    reserved: dict[str, int] = field(default_factory=dict)
+    """Places of the rooms that are on their way to this node, by room. They count for the limits."""
+    reserved_sessions: int = 0
+
+    def reserve(self, room: str, places: int | None) -> None:
+        """Replace the reservation of a room. None releases it."""
+        self.reserved_sessions += (places or 0) - self.reserved.pop(room, 0)
+        if places is not None:
+            self.reserved[room] = places
 
     def check_place(self, claims: Claims, id: str, *, publishes: bool = False) -> None:
         """Raise ProtocolError node_draining, room_full or limit if the room or the node has no place for a token's holder."""
@@ -51,7 +60,7 @@ class Capacity:
                 self._check_room_size(room, replaced is None, self.joins_audience(room, claims, publishes))
             if replaced is not None:
                 return
-        if len(self.sessions) >= self.settings.limits.sessions:
+        if len(self.sessions) + self.reserved_sessions >= self.settings.limits.sessions:
             limit = ExceededLimit("sessions", self.settings.limits.sessions)
             rule = f"this node holds at most {limit.max} sessions"
             if room is not None and self.has_successor(id):  # every node of the cluster would forward the client here
@@ -123,5 +132,5 @@ class Capacity:
 
     def check_room_limit(self) -> None:
         limit = self.settings.limits.rooms
-        if len(self.rooms) >= limit:
+        if len(self.rooms) + len(self.reserved) >= limit:
             raise NodeFullError("limit", f"this node holds at most {limit} rooms", limit=ExceededLimit("rooms", limit))

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from palaver.links.port import CallSoon, NodeIncarnation
 from palaver.rooms.replica import Snapshot, take_snapshot
-from palaver.sharing import placement
+from palaver.sharing import placement, wire
 from palaver.sharing.clients.remote_clients import RemoteClients
 from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.owner_requests import OwnerRequestForwarder
@@ -49,8 +49,11 @@ class LocalRooms:
         self.takeovers = TakeoverLog(ownership.later)
         self.replicates_to_siblings = True
         """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
-        self._restoring_rooms = self._restoring_sessions = 0
-        """Numbers of the rooms that are being restored from replicas, and of their participants."""
+        self._capacity = self.plane.sessions.capacity
+        self._asked: dict[str, tuple[NodeIncarnation, int]] = {}
+        """Member and number of places of each unanswered `PlacesRequest`, by room."""
+        self._reserved_for: dict[str, NodeIncarnation] = {}
+        """Owners of the rooms for which this node has reserved places, by room."""
         self._remote_nodes: frozenset[str] = frozenset()
         """Ids of the nodes that are known to run on other machines, which are preferred for replicas. A link can open before
         gossip reports the machine of a node."""
@@ -68,37 +71,38 @@ class LocalRooms:
 
     # --- interface for Ownership ---
 
-    def announce_space(self) -> None:
+    def announce_space(self, *, is_exact: bool = False) -> None:
         # Each room that this node has won has a place reserved for the client that asked for it.
-        sessions, reserved = self.plane.sessions, self.ownership.unopened_count
-        has_room = len(sessions.rooms) + self._restoring_rooms + reserved < sessions.settings.limits.rooms
-        spare = sessions.settings.limits.sessions - len(sessions.sessions) - self._restoring_sessions - reserved
-        self.roster.set_spare_sessions(max(spare, 0) if has_room else 0)
+        capacity, unopened, limits = self._capacity, self.ownership.unopened_count, self._capacity.settings.limits
+        has_room = len(capacity.rooms) + len(capacity.reserved) + unopened < limits.rooms
+        spare = limits.sessions - len(capacity.sessions) - capacity.reserved_sessions - unopened
+        self.roster.set_spare_sessions(max(spare, 0) if has_room else 0, is_exact=is_exact)
 
     def open_replica(self, replica: Replica) -> None:
         snapshot, reason = replica.snapshot(with_participants=False), self._takeover_reason(replica.owner)
         room = snapshot.room.id
         if reason != "lost":  # The old owner is still running and delivers its events to observers itself.
             snapshot = replace(snapshot, undelivered_events={})
-        self._restoring_rooms += 1
-        self._restoring_sessions += len(replica.participants)
+        self._reserved_for.pop(room, None)
+        self._capacity.reserve(room, len(replica.participants))
         self.plane.continue_room(
             snapshot,
             replica.clock_offset,
             fell_silent=replica.is_owner_unreachable,
             participants=replica.participant_records(),
-            on_open=partial(self.media.hosted_media.release, room),
+            on_open=partial(self._reopened, room),
             is_urgent=reason == "drain",  # the former owner paces a drain
         )
         self.ownership.opened(room)
-        self.plane.sessions.turns.after_operation(
-            room, partial(self._restored, room, len(replica.participants), reason)
-        )
+        self.plane.sessions.turns.after_operation(room, partial(self._restored, room, reason))
         self.takeovers.record_takeover(room, len(replica.participants), replica.owner, reason)
 
-    def _restored(self, room: str, participants: int, reason: TakeoverReason) -> None:
-        self._restoring_rooms -= 1
-        self._restoring_sessions -= participants
+    def _reopened(self, room: str) -> None:
+        self._capacity.reserve(room, None)
+        self.media.hosted_media.release(room)
+
+    def _restored(self, room: str, reason: TakeoverReason) -> None:
+        self._capacity.reserve(room, None)  # in case the restoration has failed
         if reason == "drain":  # The only replica has just become the room, and a drain must not put rooms at risk.
             self.replica_sender.opened(room)
             self.soon(self.replica_sender.send_changes)
@@ -187,33 +191,88 @@ class LocalRooms:
         self._release_room(successor, room, reason)
         return True
 
-    def find_space(self, room: str) -> NodeIncarnation | None:
-        """Return a member that has places for all participants of a room and one more, or None. The room need not be open."""
-        local_room, successor = self.plane.sessions.rooms.get(room), self.replica_sender.holder(room)
-        others = self._eligible_members()
-        if local_room is not None and is_large(local_room):  # a complete replica for another node would block this one
-            others = {node: status for node, status in others.items() if successor and node == successor.node}
-        needed = 1 if local_room is None else len(local_room.participants) + 1
-        candidates = placement.relocation_candidates(others, self.roster.own_status.region, needed)
-        node = placement.choose(room, candidates, "" if successor is None else successor.node)
-        return next((member for member in self.roster.members if member.node == node), None)
-
-    def relocate(self, room: str) -> bool:
-        """Give up a room for whose next participant this node has no place. Return False if no other node has enough places."""
-        target = self.find_space(room)
-        if target is None:
-            return False
-        self.announce_space()
-        if room in self.plane.sessions.rooms:
-            return self.hand_over(room, target, "full")
-        self.ownership.closed(room)
-        return True
-
     def _release_room(self, owner: NodeIncarnation, room: str, reason: ReleaseReason) -> None:
         participants = len(self.plane.sessions.rooms[room].participants)
         self.takeovers.record_release(room, participants, owner, reason)
         self.media.release_room(room)
         self.plane.sessions.hand_over(room)
+
+    # --- rooms that outgrow their node ---
+
+    def find_space(self, room: str) -> NodeIncarnation | None:
+        """Return a member that may have places for all participants of a room and one more. The room need not be open."""
+        successor, region = self.replica_sender.holder(room), self.roster.own_status.region
+        candidates = placement.relocation_candidates(self._eligible_members(), region, self._needed_places(room))
+        node = placement.choose(room, candidates, "" if successor is None else successor.node)
+        return next((member for member in self.roster.members if member.node == node), None)
+
+    def _needed_places(self, room: str) -> int:
+        local_room = self._capacity.rooms.get(room)
+        return 1 if local_room is None else len(local_room.participants) + 1
+
+    def relocate(self, room: str) -> bool:
+        """Begin to give up a room for whose next participant this node has no place. Return False if no member has enough."""
+        if room not in self.ownership.moving:
+            if self.find_space(room) is None:
+                return False
+            self.announce_space()
+            if room in self._capacity.rooms:
+                self.ownership.moving.add(room)
+                self.soon(partial(self._request_places, room))
+            else:
+                self.ownership.closed(room)
+        return True
+
+    def _request_places(self, room: str) -> None:
+        """Ask the best member for places. End the move if there is none, or if the room is no longer here."""
+        target, places = self.find_space(room), self._needed_places(room)
+        if target is None or not (
+            room in self._capacity.rooms and self.ownership.owns(room) and self.roster.is_settled
+        ):
+            self.replica_sender.begin_in_background(room)  # a failed move may have taken the replica to a worse place
+            self.ownership.end_move(room)
+        elif self.roster.statuses[target.node].max_spare_sessions:
+            self._asked[room] = target, places
+            wire.send(self.links, target, wire.PlacesRequest(room, places))
+        else:  # a release before 0.6, whose `spare_sessions` has to do
+            self._move(room, target, places)
+
+    def handle_places_request(self, member: NodeIncarnation, request: wire.PlacesRequest) -> None:
+        if self._reserved_for.get(room := request.room) == member:
+            del self._reserved_for[room]
+            self._capacity.reserve(room, None)
+        if request.places is not None:
+            self.announce_space(is_exact=True)
+            if fits := request.places <= self.roster.own_status.spare_sessions:
+                self._reserved_for[room] = member
+                self._capacity.reserve(room, request.places)
+            wire.send(self.links, member, wire.PlacesReply(room, fits))
+
+    def handle_places_reply(self, member: NodeIncarnation, reply: wire.PlacesReply) -> None:
+        target, places = self._asked.get(reply.room, (None, 0))
+        if target == member:
+            del self._asked[reply.room]
+            self._move(reply.room, member, places if reply.is_reserved else 0)
+
+    def _move(self, room: str, target: NodeIncarnation, places: int) -> None:
+        """Hand a room over if it still fits into the reserved places. A large room waits for the slices of its replica."""
+        local_room, sender = self._capacity.rooms.get(room), self.replica_sender
+        is_usable = self.roster.is_settled and target in self.roster.members and target.node in self.roster.eligible
+        if local_room is not None and is_usable and self._needed_places(room) <= places:
+            sender.begin(local_room, target)
+            if sender.is_transferring(room):
+                sender.after_transfer(room, partial(self._move, room, target, places))
+                return
+            self.hand_over(room, target, "full")
+        wire.send(self.links, target, wire.PlacesRequest(room, None))
+        self._request_places(room)
+
+    def link_lost(self, member: NodeIncarnation) -> None:
+        """Release the places that are reserved for a lost member, and ask another member for those that it has not answered."""
+        for room in [room for room, owner in self._reserved_for.items() if owner == member]:
+            self.handle_places_request(member, wire.PlacesRequest(room, None))
+        for room in [room for room, (target, _) in self._asked.items() if target == member]:
+            self.handle_places_reply(member, wire.PlacesReply(room, False))
 
     # --- membership ---
 

@@ -151,6 +151,8 @@ class Ownership:
         self._last_claim_number = 0
         self._handovers: dict[str, NodeIncarnation] = {}
         """Receivers of the rooms that this node has handed over within the lifetime of a claim, by room."""
+        self.moving: set[str] = set()
+        """Rooms that this node is trying to hand over because it is full. `find` waits for the outcome."""
         self._searches: dict[str, _Search] = {}
         self._candidates: tuple[placement.Statuses, str, placement.Candidates] = {}, "", {}
         """Arguments and result of the last call of `placement.owner_candidates`."""
@@ -205,7 +207,9 @@ class Ownership:
         If there is none, a member becomes the owner, unless `is_wanted` is False: a mere query must not create a room.
         """
         owner = self._owner(room)
-        if owner is not None:
+        if room in self.moving:
+            self._join_search(room, on_owner, is_wanted, self.roster.own_status.region)
+        elif owner is not None:
             on_owner(owner)
         elif self._join_search(room, on_owner, is_wanted, self.roster.own_status.region):
             self._searches[room].is_routed = is_routed
@@ -256,6 +260,10 @@ class Ownership:
         self._handovers[room] = successor
         self.later(FIND_TIMEOUT_SECONDS, lambda: self._forget_handover(room, successor))
         self._set_owner(room, successor)
+
+    def end_move(self, room: str) -> None:
+        self.moving.remove(room)
+        self._search_owner(room)
 
     def _forget_handover(self, room: str, successor: NodeIncarnation) -> None:
         if self._handovers.get(room) == successor:

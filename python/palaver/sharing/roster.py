@@ -28,7 +28,7 @@ DEFAULT_REGION: Final = "local"
 """Default of `node.region`. It is announced as no region, as by all earlier releases."""
 LOAD_FIGURES: Final = ("load", "scarcest_resource", "media_capacity", "delays_resumes", "is_media_overloaded")
 """Fields of a node's status that change often, and do not decide about the owners and successors of rooms."""
-PLACEMENT_FIGURES: Final = ("is_full", "spare_sessions", "is_busy_with_media")
+PLACEMENT_FIGURES: Final = ("is_full", "spare_sessions", "max_spare_sessions", "is_busy_with_media")
 """Fields of a node's status that only decide where rooms go in the future."""
 
 MembershipCallback = Callable[[frozenset[NodeIncarnation], dict[str, int], bool], None]
@@ -203,11 +203,11 @@ class NodeRoster:
             self._announce_status()
         self._status_changed(before, self._own_status)
 
-    def set_spare_sessions(self, spare: int) -> None:
-        """Announce how many more sessions this node can accept, if the last announcement is too high or far too low."""
-        announced = self._own_status.spare_sessions
-        if spare < announced or (spare > 0 and spare >= 2 * announced):
-            self.set_status(spare_sessions=spare - spare // 4)
+    def set_spare_sessions(self, spare: int, *, is_exact: bool) -> None:
+        """Announce how many more sessions this node can accept: exactly, or as a range that lasts for many joins."""
+        if is_exact or not self._own_status.spare_sessions <= spare <= self._own_status.max_spare_sessions:
+            margin = 0 if is_exact else spare // 4
+            self.set_status(spare_sessions=spare - margin, max_spare_sessions=spare + margin)
 
     def set_location(self, region: str, zone: str) -> None:
         """Announce this node's `node.region` and `cluster.zone`."""

@@ -208,7 +208,7 @@ class RoomRouter:
         self.proxies.caches.set_behind(self._plane.is_behind)
         self.ownership.release_unopened()
         self.ownership.census.tick()
-        self.rooms.announce_space()
+        self.rooms.announce_space(is_exact=not all(node.spare_sessions for node in self.roster.eligible.values()))
         self._announce_media_load()
         self.replica_sender.send_changes()
         if self._blocked_since is not None:
@@ -341,6 +341,7 @@ class RoomRouter:
         self.hosted_media.unlinked(member)
         self.media.unlinked(member, has_ended, self._stall_detector.has_recently_stalled)
         self.roster.unlinked(member, has_ended)
+        self.rooms.link_lost(member)
         self.bans.unlinked(member)
         self.room_setup.unlinked(member)
         self.proxies.link_lost(member)
@@ -404,6 +405,8 @@ class RoomRouter:
             wire.ReplicaRequest: lambda member, message: ownership.send_replica(member, message.room),
             wire.ReplicaTransferEnd: lambda member, message: ownership.replica_received(member, message.room),
             wire.Handover: lambda member, message: ownership.accept_handover(message.room, member),
+            wire.PlacesRequest: self.rooms.handle_places_request,
+            wire.PlacesReply: self.rooms.handle_places_reply,
             wire.MergeOffer: self.rooms.partition_merger.receive,
             wire.MergeDone: self.rooms.partition_merger.confirmed,
             wire.ReplicaBatch: self.replicas.apply_batch,

@@ -212,6 +212,8 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     """Whether the sender sets up so many calls for the other workers of its machine that new rooms should go to them."""
     id_slot: int | None = None
     """Sender's `EventIdAllocator.slot`. Releases before 0.6 have none."""
+    max_spare_sessions: int = 0
+    """Upper bound of the sessions that the sender can still accept. 0 from releases before 0.6, which reserve no places."""
 
 
 class TurnRevocations(Message, frozen=True):
@@ -510,6 +512,23 @@ class Handover(Message, frozen=True, tag="Yours"):
 
     route = "owner", "successor"
     room: str
+
+
+class PlacesRequest(Message, frozen=True):
+    """Request to reserve places for a room that has outgrown its owner, until the handover or the end of the link."""
+
+    route = "owner", "member"
+    room: str
+    places: int | None
+    """Number of sessions. None releases the reservation, and gets no reply."""
+
+
+class PlacesReply(Message, frozen=True):
+    """Answer to a `PlacesRequest`, sent after a status with the exact number of free places."""
+
+    route = "member", "owner"
+    room: str
+    is_reserved: bool
 
 
 class ReplicaOutdated(Message, frozen=True):

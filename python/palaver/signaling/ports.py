@@ -407,10 +407,10 @@ class ClientForwarder(Protocol):
         """Become the owner of a new room if that needs no message to another node. Return whether this node got the room."""
 
     def can_relocate(self, room: str) -> bool:
-        """Return whether another node has places for all participants of a room and one more. The room need not be open."""
+        """Return whether another node may have places for all participants of a room and one more. The room need not be open."""
 
     def relocate(self, room: str) -> bool:
-        """Give up a room of this node if `can_relocate`, so that a join is forwarded. Return whether the room was given up."""
+        """Begin to give up a room if `can_relocate`, and return that. A forwarded join waits, and returns if the room stays."""
 
     def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
         """Return the result of `RoomDirectory.nodes` with the nodes of the client's own region first."""

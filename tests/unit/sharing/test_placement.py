@@ -11,8 +11,10 @@ from harness.plane import SDP, Refusal
 from harness.settings import node_settings
 from harness.simulated_media import VirtualFuture
 from palaver.links.port import NodeIncarnation
+from palaver.rooms.capacity import NodeFullError
 from palaver.sharing import placement, wire
 from palaver.signaling.ports import MediaUnavailable
+from unit.sharing.test_replica_slices import PEOPLE, LargeRoom, slice_every_room
 
 TWO_ZONES = {"a": ("eu", "1"), "b": ("eu", "1"), "c": ("eu", "2"), "d": ("eu", "2")}
 ZONE_PER_REGION = {"a": ("eu", "1"), "b": ("eu", "1"), "c": ("us", "1"), "d": ("us", "1")}
@@ -266,18 +268,119 @@ def test_room_that_exceeds_its_owner_nodes_session_limit_moves_to_a_node_with_ca
     assert [peer["identity"] for peer in alice.take("peerJoined")] == ["bob", "carol"]
 
 
-@pytest.mark.parametrize("places_before", range(1, 10))
-def test_room_moves_to_a_node_with_twice_its_places_whatever_that_node_has_announced_before(places_before: int) -> None:
-    cluster = Cluster("a", "b")
-    for identity in ("alice", "bob", "carol", "dave"):
-        cluster.enter_at("a", identity)
-    owner, other = cluster.owner(), cluster.successor()
-    cluster.set_limits(owner, sessions=4)
-    for places in (places_before, 10):
+def room_of_ten() -> tuple[Cluster, str, str]:
+    """Return a cluster of two nodes with a room of ten participants, the room's owner, and the other node."""
+    cluster = DelayedCluster("a", "b")
+    for number in range(10):
+        cluster.enter_at("a", f"person {number}")
+    return cluster, cluster.owner(), cluster.successor()
+
+
+@pytest.mark.parametrize("places_before", [1, 7, 10, 14])
+def test_room_moves_to_a_node_with_just_enough_places_whatever_that_node_has_announced(places_before: int) -> None:
+    cluster, owner, other = room_of_ten()
+    for places in (places_before, 11):
         cluster.set_limits(other, sessions=places)
         cluster.advance(0.1)
-    cluster.enter_at("a", "eve")
+    cluster.set_limits(owner, sessions=10)
+    client = cluster.connect_at(other)
+    join = client.request("join", room="room", token=cluster.token("eve"))
+    pipelined = client.request("roomInfo")
+    cluster.advance(0.2)
+    assert client.result(join)
+    assert len(client.result(pipelined)["peers"]) == 11
     assert cluster.owner() == other
+
+
+def test_join_is_refused_after_one_round_trip_if_the_other_node_lacks_one_place_and_at_once_from_then_on() -> None:
+    cluster, owner, other = room_of_ten()
+    cluster.set_limits(other, sessions=10)
+    cluster.advance(0.1)
+    cluster.set_limits(owner, sessions=10)
+    for seconds, is_at_once in (0.021, False), (0.0, True):
+        client = cluster.connect_at(owner)
+        join = client.request("join", room="room", token=cluster.token("eve"))
+        assert (join in client.replies) == is_at_once
+        cluster.advance(seconds)
+        assert client.replies[join]["error"]["data"]["reason"] == "limit"
+
+
+def test_two_rooms_that_want_the_same_free_places_do_not_exceed_the_limit() -> None:
+    cluster, rooms = DelayedCluster("a", "b", "c"), {"a": "one", "b": "two"}
+    cluster.is_routed = lambda connection: True
+    for node, room in rooms.items():
+        for number in range(3):
+            cluster.enter_at(node, f"person {number}", room)
+    for node, places in ("a", 3), ("b", 3), ("c", 5):
+        cluster.set_limits(node, sessions=places)
+    cluster.advance(0.1)
+    for node, room in rooms.items():
+        cluster.connect_at(node).request("join", room=room, token=cluster.token("eve"))
+    cluster.advance(1.0)
+    assert len(cluster.nodes["c"].plane.sessions.sessions) == 4
+    assert not cluster.nodes["c"].plane.sessions.capacity.reserved_sessions
+
+
+@pytest.mark.parametrize("victim", ["", "owner", "target"])
+def test_large_room_moves_in_slices_to_a_node_without_its_replica_which_keeps_the_places_meanwhile(
+    monkeypatch: pytest.MonkeyPatch, victim: str
+) -> None:
+    slice_every_room(monkeypatch)
+    large = LargeRoom("a", "b", "c")
+    cluster, owner = large.cluster, large.owner
+    (target,) = cluster.others("home", owner, large.successor)
+    for node, places in (owner, PEOPLE), (large.successor, 1), (target, PEOPLE + 1):
+        cluster.set_limits(node, sessions=places)
+    cluster.advance(0.1)
+    client = cluster.connect_at("home")
+    join = client.request("join", room="room", token=cluster.token("eve"))
+    assert large.sender.is_transferring("room")
+    capacity = cluster.nodes[target].plane.sessions.capacity
+    with pytest.raises(NodeFullError):
+        capacity.check_place(
+            cluster.nodes[owner].plane.sessions.rooms["room"].find_participant("person 0").session.claims, "new"
+        )
+    if victim:
+        cluster.kill(owner if victim == "owner" else target)
+    cluster.advance(1.0)
+    if victim == "target":
+        assert client.replies[join]["error"]["data"]["reason"] == "limit"
+    else:
+        assert client.result(join)
+        assert (cluster.owner(), capacity.reserved_sessions) == (target, 0)
+    assert all(person.closed is None for person in large.people)
+
+
+def test_room_moves_to_a_node_of_an_earlier_release_by_its_announced_places(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, owner, other = room_of_ten()
+    router = cluster.nodes[other].router
+    monkeypatch.setattr(router.roster, "set_spare_sessions", lambda spare, is_exact: None)
+    monkeypatch.setitem(router._handlers, wire.PlacesRequest, lambda member, request: None)
+    router.roster.set_status(spare_sessions=11, max_spare_sessions=0)
+    cluster.set_limits(owner, sessions=10)
+    cluster.advance(0.1)
+    cluster.enter_at(owner, "eve")
+    assert cluster.owner() == other
+
+
+def test_join_at_a_full_node_goes_to_the_next_node_if_the_asked_one_is_silent() -> None:
+    cluster = DelayedCluster("a", "b", "c")
+    cluster.enter_at("a", "alice")
+    owner, asked = cluster.owner(), cluster.successor()
+    cluster.set_limits(owner, sessions=1)
+    cluster.kill(asked, with_machine=True)
+    client = cluster.connect_at(owner)
+    join = client.request("join", room="room", token=cluster.token("bob"))
+    cluster.advance(2.5)
+    assert client.result(join)
+    assert cluster.owner() not in (owner, asked)
+
+
+def test_joins_far_from_any_limit_cause_no_announcement() -> None:
+    cluster = Cluster("a", "b", settings=CROWD)
+    before = cluster.nodes["a"].router.roster.statuses
+    join_at_once(cluster, "a", room_names(20))
+    assert cluster.nodes["a"].router.roster.statuses == before
 
 
 def test_join_pending_at_the_media_node_succeeds_when_its_room_moves_off_a_full_owner_node() -> None:
