@@ -1,45 +1,76 @@
-"""Merge of moderation state after a partition: the locks, mutes and demotions of both sides stay in effect."""
+"""Merge of decisions after a partition: the table is a CRDT, and of two rival locks the stricter one stays."""
 
 from __future__ import annotations
 
-from typing import get_args
+from functools import reduce
+from itertools import permutations
 
 import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from palaver.protocol.types import Role
-from palaver.rooms.rights import RANK, SOURCES, Claims, Grants, ModeratorMutes, RoleDemotions
-from palaver.rooms.room import RoomLock, merge_locks
+from palaver.rooms.decisions import MAX_TERMS, Decision, Table, encode_value, merge_tables, next_stamp, resolve, trim
+from palaver.rooms.room import LOCK, RoomLock, merge_locks
 
 PEOPLE = ("alice", "bob", "carol")
+KEYS = (LOCK, ("attribute", "", "topic"))
 people = st.frozensets(st.sampled_from(PEOPLE))
 locks = st.none() | st.builds(RoomLock, st.sampled_from(["closed", "knock"]), st.just(""), people)
+copy_numbers = st.integers(0, 2)
+steps = st.tuples(st.sampled_from(["decide", "decide", "merge", "take over"]), copy_numbers, copy_numbers)
 
 
-@st.composite
-def mutes(draw: st.DrawFn) -> ModeratorMutes:
-    """Those that moderators come to by their verbs."""
-    made = ModeratorMutes()
-    for _ in range(draw(st.integers(0, 6))):
-        source, who = draw(st.sampled_from(SOURCES)), draw(st.sampled_from(PEOPLE))
-        verb = draw(st.sampled_from(["mute", "unmute", "mute_all", "unmute_all"]))
-        if verb.endswith("all"):
-            getattr(made, verb)(source, draw(people))
-        else:
-            getattr(made, verb)(who, source)
-    return made
+def decide(table: Table, value: object, author: str, term: int, now: int, key=LOCK) -> Table:
+    return table | {key: (Decision(next_stamp(table.get(key, ()), author, term, now), encode_value(value)),)}
 
 
-@given(mutes(), mutes())
-def test_moderator_mutes_after_a_partition_heals_are_the_union_of_both_sides(
-    ours: ModeratorMutes, theirs: ModeratorMutes
+@given(st.lists(steps, max_size=25), st.lists(st.integers(0, 50), min_size=3, max_size=3))
+def test_any_order_and_repetition_of_merges_keeps_exactly_the_decisions_that_nobody_has_replaced(
+    history: list[tuple[str, int, int]], clock_errors: list[int]
 ) -> None:
-    before = msgspec.msgpack.decode(msgspec.msgpack.encode(ours), type=ModeratorMutes)
-    ours.merge(theirs)
-    for who in (*PEOPLE, "somebody who comes later"):
-        for source in SOURCES:
-            assert ours.covers(who, source) == (before.covers(who, source) or theirs.covers(who, source))
+    tables: list[Table] = [{}, {}, {}]
+    terms, known, replaced = [0, 1, 2], [set(), set(), set()], set()
+    for now, (verb, copy, other) in enumerate(history):
+        if verb == "decide":
+            key = KEYS[other % 2]
+            tables[copy] = decide(tables[copy], now, PEOPLE[other], terms[copy], now + clock_errors[copy], key)
+            replaced |= {earlier for earlier in known[copy] if earlier[0] == key}
+            known[copy].add((key, now))
+        elif verb == "merge":
+            tables[copy] = merge_tables(tables[copy], tables[other])
+            known[copy] |= known[other]
+        elif max(terms) < MAX_TERMS - 1:
+            terms[copy] = max(terms) + 1
+    merged = reduce(merge_tables, tables)
+    for one, two, three in permutations(tables):
+        assert (
+            merge_tables(one, merge_tables(two, three)) == reduce(merge_tables, (one, two, one, three, two)) == merged
+        )
+    kept = {(key, msgspec.msgpack.decode(entry.value)) for key, register in merged.items() for entry in register}
+    assert kept == set().union(*known) - replaced
+
+
+def test_a_decision_stays_replaced_after_more_takeovers_than_a_stamp_remembers() -> None:
+    table = stale = decide({}, "first", "alice", 0, 1)
+    for term in range(1, 3 * MAX_TERMS):
+        table = decide(table, term, "bob", term, 1)
+    assert len(table[LOCK][0].stamp.seen) == MAX_TERMS
+    assert merge_tables(stale, table) == table
+
+
+def test_of_rival_decisions_the_stricter_of_each_authors_last_wins_and_an_inherited_one_yields() -> None:
+    rivals = [("alice", 1), ("bob", 3), ("alice", 4), ("carol", 5), ("", 0)]
+    tables = [decide({}, value, author, term, term) for term, (author, value) in enumerate(rivals)]
+    register = reduce(merge_tables, tables)[LOCK]
+    assert [resolve(register, msgspec.msgpack.decode, stricter) for stricter in (min, None)] == [3, 5]
+
+
+def test_a_full_table_drops_its_oldest_keys_but_never_the_lock() -> None:
+    table = decide({}, None, "alice", 0, 0)
+    for now in range(1, 100):
+        table = trim(decide(table, now, "alice", 0, now, ("attribute", "", str(now))), 10)
+        assert len(table) <= 10
+    assert {LOCK, *(("attribute", "", str(now)) for now in range(92, 100))} <= table.keys()
 
 
 def admits(lock: RoomLock | None, who: str) -> bool:
@@ -55,14 +86,3 @@ def test_room_lock_merged_after_a_partition_admits_only_identities_that_both_sid
         assert admits(lock, who) == (admits(ours, who) and admits(theirs, who))
     may_knock = [each is None or each.mode == "knock" for each in (ours, theirs)]
     assert (lock is None or lock.mode == "knock") == all(may_knock)
-
-
-@given(*[st.dictionaries(st.just("bob"), st.tuples(st.sampled_from(get_args(Role)), st.floats(1, 9)))] * 2)
-def test_participant_demotions_merged_after_a_partition_keep_the_lower_role(
-    ours: dict[str, tuple[Role, float]], theirs: dict[str, tuple[Role, float]]
-) -> None:
-    claims = Claims("bob", 100.0, "key", Grants(), "owner", decided_at=0.0)
-    roles = [RoleDemotions({**each}).role_of(claims) for each in (ours, theirs)]
-    both = RoleDemotions({**ours})
-    both.merge(RoleDemotions(theirs))
-    assert both.role_of(claims) == min(roles, key=RANK.__getitem__)

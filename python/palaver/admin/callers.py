@@ -59,7 +59,8 @@ def demotions_of(room: Room | None, identity: str) -> RoleDemotions:
         demotions.roles[identity] = room.role_revocations.roles[identity]
     overrides = _overrides_of(room, identity)
     if overrides is not None and overrides.role is not None:
-        demotions.merge(RoleDemotions({identity: (overrides.role, overrides.made_at)}))
+        role, when = demotions.roles.get(identity, (overrides.role, overrides.made_at))
+        demotions.roles[identity] = min(role, overrides.role, key=RANK.__getitem__), max(when, overrides.made_at)
     return demotions
 
 

@@ -30,9 +30,14 @@ class ChatRules(Struct):
 
     mode: ChatMode = "participants"
     mode_changed_at: float = 0.0
-    """Time of the last change of `mode` in the open room, in seconds since the Unix epoch. The later change wins a merge."""
+    """Time of the last change of `mode` in the open room, in seconds since the Unix epoch. For merges with release 0.5."""
     deletions: list[Deletion] = []
     """Tombstones of deleted messages, for copies in the event log, at disconnected clients, and beyond a partition."""
+
+    @property
+    def option(self) -> ChatMode | None:
+        """Chat mode, or None for the default, which results omit."""
+        return None if self.mode == "participants" else self.mode
 
     def add_deletion(self, deletion: Deletion) -> None:
         self.deletions = [*self.deletions, deletion][-MAX_DELETIONS:]

@@ -11,6 +11,7 @@ from functools import reduce
 from operator import itemgetter
 from typing import Any, Final
 
+import msgspec
 from msgspec import Struct
 
 MAX_TERMS: Final = 8
@@ -46,6 +47,18 @@ Key = tuple[str, str, str]
 Register = tuple[Decision, ...]
 """Decisions about one key that no other has replaced, oldest first."""
 Table = dict[Key, Register]
+
+
+encode_value: Final = msgspec.msgpack.Encoder(order="deterministic").encode
+
+
+def trim(table: Table, limit: int) -> Table:
+    """Drop the oldest keys of a table beyond `limit`, and return the table. Keys without a participant and a name stay."""
+    if len(table) > limit:
+        by_age = sorted(table, key=lambda key: (key[1:] == ("", ""), table[key][-1].stamp.at))
+        for key in by_age[: len(table) - limit * 9 // 10]:  # a tenth more, so that few decisions need this sort
+            del table[key]
+    return table
 
 
 def next_stamp(register: Register, author: str, term: int, now: int) -> Stamp:

@@ -1,6 +1,6 @@
 """Merge of the two diverged copies of a room after a network partition has healed.
 
-The local room stays open and takes over participants, media, locks, mutes and roles from the remote copy. Local participants
+The local room stays open and takes over participants, media and decisions from the remote copy. Local participants
 receive events about these changes. Remote participants are added as suspended, and get a snapshot when they resume. An identity
 that is in both copies keeps the session whose client connected last.
 """
@@ -12,12 +12,14 @@ from functools import partial
 from operator import itemgetter
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.events import Message
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.types import Role
-from palaver.rooms.chat_rules import ChatRules
+from palaver.rooms.decision_kinds import DecisionMerger, assume_decided
+from palaver.rooms.decisions import Key
 from palaver.rooms.observer import EXTERNAL_ACTOR
 from palaver.rooms.participant import Consumer, Participant, Producer
 from palaver.rooms.replica import (
@@ -30,9 +32,10 @@ from palaver.rooms.replica import (
     fields,
     messages_after,
 )
-from palaver.rooms.rights import RANK
-from palaver.rooms.room import LeaseTable, Room, merge_locks
+from palaver.rooms.rights import OWNER_ENABLED_SOURCES, RANK
+from palaver.rooms.room import RECORDING, LeaseTable, Room
 from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.standings import RETURN_SECONDS, Standings
 from palaver.rooms.term_history import is_unreplicated, last_common_seq, last_repeated
 from palaver.rooms.turns import Steps, in_steps
 
@@ -67,20 +70,20 @@ def merge_rooms(
     whose media differ between the copies. Size limits do not apply, so that nobody has to leave.
     """
     common_seq = last_common_seq(room.term_history, remote.room.term_history)
-    merger = _RoomMerger(room, manager, RoomRestorer(room, manager, clock_offset), common_seq, _sent_messages(room))
+    merger = _RoomMerger(
+        room,
+        manager,
+        RoomRestorer(room, manager, clock_offset),
+        common_seq,
+        _sent_messages(room),
+        remote.decisions is None,
+    )
     manager.raise_epoch(remote.room.epoch)
     room.version = max(room.version, remote.room.version) + 1
     incarnation = remote.room.incarnation
     if incarnation is not None and incarnation.sid == room.incarnation.sid and incarnation.seq > room.incarnation.seq:
         room.incarnation.seq = manager.event_ids.skip(room.log.epoch, incarnation.seq)
-    room.role_revocations.merge(remote.room.role_revocations)
-    room.standings.merge(remote.room.standings, room.departed.reasons, remote.departed)
-    room.standings.trim({*room.peer_of, *(record.identity for record in remote.participants)}, manager.wall())
-    manager.index.note_standings(room)
-    with room.muting(by=EXTERNAL_ACTOR):
-        room.mutes.merge(remote.room.mutes)
-    room.set_lock(merge_locks(room.lock, remote.room.lock), by=EXTERNAL_ACTOR)
-    merger.merge_chat_rules(remote.room.chat_rules)
+    decisions, absent = DecisionMerger(room, manager, remote), room.departed.decisions
     merger.merge_recording(remote)
     merger.merge_jobs(remote)
     adopted: list[tuple[Participant, ParticipantRecord]] = []
@@ -97,6 +100,8 @@ def merge_rooms(
                 known_tracks[participant] = _tracks_of(participant)
             else:
                 lose_media(participant)
+        if (merged := room.participants.get(record.peer)) is not None:
+            decisions.merge_participant(merged, absent.pop(record.peer, None) if local is None else record.decisions)
 
     def check_tracks(participant: Participant) -> None:
         if participant.session.room is room and not _tracks_of(participant) <= known_tracks[participant]:
@@ -105,8 +110,8 @@ def merge_rooms(
     # A ban or a timer can remove a participant between two steps.
     remaining = partial(filter, lambda entry: entry[0].session.room is room, adopted)
     yield from in_steps(remote.participants, adopt)
+    merge_decisions(room, remote, manager)
     merger.restore_producers([*remaining()])
-    merger.apply_mutes()
     yield from in_steps(remaining(), lambda entry: merger.restore_consumers(*entry))
     yield from in_steps([*known_tracks], check_tracks)
     peers = {participant.peer for participant, _ in remaining()}
@@ -119,6 +124,30 @@ def merge_rooms(
     if incarnation is not None and incarnation.sid not in ("", room.incarnation.sid):
         # Both sides had opened a room of this name independently.
         room.observe("room_finished", reason="reunited", incarnation=incarnation)
+
+
+def merge_decisions(room: Room, remote: Snapshot, manager: SessionManager) -> None:
+    """Give a room the decisions of another copy, with the promotions and admissions that belong to them."""
+    merger, now = DecisionMerger(room, manager, remote), manager.wall()
+
+    def merge_standings(outdated_here: set[Key], outdated_there: set[Key]) -> None:
+        theirs = Standings({**remote.room.standings.by_identity})
+        for record in remote.participants:  # a standing does not expire while its identity is in the room
+            if (standing := theirs.by_identity.get(record.identity)) is not None:
+                theirs.by_identity[record.identity] = replace(standing, until=now + RETURN_SECONDS)
+        for standings, outdated in (room.standings, outdated_here), (theirs, outdated_there):
+            standings.forget(identity for kind, identity, _ in outdated if kind == "role")
+        room.standings.merge(theirs, remote.departed if remote.decisions is None else {})
+        room.standings.trim(room.peer_of, now)
+        manager.index.note_standings(room)
+
+    if remote.decisions is None:
+        merger.merge(assume_decided(remote.room), merge_standings)
+        return
+    merger.merge(remote.decisions.table, merge_standings)
+    for peer, table in remote.decisions.of_absent.items():
+        if peer in room.participants:
+            merger.merge_participant(room.participants[peer], table)
 
 
 def _has_same_connections(local: Participant, remote: ParticipantRecord) -> bool:
@@ -144,26 +173,20 @@ class _RoomMerger(Struct, frozen=True):
     """Last sequence number of the event log that both sides of the partition have in common."""
     known_messages: frozenset[str]
     """Ids of the chat messages that the local participants have already received."""
+    is_without_history: bool
+    """Whether the remote copy is of release 0.5 or earlier, so that only its state shows what was decided."""
 
     # --- recording, jobs and participants ---
 
     def merge_recording(self, remote: Snapshot) -> None:
-        """Adopt the recording of the remote copy, unless it has ended on either side.
-
-        A copy has ended a recording if it no longer requests the recording and has a tombstone of the other copy's recorder.
-        """
-        room, remote_id = self.room, remote.room.recording
+        """Adopt the files that the remote copy knows of the local recording, or its stop by release 0.5 or earlier."""
+        room, status = self.room, remote.room.recording_status or remote.room.mix
         recorder = room.find_participant(room.recording.requested_id)
-        if recorder is not None and recorder.identity != remote_id and remote.departed.get(recorder.peer) == "kicked":
-            room.recording.request("")
-        has_ended_here = any(
-            record.identity == remote_id and record.peer in room.departed.reasons for record in remote.participants
-        )
-        status = remote.room.recording_status or remote.room.mix
-        if remote_id and not room.recording.requested_id and not has_ended_here:
-            self.manager.index.record(room, remote_id, status, remote.room.recording_store)
-        elif status is not None and room.recording.status is not None and status.id == room.recording.requested_id:
+        if status is not None and room.recording.status is not None and status.id == room.recording.requested_id:
             room.recording.merge_parts(room.recording.status, status.parts)
+        elif self.is_without_history and recorder is not None and remote.departed.get(recorder.peer) == "kicked":
+            room.recording.request("")
+            room.decide(RECORDING, None, "")
 
     def merge_jobs(self, remote: Snapshot) -> None:
         """Adopt the agent jobs of the remote copy, except for jobs that have ended in the local room."""
@@ -181,11 +204,15 @@ class _RoomMerger(Struct, frozen=True):
         """Adopt a participant of the remote copy. Return None if the identity's local session takes precedence."""
         room = self.room
         existing = room.find_participant(record.identity)
+        if ("kick", record.peer, "") in room.decisions:
+            return None
         if existing is None:
             return None if record.peer in room.departed.reasons else self._add_participant(record, record.role)
         if existing.identity in room.jobs and existing.session.sink is not None:
             return None  # Both sides may have had an agent for the same job.
-        role = min(existing.role, record.role, key=RANK.__getitem__)
+        role = min(existing.role, record.role, key=RANK.__getitem__) if self.is_without_history else None
+        if role not in (None, existing.role):
+            room.decisions.pop(("role", record.identity, ""), None)
         remote, local = record.session, existing.session
         remote_connected_at = remote.connected_at + self.restorer.clock_offset
         is_newer = (local.state == "joined", local.connected_at) >= (remote.state == "joined", remote_connected_at)
@@ -198,15 +225,15 @@ class _RoomMerger(Struct, frozen=True):
             return None
         if existing.peer != record.peer:
             self.manager.replace_session(existing)
-            return self._add_participant(record, role)
+            return self._add_participant(record, role or record.role)
         self._update_participant(existing, record)
         self._merge_role(existing, role)
         if record.is_unlisted:
             room.return_to_audience(existing)
         return existing
 
-    def _merge_role(self, participant: Participant, role: Role) -> None:
-        if self.room.set_role(participant, role, by=EXTERNAL_ACTOR) and role == "observer":
+    def _merge_role(self, participant: Participant, role: Role | None) -> None:
+        if role is not None and self.room.set_role(participant, role, by=EXTERNAL_ACTOR) and role == "observer":
             self.room.return_to_audience(participant)
 
     def _read_participant(self, record: ParticipantRecord) -> Participant:
@@ -278,6 +305,9 @@ class _RoomMerger(Struct, frozen=True):
             (producer.creation_number, owner, producer) for owner, record in adopted for producer in record.producers
         ]
         for _, owner, producer in sorted(producers, key=itemgetter(0)):
+            is_unmuted = producer.paused_by_moderator and not room.mutes.covers(owner.identity, producer.source)
+            if is_unmuted and producer.source in OWNER_ENABLED_SOURCES:
+                producer = replace(producer, paused_by_self=True)
             if producer.id in owner.producers:
                 room.media.set_paused(owner.producers[producer.id], by=owner.peer, self_bit=producer.paused_by_self)
                 room.media.set_metadata(owner.producers[producer.id], producer.metadata)
@@ -321,15 +351,6 @@ class _RoomMerger(Struct, frozen=True):
             room.lease(name, latest.peer)
             local.end_at(name, expiry)
         self.manager.room_timers.expire_leases(room)
-
-    def merge_chat_rules(self, remote: ChatRules) -> None:
-        """Apply the deletions of both copies, and the chat mode that was set last."""
-        room, local = self.room, self.room.chat_rules
-        for deletion in [deletion for deletion in remote.deletions if deletion not in local.deletions]:
-            room.messages.delete(deletion, by=EXTERNAL_ACTOR)
-        if remote.mode_changed_at > local.mode_changed_at:
-            local.mode, local.mode_changed_at = remote.mode, remote.mode_changed_at
-            room.announce_settings(by=EXTERNAL_ACTOR)
 
     def send_missing_messages(self, remote: Snapshot) -> None:
         """Deliver the chat messages that were sent on the other side of the partition, and adopt the retained ones.
@@ -376,12 +397,6 @@ class _RoomMerger(Struct, frozen=True):
         local = self.room.messages.retained.messages
         common = [n for n, message in remote.messages.items() if n in local and local[n].id == message.id]
         return [message for n, message in remote.messages.items() if n > max(common, default=0)]
-
-    def apply_mutes(self) -> None:
-        """Apply the merged mutes to all producers."""
-        for producer in self.room.media.producers:
-            if self.room.mutes.covers(producer.identity, producer.source) and not producer.paused_by_moderator:
-                self.room.media.set_paused(producer, by=EXTERNAL_ACTOR, moderator_bit=True)
 
 
 def _sent_messages(room: Room) -> frozenset[str]:

@@ -29,6 +29,7 @@ from palaver.protocol.types import (
     layer_sizes,
     spatial_layers,
 )
+from palaver.rooms.decisions import Table
 from palaver.rooms.jobs import AgentHeartbeat
 from palaver.rooms.rights import RANK, Grants, MediaRights, is_moderator
 from palaver.rooms.timers import Timer, TimerQueue
@@ -719,6 +720,8 @@ class Participant(Struct, eq=False):
     """Id of the media node that has all transports of the participant, or an empty string. Set by `RoomMedia.set_node`."""
     shown_grants: dict[str, Any] = {}
     """Cached result of `grants.shown_to_others()`, which every later join needs. `Room.set_grants` updates it."""
+    decisions: Table | None = None
+    """Decisions about the name and the attributes. They are not in the room's table, which would grow with the room."""
 
     def __post_init__(self) -> None:
         self.shown_grants = self.grants.shown_to_others()

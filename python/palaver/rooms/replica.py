@@ -6,6 +6,7 @@ from collections.abc import Generator, Iterable, Iterator
 from functools import cache
 from operator import attrgetter, itemgetter
 from typing import Any, Final, Literal, TypeVar
+from zlib import crc32
 
 from msgspec import Struct, field
 
@@ -19,6 +20,7 @@ from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import CallKind, Encoding, Kind, MediaLoss, Role, Source
 from palaver.rooms.chat_rules import ChatRules
+from palaver.rooms.decisions import Table
 from palaver.rooms.event_dispatcher import RetainedMessages
 from palaver.rooms.jobs import Job
 from palaver.rooms.observer import RoomIncarnation
@@ -205,6 +207,7 @@ class ParticipantRecord(Record, frozen=True):
     media_at: str | None = None
     """Id of the participant's media node. None in records of release 0.2, where all use `RoomRecord.media_at`."""
     is_listed_for_chat: bool = False
+    decisions: Table | None = None
 
 
 class PeerConnectionRecord(Record, frozen=True):
@@ -266,6 +269,15 @@ class RoomRecord(Record, frozen=True):
     standings: Standings = field(default_factory=Standings)
 
 
+class DecisionsRecord(Record, frozen=True):
+    """History of a room's decisions. It is replicated only when it changes, unlike the RoomRecord."""
+
+    clock_base: float
+    table: Table
+    of_absent: dict[str, Table] = {}
+    """Decisions about participants whom the snapshot lacks, by peer id. Only used to merge rooms."""
+
+
 class Snapshot(Record, frozen=True):
     room: RoomRecord
     participants: list[ParticipantRecord]
@@ -280,6 +292,10 @@ class Snapshot(Record, frozen=True):
     """Retained chat messages by number."""
     undelivered_events: dict[int, bytes] = {}
     """Encoded webhook events that the room's owner had not delivered yet, by their number."""
+    decisions: DecisionsRecord | None = None
+    """None in a copy from a node of release 0.5 or earlier."""
+    last_epoch: int = 0
+    """If not 0, only the decisions of this copy count, and only for a room whose epoch is not greater."""
 
 
 def known_events(events: list[EventRecord]) -> list[EventRecord]:
@@ -316,6 +332,7 @@ def take_snapshot(room: Room) -> Snapshot:
         event_records(room, len(log)),
         room.departed.reasons,
         room.messages.retained.messages,
+        decisions=DecisionsRecord(room.clock_base, room.decisions, room.departed.decisions),
     )
 
 
@@ -440,6 +457,9 @@ def restore_in_steps(
         manager.index.staffed[room.id] = room
     room.incarnation = record.incarnation or room.incarnation
     room.term_history = add_takeover(record.term_history, manager.new_id("n"), snapshot.seq)
+    room.term = crc32(next(reversed(room.term_history)).encode())
+    if snapshot.decisions is not None:
+        room.decisions, room.clock_base = {**snapshot.decisions.table}, snapshot.decisions.clock_base - clock_offset
     room.undelivered_events.events.update(snapshot.undelivered_events)
     room.observe("moved_here")
     room.knocks = KnockThrottle(

@@ -20,6 +20,8 @@ from palaver.protocol.webhooks import EventName, TrackSource, WebhookMute
 from palaver.rooms.jobs import MAX_STATE, REGISTRY, check_not_reserved
 
 SOURCES: Final[tuple[Source, ...]] = get_args(Source)
+OWNER_ENABLED_SOURCES: Final = frozenset({"microphone", "camera"})
+"""Track sources that only their publisher can turn on. After a moderator's unmute, the publisher is asked to do so."""
 MAX_MUTES: Final = 1000
 """Maximum number of individually muted identities. The oldest are dropped first."""
 
@@ -72,13 +74,14 @@ class ModeratorMutes(Struct):
             for identity in muted:
                 self.mute(identity, covered)
 
-    def merge(self, other: ModeratorMutes) -> None:
-        """Add the mutes from the other side of a partition. An identity muted on either side stays muted."""
-        for source, excepted in other.for_all.items():
-            self.for_all[source] = self.for_all.get(source, excepted) & excepted
-        for identity, sources in other.single.items():
-            for source in sources:
-                self.mute(identity, source)
+    def assign(self, identity: str, source: Source, value: bool | frozenset[str] | None) -> None:
+        """Set one merged value: whether an identity is muted, or who is exempt from the mute of the whole room."""
+        if isinstance(value, frozenset):
+            self.for_all[source] = value
+        elif value is None:
+            self.for_all.pop(source, None)
+        else:
+            (self.mute if value else self._lift)(identity, source)
 
     def copy(self) -> ModeratorMutes:
         return ModeratorMutes({**self.for_all}, {**self.single})
@@ -423,6 +426,12 @@ def _given(grants: JoinGrants | None) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
+def given_grants(grants: JoinGrants | None) -> dict[str, Any]:
+    """Return the grants that an override changes, by their names in tokens."""
+    names = dict(zip(JoinGrants.__struct_fields__, JoinGrants.__struct_encode_fields__, strict=True))
+    return {names[name]: value for name, value in _given(grants).items()}
+
+
 def combine_grants(earlier: JoinGrants | None, later: JoinGrants | None) -> JoinGrants:
     """Return one override with the effect of two. Where both change a grant, the later one applies."""
     return JoinGrants(**(_given(earlier) | _given(later)))
@@ -443,6 +452,22 @@ def withdrawals_of(changes: JoinGrants, grants: Grants) -> JoinGrants:
 MAX_REVOCATIONS: Final = 1000
 """Maximum number of demoted identities, and of identities with changed grants, that a room remembers. The oldest are dropped
 first."""
+
+
+class RoleAssignment(Struct, frozen=True, array_like=True):
+    """Decision about the role of the session `peer`."""
+
+    role: Role
+    peer: str
+    demoted_at: float | None
+    """Time in seconds since the Unix epoch if the role is below that of the session's token, and otherwise None."""
+
+
+class GrantChange(Struct, frozen=True, array_like=True):
+    """Decision about one grant. None leaves the grant to the token. `made_at` is in seconds since the Unix epoch."""
+
+    value: bool | tuple[Source, ...] | None
+    made_at: float
 
 
 class RoleDemotions(Struct):
@@ -471,25 +496,18 @@ class RoleDemotions(Struct):
         changes, when = self.grants[token.identity]
         return ClaimOverrides(when, token, grants=changes).with_token(token)
 
-    def record(self, claims: Claims, role: Role, now: float) -> None:
-        """Record a role change as a demotion if the new role is lower than the one in the participant's token."""
-        self.roles.pop(claims.identity, None)
-        if RANK[role] < RANK[claims.role]:
-            self.roles[claims.identity] = (role, now)
+    def assign(self, identity: str, assigned: RoleAssignment) -> None:
+        """Record a role change, which ends an earlier demotion."""
+        self.roles.pop(identity, None)
+        if assigned.demoted_at is not None:
+            self.roles[identity] = assigned.role, assigned.demoted_at
         self._drop_oldest()
 
-    def merge(self, other: RoleDemotions) -> None:
-        """Add the demotions from the other side of a partition. For an identity in both, the lower role and later time apply.
-
-        Of two changes to the same grant, the later one applies.
-        """
-        for identity, change in other.grants.items():
-            earlier, later = sorted((self.grants.pop(identity, change), change), key=lambda entry: entry[1])
-            self.grants[identity] = combine_grants(earlier[0], later[0]), later[1]
-        for identity, remote in other.roles.items():
-            local = self.roles.pop(identity, remote)
-            lower = min(local[0], remote[0], key=RANK.__getitem__)
-            self.roles[identity] = (lower, max(local[1], remote[1]))
+    def change_grant(self, identity: str, name: str, change: GrantChange) -> None:
+        """Set one merged grant, by its name in tokens."""
+        grants, made_at = self.grants.pop(identity, (None, 0.0))
+        changed = msgspec.convert(given_grants(grants) | {name: change.value}, JoinGrants)
+        self.grants[identity] = changed, max(made_at, change.made_at)
         self._drop_oldest()
 
     def _drop_oldest(self) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import weakref
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
@@ -16,16 +16,18 @@ from msgspec.structs import asdict, replace
 
 from palaver.protocol import events
 from palaver.protocol.errors import ExceededLimit, ProtocolError
+from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.lease import Lease
 from palaver.protocol.methods.room_admin import MAX_ADMITTED, LockRoom
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.mixes import Mix, RecordingPart
 from palaver.protocol.object_store import S3Store
-from palaver.protocol.types import CallKind, ChatMode, MediaLoss, Role
+from palaver.protocol.types import CallKind, ChatMode, MediaLoss, Role, Source
 from palaver.protocol.webhooks import WebhookActor, WebhookLock, WebhookState
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.chat_rules import ChatRules
+from palaver.rooms.decisions import Decision, Key, Table, encode_value, next_stamp, trim
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomChat
 from palaver.rooms.event_ids import fencing_floor
 from palaver.rooms.fault_injection import FaultInjector
@@ -44,7 +46,18 @@ from palaver.rooms.observer import (
 )
 from palaver.rooms.participant import DataClient, Participant, Producer, ReplyCache
 from palaver.rooms.peer_to_peer import PeerConnection, PeerNegotiation
-from palaver.rooms.rights import RANK, Claims, Grants, ModeratorMutes, RoleDemotions, is_moderator
+from palaver.rooms.rights import (
+    RANK,
+    ClaimOverrides,
+    Claims,
+    Grants,
+    ModeratorMutes,
+    RoleAssignment,
+    RoleDemotions,
+    combine_grants,
+    is_moderator,
+    sources_of,
+)
 from palaver.rooms.room_media import RoomMedia
 from palaver.rooms.session import RoomLog
 from palaver.rooms.speakers import SpeakerTracker
@@ -190,6 +203,8 @@ class DirtyRecords:
         """New entries of the reply cache for `sendMessage`: peer id, message id, time in ms since the Unix epoch."""
         self.senders: dict[str, None] = {}
         """Peer ids of the data clients whose sequence number has changed within SEQUENCE_DELAY_SECONDS."""
+        self.has_decisions = False
+        """Whether the room's table of decisions has changed."""
 
     def take(self) -> tuple[list[str], list[PeerConnection], list[int], list[tuple[str, str, int]]]:
         """Return the changed peers, connections and message numbers, and the new replies, since the previous call."""
@@ -204,6 +219,9 @@ class DirtyRecords:
 MAX_DEPARTED_PEERS: Final = 1000
 """Maximum number of departed participants that a room remembers. The oldest are dropped first."""
 
+MAX_TIMED_OUT: Final = 100
+"""Maximum number of participants whose decisions a room keeps after their timeout. Each may have 16 KiB of attributes."""
+
 
 class DepartedPeers(Struct):
     """Tombstones of participants who have left, so that a merge after a partition does not bring them back."""
@@ -211,8 +229,15 @@ class DepartedPeers(Struct):
     reasons: dict[str, str] = {}
     """Reason of departure by peer id. Peers that timed out are omitted, because they may be on the other side of a partition."""
 
-    def add(self, peer: str, reason: str) -> None:
+    decisions: dict[str, Table] = {}
+    """Decisions about the participants who timed out, by peer id."""
+
+    def add(self, peer: str, reason: str, decisions: Table | None = None) -> None:
         if reason == "timeout":
+            if decisions:
+                self.decisions[peer] = decisions
+                if len(self.decisions) > MAX_TIMED_OUT:
+                    del self.decisions[next(iter(self.decisions))]
             return
         self.reasons[peer] = reason
         if len(self.reasons) > MAX_DEPARTED_PEERS:
@@ -281,6 +306,9 @@ class RoomLock(Struct, frozen=True):
     admit: frozenset[str] = frozenset()
     """Identities that may join although the room is locked."""
 
+    def as_webhook(self) -> WebhookLock:
+        return WebhookLock(self.mode, self.message, sorted(self.admit))
+
 
 def new_lock(request: LockRoom, before: RoomLock | None) -> RoomLock:
     admitted = before.admit if before is not None and request.keep_admitted else frozenset[str]()
@@ -324,11 +352,21 @@ class RoomOptions(Struct, frozen=True, kw_only=True):
 
     def follow(self, before: PreparedRoomSettings, plan: PreparedRoomSettings) -> RoomOptions:
         """Return a copy with the options that the operator has changed between two plans."""
-        changed = [name for name in RoomOptions.__struct_fields__ if getattr(plan, name) != getattr(before, name)]
-        return replace(self, **{name: getattr(plan, name) for name in changed})
+        return replace(self, **{name: getattr(plan, name) for name in plan.differences(before)})
+
+    def differences(self, other: RoomOptions) -> list[str]:
+        return [name for name in RoomOptions.__struct_fields__ if getattr(self, name) != getattr(other, name)]
 
 
 _option_values: Final = attrgetter(*RoomOptions.__struct_fields__)
+OPTION_KEYS: Final = {"maxPeers": "max_peers", "listedPeers": "listed_peers", "chat": "chat"}
+"""Fields of RoomOptions, by their names in the protocol."""
+LOCK: Final[Key] = "lock", "", ""
+RECORDING: Final[Key] = "recording", "", ""
+MAX_DECISIONS: Final = 1000
+"""Maximum number of keys in a room's table of decisions, which is replicated after each decision."""
+MAX_PARTICIPANT_DECISIONS: Final = 80
+"""Maximum number of keys in a participant's table: the name, 64 attributes, and some removed ones."""
 
 
 class PreparedRoomSettings(RoomOptions, frozen=True, omit_defaults=True):
@@ -366,6 +404,9 @@ class Room:
         "attributes",
         "call",
         "chat_rules",
+        "clock_base",
+        "decision_count",
+        "decisions",
         "deliver",
         "departed",
         "dirty_records",
@@ -396,6 +437,7 @@ class Room:
         "role_revocations",
         "speakers",
         "standings",
+        "term",
         "term_history",
         "throttle",
         "timers",
@@ -464,6 +506,16 @@ class Room:
         self.trace_subscribers: dict[str, Participant] = {}
         """Participants who subscribed to traces, by peer id."""
 
+        # History of the decisions, for merges.
+        self.decisions: Table = {}
+        self.decision_count = 0
+        """Number of decisions at this node, by which a handler can tell whether its request has made one."""
+        self.term = 0
+        """Id of this node's ownership of the room, for the stamps of decisions."""
+        self.clock_base = 0.0
+        """Difference between the room's clock and this node's monotonic clock, in seconds. The room's clock starts at the Unix
+        time and moves with the room, so that its copies order their decisions alike even if the nodes' clocks differ."""
+
         # Lifetime and replication.
         self.timers: dict[RoomTimer, Timer] = {}
         self.departed = DepartedPeers()
@@ -513,7 +565,7 @@ class Room:
     @property
     def chat(self) -> ChatMode | None:
         """Chat mode of the room, or None for the default, which results omit."""
-        return None if self.chat_rules.mode == "participants" else self.chat_rules.mode
+        return self.chat_rules.option
 
     @chat.setter
     def chat(self, mode: ChatMode | None) -> None:
@@ -563,6 +615,41 @@ class Room:
         if self.dirty_records is not None:
             self.dirty_records.replies.append((participant.peer, reply.id, reply.at))
             self.log.stir()
+
+    # --- decisions ---
+
+    @property
+    def time(self) -> int:
+        """Time on the room's clock, in microseconds since the Unix epoch."""
+        return int((self._context.clock() + self.clock_base) * 1e6)
+
+    def decide(self, key: Key, value: object, author: str, participant: Participant | None = None) -> None:
+        """Record a decision of a kind in `decision_kinds.KINDS`. The caller changes the room.
+
+        `author` is an identity, or empty for an inherited value. `participant` is given for a name or an attribute.
+        """
+        table = self.decisions if participant is None else participant.decisions or {}
+        table[key] = (Decision(next_stamp(table.get(key, ()), author, self.term, self.time), encode_value(value)),)
+        self.decision_count += 1
+        if participant is None:
+            self.set_decisions(trim(table, MAX_DECISIONS))
+        else:
+            participant.decisions = trim(table, MAX_PARTICIPANT_DECISIONS)
+            self.mark_changed(participant.peer)
+
+    def set_decisions(self, table: Table) -> None:
+        self.decisions = table
+        self.mark_changed("")
+        if self.dirty_records is not None:
+            self.dirty_records.has_decisions = True
+
+    def decide_settings(self, attributes: Iterable[str], options: Sequence[str], author: str) -> None:
+        """Record the present values of some attributes, and of some fields of RoomOptions, as decisions."""
+        for name in attributes:
+            self.decide(("attribute", "", name), self.attributes.get(name), author)
+        for name, field in OPTION_KEYS.items():
+            if field in options:
+                self.decide(("option", "", name), getattr(self, field), author)
 
     # --- webhook events ---
 
@@ -766,7 +853,7 @@ class Room:
         if (lock := self.lock) is None:
             self.observe("room_unlocked", by=by)
         else:
-            self.observe("room_locked", by=by, details=WebhookLock(lock.mode, lock.message, sorted(lock.admit)))
+            self.observe("room_locked", by=by, details=lock.as_webhook())
 
     def report_start(self) -> None:
         """Report the webhook events of a new room: its start, and any attributes and lock that were prepared for it."""
@@ -790,6 +877,28 @@ class Room:
             target = self.find_participant(mute.identities[0]) if len(mute.identities) == 1 else None
             self.observe(event, target, by=by, details=mute)
 
+    def set_muted(self, identity: str, source: Source, author: str, *, is_muted: bool) -> bool:
+        """Mute or unmute a track source of an identity, inside `muting`. Return whether that has changed anything."""
+        was_muted, exempt = self.mutes.covers(identity, source), self.mutes.for_all.get(source)
+        (self.mutes.mute if is_muted else self.mutes.unmute)(identity, source)
+        if identity != author or was_muted != is_muted:  # moderators often unmute themselves
+            self.decide(("mute", identity, source), is_muted, author)
+        if self.mutes.for_all.get(source) != exempt:
+            self.decide(("room_mute", "", source), self.mutes.for_all[source], author)
+        return was_muted != is_muted
+
+    def set_all_muted(self, source: Source | None, exempt: set[str], author: str, *, is_muted: bool) -> None:
+        """Mute or unmute a track source (None: all sources) for everybody except `exempt`, inside `muting`."""
+        before = {**self.mutes.single}
+        (self.mutes.mute_all if is_muted else self.mutes.unmute_all)(source, exempt)
+        for covered in sources_of(source):
+            self.decide(("room_mute", "", covered), self.mutes.for_all.get(covered), author)
+            for identity in before | self.mutes.single:
+                if (is_single := covered in self.mutes.single.get(identity, ())) != (
+                    covered in before.get(identity, ())
+                ):
+                    self.decide(("mute", identity, covered), is_single, author)
+
     def set_role(self, participant: Participant, role: Role, by: str) -> bool:
         """Change a role, and close producers that the new role forbids. Return whether the role has changed."""
         if participant.role == role:
@@ -812,11 +921,14 @@ class Room:
         self.negotiation.apply_rights(participant)
         return True
 
-    def remember_role(self, claims: Claims, role: Role, now: float) -> None:
+    def remember_role(self, participant: Participant, claims: Claims, author: str, now: float) -> None:
         """Record a moderator's choice of a role for later joins. `now` is in seconds since the Unix epoch."""
-        self.role_revocations.record(claims, role, now)
-        if (participant := self.find_participant(claims.identity)) is not None:
-            self.standings.record_role(participant, claims, now)
+        assigned = RoleAssignment(
+            participant.role, participant.peer, now if participant.rank < RANK[claims.role] else None
+        )
+        self.role_revocations.assign(claims.identity, assigned)
+        self.decide(("role", claims.identity, ""), assigned, author)
+        self.standings.record_role(participant, claims, now)
         self._trim_standings(now)
 
     def role_of(self, claims: Claims, now: float) -> Role:
@@ -873,6 +985,17 @@ class Room:
                 closed = events.ConsumerClosed(consumer.id, consumer.producer, "grants")
                 self.notify(closed, to=participant.peer)
         self.negotiation.apply_rights(participant)
+
+    def override_grants(self, participant: Participant, grants: JoinGrants, now: float, by: str) -> None:
+        """Change grants of a participant's session until its next token. `now` is in seconds since the Unix epoch."""
+        session, could_publish = participant.session, participant.may_publish_media
+        assert session.token_claims is not None, "every participant has a token"
+        decision = session.decision or ClaimOverrides(now, session.token_claims)
+        decision = replace(decision, made_at=now, grants=combine_grants(decision.grants, grants))
+        session.decision, session.claims = decision, decision.claims
+        self.set_grants(participant, decision.claims.grants, by)
+        if could_publish:
+            self.return_to_audience(participant)
 
     # --- leases ---
 
@@ -1061,7 +1184,7 @@ class Room:
         self.media.lose_data_channels(peer)
         self.mark_changed(peer)
         self.last_leave_reason = reason
-        self.departed.add(peer, reason)
+        self.departed.add(peer, reason, participant.decisions)
         self.speakers.remove(peer)
         self.trace_subscribers.pop(peer, None)
         self.dispatcher.trim_log()

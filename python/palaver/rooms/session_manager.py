@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import chain, islice
 from typing import Any, Final, Generic, Literal, Protocol, TypeVar, overload
+from zlib import crc32
 
 from msgspec import Struct
 
@@ -684,14 +685,14 @@ class SessionManager:
 
     def _open(self, id: str, call: CallKind, plan: PreparedRoomSettings | None = None) -> Room:
         """Open a new room with the initial settings `plan`, unless the operator has configured the room in advance."""
-        _, epoch = self._owner(id)
+        node, epoch = self._owner(id)
         epoch = self.epoch = self.event_ids.next_epoch(max(epoch, self.epoch + 1))
         room = self.create_room(id, epoch)
         self.add_room(room)
         # Must exceed the version of any earlier room of this name. After a restart, the epoch ensures that.
         room.version = max(epoch, self._version + 1)
         room.term_history = {str(epoch): 0}
-        room.call = call
+        room.term, room.call = crc32(f"{node}/{epoch}".encode()), call
         self._apply_plan(room)
         self.index.note_standings(room)
         if plan is not None and room.plan is None:
@@ -722,6 +723,7 @@ class SessionManager:
             message_listeners=self.message_listeners,
         )
         room.opened_at = self.now()
+        room.clock_base = self.wall() - room.opened_at
         return room
 
     def add_room(self, room: Room) -> None:

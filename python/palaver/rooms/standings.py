@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Final
 
 from msgspec import Struct
@@ -116,18 +116,23 @@ class Standings(Struct):
     def end_admissions(self) -> None:
         self.by_identity = {name: replace(standing, is_admitted=False) for name, standing in self.by_identity.items()}
 
-    def merge(self, other: Standings, departed: Mapping[str, str], other_departed: Mapping[str, str]) -> None:
+    def forget(self, identities: Iterable[str]) -> None:
+        """Drop the standings that come from outdated roles. The removal of an identity stays."""
+        for identity in identities:
+            if identity in self.by_identity and self.by_identity[identity].peer:
+                del self.by_identity[identity]
+
+    def merge(self, other: Standings, other_departed: Mapping[str, str]) -> None:
         """Add the standings from the other side of a partition. Where the sides differ, the lesser rights apply.
 
-        `departed` and `other_departed` have the peer ids that each side has seen leave. A side that has no standing for such a
-        peer may be of a release that records no withdrawals.
+        `other_departed` has the peer ids that the other side has seen leave, if its release may record no withdrawals.
         """
         for identity in self.by_identity | other.by_identity:
             local, remote = self.by_identity.get(identity), other.by_identity.get(identity)
             if local is not None and remote is not None:
                 self.by_identity[identity] = _lesser(local, remote)
             elif (standing := local or remote) is not None:
-                is_unconfirmed = standing.peer in (departed if local is None else other_departed)
+                is_unconfirmed = local is not None and standing.peer in other_departed
                 self.by_identity[identity] = Standing(standing.peer, standing.until) if is_unconfirmed else standing
 
     def trim(self, present: Container[str], now: float) -> None:

@@ -18,7 +18,14 @@ from palaver.sharing.owner_requests import OwnerRequestForwarder
 from palaver.sharing.ownership import Ownership
 from palaver.sharing.replica.replica_sender import ReplicaSender, is_large
 from palaver.sharing.replica.replica_store import Replica, with_gap
-from palaver.sharing.takeover import OrphanedReplicas, PartitionMerger, ReleaseReason, TakeoverLog, TakeoverReason
+from palaver.sharing.takeover import (
+    Offer,
+    OrphanedReplicas,
+    PartitionMerger,
+    ReleaseReason,
+    TakeoverLog,
+    TakeoverReason,
+)
 from palaver.signaling.plane import SignalingPlane
 
 REPLICATION_DELAY_SECONDS: Final = 0.25
@@ -46,6 +53,8 @@ class LocalRooms:
             self.links.me, self.replicas, self.owner_requests, ownership.later, self.return_suspended
         )
         self.partition_merger = PartitionMerger(self.links, ownership, self.merge, ownership.clock)
+        self.replicas.on_discard = self.partition_merger.salvage
+        self.plane.sessions.close_listeners.append(self.partition_merger.room_closed)
         self.takeovers = TakeoverLog(ownership.later)
         self.replicates_to_siblings = True
         """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
@@ -95,6 +104,8 @@ class LocalRooms:
         )
         self.ownership.opened(room)
         self.plane.sessions.turns.after_operation(room, partial(self._restored, room, reason))
+        if reason == "cut":
+            self.plane.sessions.turns.after_operation(room, partial(self.replica_sender.confirm, room, replica.release))
         self.takeovers.record_takeover(room, len(replica.participants), replica.owner, reason)
 
     def _reopened(self, room: str) -> None:
@@ -125,9 +136,8 @@ class LocalRooms:
         if local_room is None:  # the room was being closed
             return
         self.plane.sessions.deliver_all()
-        self.partition_merger.send(owner, take_snapshot(local_room))
+        self.partition_merger.send(owner, Offer(take_snapshot(local_room), 0.0, self.replica_sender.retire(room)))
         self._release_room(owner, room, "parted")
-        self.replica_sender.drop_replicas(room)
 
     def replicate_again(self, room: str) -> None:
         local_room = self.plane.sessions.rooms.get(room)
@@ -141,19 +151,20 @@ class LocalRooms:
     def return_suspended(self, room: str, owner: NodeIncarnation) -> None:
         replica = self.replicas.pop(room, None)
         if replica is not None:
-            self.partition_merger.send(owner, replica.snapshot(), replica.clock_offset)
+            self.partition_merger.send(owner, Offer(replica.snapshot(), replica.clock_offset, replica.release))
 
-    def merge(self, snapshot: Snapshot, clock_offset: float) -> None:
-        """Merge state from the other side of a partition into a room of this node."""
+    def merge(self, snapshot: Snapshot, clock_offset: float, on_replicated: Callable[[], None] = lambda: None) -> None:
+        """Merge state from the other side of a partition into a room of this node, and replicate the result."""
         room, sessions = snapshot.room.id, self.plane.sessions
         if sessions.find_room(room) is not None:
             self.plane.merge_rooms(snapshot, clock_offset)
-        else:  # The room has no other owner any more. The sender offers its state again if the acknowledgement is lost.
+        elif not snapshot.last_epoch:  # The room has no other owner any more. The sender may offer its state again.
             snapshot = with_gap(snapshot, self.links.me, sessions.event_ids)
             release = partial(self.media.hosted_media.release, room)
             self.plane.continue_room(snapshot, clock_offset, on_open=release)
             self.ownership.opened(room)
             sessions.turns.after_operation(room, partial(self.replica_sender.opened, room))
+        sessions.turns.after_operation(room, partial(self.replica_sender.confirm, room, on_replicated))
 
     # --- handover ---
 
@@ -311,5 +322,5 @@ class LocalRooms:
         region = self.roster.own_status.region
         self.replicas.store(self.links.me, take_snapshot(local_room), self.ownership.term(room), region)
         self.ownership.release(room)
-        self.replica_sender.drop_replicas(room)
+        self.replicas[room].release = self.replica_sender.retire(room)
         self._release_room(self.links.me, room, "cut")

@@ -143,6 +143,7 @@ class RoomRouter:
             clock=clock,
             soon=soon,
             term_of=self.ownership.term,
+            supports=self.roster.supports,
             is_sibling=is_sibling,
         )
         self.remote_clients = RemoteClients(
@@ -328,6 +329,7 @@ class RoomRouter:
         self.bans.linked(member)
         self.room_setup.linked(member)
         self.rooms.orphans.member_returned(member)
+        self.rooms.partition_merger.member_returned()
 
     def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
         self.check_stall()

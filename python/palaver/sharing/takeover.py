@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Literal
+from itertools import count
+from typing import Any, Final, Literal, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
-from palaver.rooms.replica import Snapshot, take_snapshot
+from palaver.rooms.replica import DecisionsRecord, Snapshot, room_record, take_snapshot
 from palaver.rooms.room import Room
 from palaver.sharing import wire
 from palaver.sharing.owner_requests import OwnerRequestForwarder
@@ -89,7 +92,7 @@ class OrphanedReplicas:
         elif replica.owner == self.me:
             self.return_suspended(room, owner)
         else:
-            del self.replicas[room]
+            self.replicas.discard(room)
 
     def keep_for_handover(self, room: Room, successor: NodeIncarnation, term: int) -> Callable[[], None]:
         """Keep a replica of a room that is handed over, because the successor's machine may have failed unnoticed.
@@ -127,34 +130,50 @@ PIECE_BYTES: Final = 1 << 20
 """Maximum size of the part of a room's snapshot in one message, in bytes."""
 
 
+OFFER_DELAY_SECONDS: Final = 0.25
+"""Delay before an offer is made or repeated, in seconds, so that a pending search for the room's owner can end first."""
+PARKED_SECONDS: Final = 3600.0
+"""Time after the loss of a member during which a partition is assumed to last, and closed rooms are kept, in seconds."""
+MAX_PARKED: Final = 1000
+"""Maximum number of closed rooms whose decisions wait for the end of a partition. The oldest are dropped first."""
+
+
+class Offer(NamedTuple):
+    """Copy of a room that is on its way to the room's owner."""
+
+    snapshot: Snapshot
+    clock_offset: float = 0.0
+    """This node's clock minus the snapshot's clock, in seconds."""
+    on_merged: Callable[[], None] = lambda: None
+    """Called when the snapshot is no longer needed."""
+
+
 @dataclass(eq=False, repr=False)
 class PartitionMerger:
-    """Transfer of a room's state after a partition, from the owner that gives the room up to the owner that keeps it."""
+    """Transfer of a copy of a room, or of only its decisions, to the room's owner. A copy is kept until two nodes have it."""
 
     links: Links
     ownership: Ownership
-    merge: Callable[[Snapshot, float], None]
-    """Function that merges a received snapshot, with its clock offset, into a room of this node."""
+    merge: Callable[[Snapshot, float, Callable[[], None]], None]
+    """Function that merges a snapshot, with its clock offset, into a room of this node, and calls back after replication."""
     clock: Callable[[], float]
     """Function that returns monotonic seconds."""
 
     def __post_init__(self) -> None:
         self._incoming: dict[NodeIncarnation, dict[str, bytearray]] = {}
-        self._unconfirmed: dict[NodeIncarnation, dict[str, tuple[Snapshot, float]]] = {}
-        """Room snapshots that were sent for merging after a partition and are not acknowledged yet, with their clock offsets, by
-        receiver and room."""
+        self._unconfirmed: dict[NodeIncarnation, dict[int, Offer]] = {}
+        """Offers that are sent and not confirmed yet, by receiver and number."""
+        self._numbers = count(1)
+        self._parked: deque[Offer] = deque(maxlen=MAX_PARKED)
+        """Decisions of rooms that may still be open on another side of a partition."""
 
-    def send(self, owner: NodeIncarnation, snapshot: Snapshot, clock_offset: float = 0.0) -> None:
-        """Send a room's snapshot to the room's owner.
-
-        `clock_offset` is this node's clock minus the snapshot's clock, in seconds.
-        """
-        room, now = snapshot.room.id, self.clock() - clock_offset
-        self._unconfirmed.setdefault(owner, {})[room] = snapshot, clock_offset
-        records = wire.encode(snapshot)
+    def send(self, owner: NodeIncarnation, offer: Offer) -> None:
+        number = next(self._numbers)
+        self._unconfirmed.setdefault(owner, {})[number] = offer
+        records, now = wire.encode(offer.snapshot), self.clock() - offer.clock_offset
         for start in range(0, len(records), PIECE_BYTES):
             end = start + PIECE_BYTES
-            piece = wire.MergeOffer(room, now, records[start:end], end >= len(records))
+            piece = wire.MergeOffer(offer.snapshot.room.id, now, records[start:end], end >= len(records), number)
             self.links.send(owner, wire.encode(piece))
 
     def receive(self, member: NodeIncarnation, message: wire.MergeOffer) -> None:
@@ -164,27 +183,80 @@ class PartitionMerger:
         if not message.is_last:
             return
         del incoming[message.room]
-        self.links.send(member, wire.encode(wire.MergeDone(message.room)))
         if not self.ownership.owns(message.room):
             self.links.send(member, wire.encode(wire.NotOwner(message.room)))
-        snapshot = msgspec.msgpack.decode(records, type=Snapshot)
-        on_owner = partial(self._owner_found, snapshot, self.clock() - message.now)
-        self.ownership.find(message.room, on_owner)
+        confirm = partial(wire.send, self.links, member, wire.MergeDone(message.room, message.number))
+        self._deliver(Offer(msgspec.msgpack.decode(records, type=Snapshot), self.clock() - message.now, confirm))
 
-    def _owner_found(self, snapshot: Snapshot, clock_offset: float, owner: NodeIncarnation | None) -> None:
-        if owner == self.links.me:
-            self.merge(snapshot, clock_offset)
-        elif owner is not None:
-            self.send(owner, snapshot, clock_offset)
+    def salvage(self, replica: Replica) -> None:
+        """Offer the decisions of a discarded replica to the room's owner, which may lack some of them."""
+
+        def offer() -> None:
+            snapshot = replica.snapshot()
+            absent = {record.peer: record.decisions for record in snapshot.participants if record.decisions}
+            if snapshot.decisions is None or not (snapshot.decisions.table or absent):
+                replica.release()
+                return
+            decisions = replace(snapshot.decisions, of_absent=absent)
+            same_room = Snapshot(snapshot.room, [], [], 0, 0, [], decisions=decisions, last_epoch=snapshot.room.epoch)
+            self._deliver(Offer(same_room, replica.clock_offset, replica.release))
+            self.ownership.later(REREPLICATION_SECONDS, partial(offer_to_reopened, same_room))
+
+        def offer_to_reopened(snapshot: Snapshot) -> None:
+            if replica.owner not in self.ownership.roster.members:  # otherwise a reopened room is a later meeting
+                self._deliver(
+                    Offer(replace(snapshot, last_epoch=max(epoch_now, snapshot.last_epoch)), replica.clock_offset)
+                )
+
+        epoch_now = int(self.ownership.sessions.wall() * 1e6)
+        self.ownership.later(OFFER_DELAY_SECONDS, offer)
+
+    def room_closed(self, room: Room) -> None:
+        """Keep the decisions of a room that closes during a partition, because the other side may continue the room."""
+        if (room.decisions or room.departed.decisions) and self._may_be_split:
+            decisions = DecisionsRecord(room.clock_base, room.decisions, room.departed.decisions)
+            epoch = max(room.log.epoch, int(self.ownership.sessions.wall() * 1e6) - 1)
+            self._parked.append(
+                Offer(Snapshot(room_record(room), [], [], 0, 0, [], decisions=decisions, last_epoch=epoch))
+            )
+
+    @property
+    def _may_be_split(self) -> bool:
+        return any(lost_at > self.clock() - PARKED_SECONDS for lost_at in self.ownership.roster.lost_at.values())
+
+    def member_returned(self) -> None:
+        while self._parked:
+            self.ownership.later(OFFER_DELAY_SECONDS, partial(self._deliver, self._parked.popleft()))
+
+    def _deliver(self, offer: Offer) -> None:
+        snapshot = offer.snapshot
+        self.ownership.find(snapshot.room.id, partial(self._owner_found, offer), is_wanted=not snapshot.last_epoch)
+
+    def _owner_found(self, offer: Offer, owner: NodeIncarnation | None) -> None:
+        if owner is None:
+            self.ownership.later(OFFER_DELAY_SECONDS, partial(self._deliver, offer))
+        elif owner == self.links.me:
+            self.merge(*offer)
+        elif owner == NO_OWNER:
+            if self._may_be_split:
+                self._parked.append(Offer(offer.snapshot, offer.clock_offset))
+            offer.on_merged()
+        elif not offer.snapshot.last_epoch or self.ownership.roster.supports(owner, wire.DECISIONS):
+            self.send(owner, offer)
+        else:
+            offer.on_merged()
 
     def confirmed(self, member: NodeIncarnation, message: wire.MergeDone) -> None:
-        self._unconfirmed.get(member, {}).pop(message.room, None)
+        offers = self._unconfirmed.get(member, {})
+        oldest = next((number for number, offer in offers.items() if offer.snapshot.room.id == message.room), 0)
+        if (offer := offers.pop(message.number or oldest, None)) is not None:
+            offer.on_merged()
 
     def link_lost(self, member: NodeIncarnation) -> None:
-        """Send unacknowledged room snapshots for merging again, to the current owners, after the link to `member` was lost."""
+        """Send the unconfirmed offers to the current owners, after the link to `member` was lost."""
         self._incoming.pop(member, None)
-        for room, (snapshot, clock_offset) in self._unconfirmed.pop(member, {}).items():
-            self.ownership.find(room, partial(self._owner_found, snapshot, clock_offset))
+        for offer in self._unconfirmed.pop(member, {}).values():
+            self._deliver(offer)
 
 
 COMBINE_SECONDS: Final = 1.0

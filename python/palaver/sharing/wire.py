@@ -23,7 +23,9 @@ REQUIRED_FEATURES: Final = frozenset({"audience", "placement", "replica-batches"
 releases 0.3 and 0.4 would otherwise use the protocol of release 0.2."""
 CENSUS: Final = "census"
 """Feature of a node that takes part in the census of room names, and understands `OwnershipClaim.scope`."""
-FEATURES: Final = REQUIRED_FEATURES | {CENSUS}
+DECISIONS: Final = "decisions"
+"""Feature of a node that understands `Snapshot.last_epoch` and the webhook event `decision_overruled`."""
+FEATURES: Final = REQUIRED_FEATURES | {DECISIONS, CENSUS}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"
@@ -398,13 +400,16 @@ class MergeOffer(Message, frozen=True, tag="Parted"):
     piece: bytes
     """Next chunk of the encoded room state (a Snapshot), which the receiver merges into its own room."""
     is_last: bool
+    number: int = 0
 
 
 class MergeDone(Message, frozen=True, tag="Taken"):
-    """Confirmation that a room's owner has received the room's complete state from the other side of a partition."""
+    """Confirmation that a room's owner has merged the state of a `MergeOffer`, and that its successor has the result."""
 
     route = "owner", "former owner"
     room: str
+    number: int = 0
+    """Number of the offer. Releases up to 0.5 send 0, and confirm the mere receipt."""
 
 
 class ReplicaBatch(Message, frozen=True, tag="Batch"):
@@ -439,6 +444,8 @@ class ReplicatedRoom(Message, frozen=True, tag="RoomCopy"):
     """Encoded state of the room without its participants, messages and events (a RoomRecord)."""
     follows_slices: bool = False
     """Whether the new replica starts with the participants of the preceding `ReplicaSlice` messages."""
+    decisions: bytes = b""
+    """Encoded DecisionsRecord. Empty if it is unchanged, or if the sender is of release 0.5 or earlier."""
 
 
 class ReplicatedParticipant(Message, frozen=True, tag="SeatCopy"):

@@ -53,15 +53,16 @@ from palaver.rooms.jobs import REGISTRY, check_not_reserved, list_agents, releas
 from palaver.rooms.observer import EXTERNAL_ACTOR, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import (
+    OWNER_ENABLED_SOURCES,
     RANK,
     SOURCES,
-    ClaimOverrides,
+    GrantChange,
     WorkerClaim,
     check_kind_unchanged,
-    combine_grants,
+    given_grants,
     sources_of,
 )
-from palaver.rooms.room import Room, RoomLock, make_recording_id, new_lock
+from palaver.rooms.room import LOCK, OPTION_KEYS, RECORDING, Room, RoomLock, make_recording_id, new_lock
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -159,6 +160,7 @@ class ModerationService:
         """Lock a room, or unlock it (None). Participants stay. Raise ProtocolError conflict if `if_version` is outdated."""
         _check_may_change(room, actor)
         _check_version(room, if_version)
+        room.decide(LOCK, lock, actor.identity)
         has_changed = room.set_lock(lock, by=actor.peer)
         return RoomVersionResult(room.version, has_changed)
 
@@ -186,6 +188,8 @@ class ModerationService:
         _check_version(room, params.if_version)
         attributes = changed_attributes(room.attributes, params.attributes)
         has_changed = room.update_settings(attributes, room.options.apply(params), actor.peer, self.wall())
+        options = [name for name in OPTION_KEYS.values() if getattr(params, name, None) is not None]
+        room.decide_settings(params.attributes, options, actor.identity)
         return RoomVersionResult(room.version, has_changed)
 
     def update_peer(self, room: Room, target: Participant, params: UpdatePeer, actor: Principal) -> UpdatePeerResult:
@@ -205,6 +209,10 @@ class ModerationService:
                 room.list_participant(target)  # applications raise a viewer's hand through their server
             room.update_participant(target, name, attributes, actor.peer)
             self.sessions.updates.report(room, target, actor.peer)
+        if params.name is not None:
+            room.decide(("participant_name", target.identity, ""), name, actor.identity, target)
+        for key, value in params.attributes.items():
+            room.decide(("participant_attribute", target.identity, key), value, actor.identity, target)
         return UpdatePeerResult(room.version, name, attributes)
 
     def set_grants(self, room: Room, target: Participant, grants: JoinGrants, actor: Principal = OPERATOR) -> None:
@@ -215,16 +223,15 @@ class ModerationService:
         session = target.session
         token = session.token_claims
         assert token is not None, "every participant has a token"
-        decision = session.decision or ClaimOverrides(self.wall(), token)
-        decision = replace(decision, made_at=self.wall(), grants=combine_grants(decision.grants, grants))
-        room.role_revocations.record_grants(token, grants, decision.made_at)
-        session.decision, session.claims = decision, decision.claims
-        by = room.dispatcher.visible_actor(actor.peer)
-        could_publish = target.may_publish_media
-        room.set_grants(target, decision.claims.grants, by)
-        if could_publish:
-            room.return_to_audience(target)
-        elif target.may_publish_media and self.sessions.capacity.can_list(room, by_moderator=True):
+        now, demotions = self.wall(), room.role_revocations
+        is_void = demotions.overrides_of(token) is None and token.identity in demotions.grants
+        ended = dict.fromkeys(given_grants(demotions.grants[token.identity][0]) if is_void else ())
+        for name, value in (ended | given_grants(grants)).items():
+            room.decide(("grant", token.identity, name), GrantChange(value, now), actor.identity)
+        demotions.record_grants(token, grants, now)
+        by, could_publish = room.dispatcher.visible_actor(actor.peer), target.may_publish_media
+        room.override_grants(target, grants, now, by)
+        if not could_publish and target.may_publish_media and self.sessions.capacity.can_list(room, by_moderator=True):
             room.list_participant(target)
         room.notify(events.YouRole(target.role, target.effective_grants, by), to=target.peer)
         self.send_token(session)
@@ -282,7 +289,7 @@ class ModerationService:
             if params.role == "observer":
                 room.return_to_audience(target)
             if target.session.claims is not None:
-                room.remember_role(target.session.claims, params.role, self.wall())
+                room.remember_role(target, target.session.claims, actor.identity, self.wall())
         return SetRoleResult(target.role, target.effective_grants, room.version)
 
     def kick(self, room: Room, params: KickUser, actor: Principal) -> Deferred[KickUserResult]:
@@ -334,6 +341,7 @@ class ModerationService:
             if params.delete_messages:
                 self._delete_messages(room, DeleteMessages(identity), _as_seen_in(room, actor))
             if target is not None and target.session.room is room:
+                room.decide(("kick", target.peer, ""), True, actor.identity)
                 self._end_sessions([target.session], actor, params.reason, ban_id)
         removed_elsewhere = self._remove_identity(identity, records, actor, params.reason, ban_id)
         removed_elsewhere += self._remove_agents_of_workers(in_force)
@@ -649,6 +657,7 @@ class RecordingController:
         channels: Channels = "mixed",
         labels: bool = True,
         key: str = "",
+        actor: Principal = OPERATOR,
     ) -> bool:
         """Start to record a room, and return False if it is recorded already.
 
@@ -689,6 +698,7 @@ class RecordingController:
         if reason := self.check_capacity():
             raise ProtocolError("unavailable", f"{reason}: try again later", after_ms=RECORDING_RETRY_MS)
         self.sessions.index.record(room, id, status, store)
+        room.decide(RECORDING, id, actor.identity)
         self.on_mix_requested(status)
         return True
 
@@ -696,6 +706,7 @@ class RecordingController:
         """Remove all recorders from the room, which finalizes their files. Return False if nobody records the room."""
         has_changed = bool(room.recording.requested_id or room.recorders)
         room.recording.request("")
+        room.decide(RECORDING, None, actor.identity)
         for peer in sorted(room.recorders):
             self.administration.kick(room, KickUser(peer, reason="stopped"), actor)
         return has_changed
@@ -722,10 +733,6 @@ def _check_object_keys(mix: Mix, requested: S3Store | None, configured_prefix: s
             raise ProtocolError("invalid_params", f"with recording.s3_prefix, {problem}" if prefix else problem)
 
 
-OWNER_ENABLED_SOURCES: Final = frozenset({"microphone", "camera"})
-"""Track sources that only their publisher can turn on. After a moderator's unmute, the publisher is asked to do so."""
-
-
 class _MuteScope(Struct, frozen=True):
     """One participant whom a mute or unmute request affects, with the affected producers."""
 
@@ -737,20 +744,23 @@ class _MuteScope(Struct, frozen=True):
 
 def mute(message: Message, params: Mute) -> MuteResult:
     """Mute the caller's own producers or, as a moderator, those of others, which also applies to their later producers."""
-    return mute_as(*_room_and_principal(message, params), params.target)
+    return _change_mutes(mute_as, message, params)
 
 
 def unmute(message: Message, params: Mute) -> MuteResult:
     """Unmute producers. Microphones and cameras of others stay paused; their owners are asked to unmute."""
-    return unmute_as(*_room_and_principal(message, params), params.target)
+    return _change_mutes(unmute_as, message, params)
 
 
-def _room_and_principal(message: Message, params: Mute) -> tuple[Room, Principal]:
+def _change_mutes(change: Callable[..., MuteResult], message: Message, params: Mute) -> MuteResult:
     room, participant = message.room_and_participant
     actor = participant_as_principal(participant)
     if isinstance(params.target, MuteTarget) and params.target.all_except is not None and actor.is_moderator:
         message.work = room.dispatcher.count_outside_audience + len(room.media.producers)
-    return room, actor
+    count = room.decision_count
+    result = change(room, actor, params.target)
+    message.is_decision = room.decision_count != count
+    return result
 
 
 def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, is_lasting: bool = True) -> MuteResult:
@@ -768,7 +778,11 @@ def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, 
             else:
                 new_mutes: list[Source] = []
                 if is_lasting:
-                    new_mutes = [source for source in scope.sources if room.mutes.mute(owner.identity, source)]
+                    new_mutes = [
+                        source
+                        for source in scope.sources
+                        if room.set_muted(owner.identity, source, actor.identity, is_muted=True)
+                    ]
                     unmuted = [producer for producer in scope.producers if not producer.paused_by_moderator]
                     paused = [producer for producer in unmuted if pause(producer, moderator_bit=True)]
                 else:
@@ -790,7 +804,7 @@ def unmute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget
             is_own = owner.peer == actor.peer
             if actor.is_moderator:
                 for source in scope.sources:
-                    room.mutes.unmute(owner.identity, source)
+                    room.set_muted(owner.identity, source, actor.identity, is_muted=False)
             resumed = [producer for producer in scope.producers if _clear_pause_flags(room, actor, producer, is_own)]
             affected += len(resumed)
             _announce_mutes(room, actor, owner, resumed, events.MediaUnmuted)
@@ -861,7 +875,7 @@ def _resolve_targets(
     if actor.peer in room.participants:
         excepted.add(actor.identity)
     if is_lasting:
-        (room.mutes.mute_all if muting else room.mutes.unmute_all)(target.source, excepted)
+        room.set_all_muted(target.source, excepted, actor.identity, is_muted=muting)
     return [
         _MuteScope(owner, _producers_of_source(owner, target.source))
         for owner in room.dispatcher.outside_audience()

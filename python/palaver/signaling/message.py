@@ -254,6 +254,8 @@ class Message(Struct, eq=False, gc=False):
     has_awaited_keys: bool = False
     error_reason: str = ""
     """Reason of the error with which the request was answered, if any."""
+    is_decision: bool = False
+    """Whether the reply must wait for the room's successor, although that of the method usually does not."""
     is_applied: bool = False
     """Whether the request has made its change, and only its reply waits for the room's successor."""
     finish: Callable[[Message, Any], Any] | None = None

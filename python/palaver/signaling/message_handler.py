@@ -638,7 +638,7 @@ class SignalingMessageHandler:
 
         A `join` that repeats an earlier one changes nothing and need not wait.
         """
-        is_first = self._methods[message.method].copied == "first" and not message.is_applied
+        is_first = (message.is_decision or self._methods[message.method].copied == "first") and not message.is_applied
         return is_first and (message.reply_precedes_events or message.method != "join")
 
     def _reply_after_replication(

@@ -10,11 +10,13 @@ from msgspec import Struct
 
 from palaver.observe.connection_outcomes import ConnectionOutcomes
 from palaver.protocol.errors import ProtocolError
-from palaver.rooms.merge import merge_rooms
+from palaver.rooms.decision_kinds import assume_decided
+from palaver.rooms.decisions import trim
+from palaver.rooms.merge import merge_decisions, merge_rooms
 from palaver.rooms.observer import Observer
 from palaver.rooms.participant import Participant
 from palaver.rooms.replica import ParticipantRecord, Snapshot, restore_in_steps
-from palaver.rooms.room import Room
+from palaver.rooms.room import MAX_DECISIONS, Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.turns import Steps, TurnScheduler, in_steps
 from palaver.settings import LiveSettings, Settings
@@ -355,6 +357,8 @@ class SignalingPlane:
 
         def steps() -> Steps:
             room = yield from restore_in_steps(snapshot, records, self.sessions, clock_offset, fell_silent=fell_silent)
+            if snapshot.decisions is None:
+                room.decisions = trim(assume_decided(snapshot.room, room.time), MAX_DECISIONS)
             on_open()
             yield from self._resume_room(room)
 
@@ -393,9 +397,12 @@ class SignalingPlane:
                 room.media.announce_failed_transports(participant)
 
         def steps() -> Steps:
-            for _ in merge_rooms(room, remote, self.sessions, clock_offset, may_stay, on_adopted, lose_media):
-                self.sessions.deliver_all()
-                yield
+            if not remote.last_epoch:
+                for _ in merge_rooms(room, remote, self.sessions, clock_offset, may_stay, on_adopted, lose_media):
+                    self.sessions.deliver_all()
+                    yield
+            elif room.log.epoch <= remote.last_epoch:
+                merge_decisions(room, remote, self.sessions)
             self.sessions.deliver_all()
 
         self.sessions.turns.begin_operation(room.id, steps())

@@ -22,7 +22,7 @@ from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import RoomVersionResult
 from palaver.rooms.jobs import REGISTRY, check_not_reserved
-from palaver.rooms.room import PreparedRoomSettings, Room, RoomOptions, new_lock
+from palaver.rooms.room import LOCK, PreparedRoomSettings, Room, RoomOptions, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR, ModerationService, Principal, check_not_moved
@@ -203,14 +203,18 @@ class PreparedRooms:
         prepared = self._prepared_for(room)
         before, plan = room.plan or PreparedRoomSettings(), None if prepared is None else prepared.plan
         if plan is not None and plan != room.plan:
+            # Each copy of the room applies the change when it learns of it, so the values count as inherited.
             room.set_plan(plan)
+            room.decide(("plan", "", ""), plan, "")
             changes: dict[str, str | None] = dict.fromkeys(before.attributes.keys() - plan.attributes.keys())
             changes.update(plan.attributes.items() - before.attributes.items())
             with suppress(ProtocolError):  # Attributes set by moderators may leave no space for the new ones.
                 attributes = changed_attributes(room.attributes, changes)
                 room.update_settings(attributes, room.options.follow(before, plan), OPERATOR.peer, self.wall())
+                room.decide_settings(changes, plan.differences(before), "")
             if plan.lock != before.lock:
-                self.administration.set_lock(room, plan.lock, OPERATOR)
+                room.decide(LOCK, plan.lock, "")
+                room.set_lock(plan.lock, by=OPERATOR.peer)
         self._schedule_end(room)
 
     def _prepared_for(self, room: Room) -> PreparedRoom | None:

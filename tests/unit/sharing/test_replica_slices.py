@@ -86,7 +86,7 @@ def test_room_changes_during_a_sliced_replica_transfer_reach_the_replica(room: L
     room.lose_successor()
     for index in (0, -1):  # one has been sent, the other not
         room.people.pop(index).call("leave")
-        room.people.pop(index).call("updatePeer", name="renamed")
+        room.people.pop(index).request("updatePeer", name="renamed")
         room.people.pop(index).call("sendMessage", topic="chat", data="hello", id="m1", keep=True)
     room.request_join("newcomer")
     room.cluster.advance(PEOPLE * TURN_SECONDS)
@@ -97,7 +97,7 @@ def test_room_replica_transfer_completes_although_participants_keep_changing(roo
     room.lose_successor()
     for turn in range(PEOPLE):
         for person in room.people[:3]:
-            person.call("updatePeer", name=f"name {turn}")
+            person.request("updatePeer", name=f"name {turn}")
         room.cluster.advance(TURN_SECONDS)
     copy_is_whole(room.cluster)
 
@@ -147,7 +147,7 @@ def test_replica_transfer_survives_the_loss_of_the_old_or_the_new_successor(room
     target = room.replace_successor()
     room.cluster.kill(target if lost == "target" else room.successor)
     room.cluster.start("d")
-    room.people[0].call("updatePeer", name="renamed")
+    room.people[0].request("updatePeer", name="renamed")
     room.cluster.advance(1.0)
     copy_is_whole(room.cluster)
     assert room.staged_participants() == 0

@@ -38,7 +38,7 @@ def test_client_that_leaves_immediately_still_gets_a_reply_that_waits_for_replic
 def test_json_rpc_batch_does_not_let_events_overtake_a_join_reply_that_waits_for_replication(cluster: Cluster) -> None:
     alice, bob = cluster.enter_at("a", "alice"), cluster.connect_at("a")
     bob.receive(json.dumps(request("join", "join", room="room", token=cluster.token("bob"))).encode())
-    alice.call("updatePeer", name="Alice")
+    alice.request("updatePeer", name="Alice")
     bob.receive(json.dumps([request("beat", "heartbeat", t=1)]).encode())
     cluster.advance(0.2)
     first, *others = [each for each in map(json.loads, bob.raw) if isinstance(each, dict)]
@@ -49,7 +49,7 @@ def test_json_rpc_batch_does_not_let_events_overtake_a_join_reply_that_waits_for
 def test_repeated_join_returns_a_snapshot_consistent_with_later_events(cluster: Cluster) -> None:
     alice, bob = cluster.enter_at("a", "alice"), cluster.enter_at("a", "bob")
     bob.receive(json.dumps(request("again", "join", room="room")).encode())
-    alice.call("updatePeer", name="Alice")
+    alice.request("updatePeer", name="Alice")
     cluster.advance(0.2)
     *_, reply, event = map(json.loads, bob.raw)
     assert reply["id"] == "again"

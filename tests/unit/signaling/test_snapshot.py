@@ -80,6 +80,8 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
     room = stage.plane.sessions.rooms["room"]
     parts = {"dispatcher", "media", "negotiation", "messages", "recording"}
     whole = {
+        "decisions",
+        "clock_base",
         "participants",
         "retained",
         "connections",
@@ -110,6 +112,8 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
         "departed",
         "has_moved",
         "opened_at",
+        "decision_count",
+        "term",
         "reports",
         "router",
         "notify",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from harness.nodes import Cluster
 from harness.plane import Client, Refusal, Stage
@@ -173,8 +174,9 @@ def test_kick_on_the_other_side_of_a_partition_wins(stage: Stage, has_standings:
     other_host = other.enter("otto", role="owner")
     other.plane.merge_rooms(copy_of(stage), 0.0)
     other_host.call("kickUser", peer=alice.peer)
+    remote = copy_of(other)
     if not has_standings:
-        other.plane.sessions.rooms["room"].standings = Standings()
+        remote = replace(remote, room=replace(remote.room, standings=Standings()), decisions=None)
     alice.call("leave")
-    stage.plane.merge_rooms(copy_of(other), 0.0)
+    stage.plane.merge_rooms(remote, 0.0)
     assert_locked_out(stage, "alice")

@@ -174,11 +174,11 @@ METHODS: dict[str, Method] = {
     ),
     "updatePeer": Method(
         "ConversationHandler", conversation.UpdatePeer, conversation.UpdatePeerResult,
-        "Change your name and attributes, or those of another participant.",
+        "Change your name and attributes, or those of another participant.", copied="first",
     ),
     "updateRoom": Method(
         "ConversationHandler", conversation.UpdateRoom, room_admin.RoomVersionResult,
-        "Change the attributes, size limits or chat mode of the room.",
+        "Change the attributes, size limits or chat mode of the room.", copied="first",
     ),
     "claim": Method(
         "LeaseHandler", lease.ClaimLease, lease.ClaimResult,

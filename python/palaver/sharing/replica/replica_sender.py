@@ -39,6 +39,8 @@ LARGE_ROOM_RECORDS: Final = 300
 """Number of participants and consumers above which a complete replica is sent in slices."""
 RELEASED_PER_ACK: Final = 50
 """Number of callbacks that share one acknowledgement after they have waited for a transfer. Each may have to encode a reply."""
+REJECTED_SECONDS: Final = 1.0
+"""Delay before a rejected replica is sent again, in seconds. The other owner may have died."""
 
 ConfirmedCallback = Callable[[], None]
 
@@ -56,7 +58,7 @@ class PendingReplicationAcks:
         self._sent: dict[NodeIncarnation, dict[int, list[tuple[str, ConfirmedCallback]]]] = {}
         """Rooms and callbacks that wait for a requested acknowledgement, by successor and request number."""
         self._held: dict[str, list[ConfirmedCallback]] = {}
-        """Callbacks that wait for the end of a transfer, by room."""
+        """Callbacks that wait for the end of a transfer or for an accepted replica, by room."""
         self._last_number = 0
 
     def wait(self, room: str, confirmed: ConfirmedCallback) -> None:
@@ -103,16 +105,21 @@ class PendingReplicationAcks:
 
     def confirm_all(self, room: str) -> None:
         """Run all callbacks of a room that was handed over, because the successor receives the changes before the ownership."""
+        for confirmed in self.take(room):
+            confirmed()
+
+    def take(self, room: str) -> list[ConfirmedCallback]:
+        """Remove and return all callbacks of a room."""
+        taken = []
         self.waiting += [(room, confirmed) for confirmed in self._held.pop(room, ())]
         for waiting in (
+            *(rooms for sent in self._sent.values() for rooms in sent.values()),
             self.waiting,
             self.unwritten,
-            *(rooms for sent in self._sent.values() for rooms in sent.values()),
         ):
-            done = [confirmed for waiting_room, confirmed in waiting if waiting_room == room]
+            taken += [confirmed for waiting_room, confirmed in waiting if waiting_room == room]
             waiting[:] = [entry for entry in waiting if entry[0] != room]
-            for confirmed in done:
-                confirmed()
+        return taken
 
     def set_members(self, members: frozenset[NodeIncarnation]) -> None:
         """Apply a membership change: callbacks that waited for a lost successor now wait for their room's next successor."""
@@ -182,6 +189,7 @@ class ReplicaSender:
         soon: CallSoon,
         term_of: Callable[[str], int],
         is_sibling: Callable[[NodeIncarnation], bool],
+        supports: Callable[[NodeIncarnation, str], bool],
     ) -> None:
         self._links = links
         self._client_links = client_links
@@ -190,6 +198,7 @@ class ReplicaSender:
         self._soon = soon
         self._term_of = term_of
         self._is_sibling = is_sibling
+        self._supports = supports
         self.confirmations = PendingReplicationAcks(links, self._send_soon)
         self._members: frozenset[NodeIncarnation] = frozenset()
         self._candidates: placement.Candidates = {}
@@ -298,6 +307,7 @@ class ReplicaSender:
         room.log.follow(None, room.id)
         room.log.stir()
         self._states[room.id] = _ReplicationState(successor, holders - {successor})
+        self.confirmations.release(room.id)
         if may_slice and is_large(room):
             self._start_transfer(room, successor)
 
@@ -312,11 +322,22 @@ class ReplicaSender:
         if state.is_accepted:
             room.log.follow(None, room.id)
             room.log.stir()
+            self.confirmations.release(room.id)
 
     def mark_rejected(self, successor: NodeIncarnation, room: str) -> None:
-        """Record that the room's successor has rejected the replica in favour of another owner's."""
-        if self.successor(room) == successor:
-            self._states[room].is_accepted = False
+        """Record that the room's successor has rejected the replica in favour of another owner's.
+
+        The successor still acknowledges, so confirmations wait until the owners have merged, or the replica is sent again.
+        """
+
+        def send_again(state: _ReplicationState) -> None:
+            if self._states.get(room) is state and not state.is_accepted and room in self._sessions.rooms:
+                self.send_complete(self._sessions.rooms[room])
+
+        if (state := self._states.get(room)) is not None and state.successor == successor:
+            state.is_accepted = False
+            self.confirmations.waiting += [(room, confirmed) for confirmed in self.confirmations.take(room)]
+            self._sessions.timers.call_at(self._sessions.now() + REJECTED_SECONDS, partial(send_again, state))
 
     def is_accepted(self, room: str) -> bool:
         """Return whether the room's successor has accepted the replica and can take over, as far as is known."""
@@ -354,9 +375,14 @@ class ReplicaSender:
 
     def drop_replicas(self, room: str) -> None:
         """Stop replicating a room, and ask its current and former successors to delete their replicas."""
+        self.retire(room)()
+
+    def retire(self, room: str) -> Callable[[], None]:
+        """Stop replicating a room. Return a function that asks the room's successors to delete their replicas."""
         self._cancel_transfer(room)
         state = self._states.pop(room, None)
-        self._send_drops(room, () if state is None else state.holders)
+        self.confirmations.release(room)
+        return partial(self._drop_previous, room, frozenset() if state is None else state.holders)
 
     def _drop_previous(self, room: str, former_successors: frozenset[NodeIncarnation]) -> None:
         """Ask a room's former successors to delete their replicas, now that the new one has confirmed a complete replica."""
@@ -385,8 +411,9 @@ class ReplicaSender:
             self._send_slice(room)
 
     def _lacks_replica(self, room: str) -> bool:
-        """Return whether the room's successor cannot take over before the end of a transfer."""
-        return room in self._transfers and not (self._states[room].room and self._states[room].is_accepted)
+        """Return whether the room's successor cannot take over now."""
+        state = self._states[room]
+        return not state.is_accepted or (room in self._transfers and not state.room)
 
     def _start_transfer(self, room: Room, target: NodeIncarnation) -> None:
         self._transfers[room.id] = _Transfer(target, dict(room.participants))  # copies faster than `fromkeys`
@@ -541,10 +568,14 @@ class ReplicaSender:
         messages: list[wire.ReplicaUpdate] = []
         if peers or is_new:
             record = wire.encode(replica.room_record(room))
-            if is_new or record != state.room:
+            decisions = b""
+            if is_new or room.dirty_records.has_decisions:
+                room.dirty_records.has_decisions = False
+                decisions = wire.encode(replica.DecisionsRecord(room.clock_base, room.decisions))
+            if decisions or record != state.room:
                 state.room = record
-                term = self._term_of(room.id)
-                messages.append(wire.ReplicatedRoom(room.id, term, self._clock(), is_new, record, follows_slices))
+                term, now = self._term_of(room.id), self._clock()
+                messages.append(wire.ReplicatedRoom(room.id, term, now, is_new, record, follows_slices, decisions))
         for peer in filter(None, peers):
             messages.append(wire.ReplicatedParticipant(room.id, peer, _encode_participant(room, peer)))
         for connection in connections:
@@ -557,6 +588,8 @@ class ReplicaSender:
         added, delivered = room.undelivered_events.changes()
         if is_new:
             added, delivered = room.undelivered_events.events, []
+        if added and not self._supports(state.successor, wire.DECISIONS):  # its takeover would fail on this event
+            added = {seq: body for seq, body in added.items() if not body.startswith(b'{"event":"decision_overruled"')}
         replies = [reply for reply in replies if reply[0] not in peers]
         if added or delivered or replies:
             last = messages.pop() if messages and isinstance(messages[-1], wire.ReplicatedEvents) else None

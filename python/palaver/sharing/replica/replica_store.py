@@ -16,6 +16,7 @@ from palaver.rooms.event_ids import EventIdAllocator, fencing_floor
 from palaver.rooms.participant import MAX_REPLIES
 from palaver.rooms.peer_to_peer import Key
 from palaver.rooms.replica import (
+    DecisionsRecord,
     EventRecord,
     ParticipantRecord,
     PeerConnectionRecord,
@@ -50,7 +51,10 @@ class Replica:
         self.clock_offset = float("inf")
         """Offset of this node's clock from the owner's, in seconds: the minimum over all messages, because
         each includes a transmission delay."""
+        self.release: Callable[[], None] = lambda: None
+        """Function that deletes the successors' replicas of a suspended room, once the room is safe elsewhere."""
         self.room = b""
+        self.decisions = b""
         self.participants: dict[str, bytes] = {}
         self.messages: dict[int, bytes] = {}
         self.peer_connections: dict[Key, bytes] = {}
@@ -136,7 +140,9 @@ class Replica:
 
         `now` is this node's monotonic time.
         """
-        yield wire.ReplicatedRoom(room, self.term, now - self.clock_offset, True, self.room, bool(self.participants))
+        yield wire.ReplicatedRoom(
+            room, self.term, now - self.clock_offset, True, self.room, bool(self.participants), self.decisions
+        )
         for peer in filter(self.participants.__contains__, self.replies):
             yield wire.ReplicatedParticipant(room, peer, wire.encode(self._participant(peer)))
         for number, message in self.messages.items():
@@ -163,6 +169,7 @@ class Replica:
                 number: msgspec.msgpack.decode(message, type=Message) for number, message in self.messages.items()
             },
             undelivered_events=self.undelivered_events,
+            decisions=msgspec.msgpack.decode(self.decisions, type=DecisionsRecord) if self.decisions else None,
         )
 
     def _participant(self, peer: str) -> ParticipantRecord:
@@ -197,19 +204,28 @@ class ReplicaStore(dict[str, Replica]):
         self._links = links
         self._limits = limits
         self._clock = clock
+        self.on_discard: Callable[[Replica], None] = lambda replica: None
+        """Called with a replica that is deleted although the room's owner may lack its decisions."""
         self._slices: dict[NodeIncarnation, dict[str, dict[str, bytes]]] = {}
         """Encoded participants of replicas that are still arriving, by sender, room and peer id. No takeover sees these."""
 
     def store(self, owner: NodeIncarnation, snapshot: Snapshot, term: int, region: str) -> None:
         """Keep a replica of a room that this node has handed to `owner`, or has itself suspended during a partition."""
+        self.discard(snapshot.room.id)
         replica = self[snapshot.room.id] = Replica(owner, self._limits())
         replica.term, replica.clock_offset, replica.room = term, 0.0, wire.encode(snapshot.room)
-        replica.region = region
+        replica.region, replica.decisions = region, wire.encode(snapshot.decisions)
         replica.participants = {participant.peer: wire.encode(participant) for participant in snapshot.participants}
         replica.messages = {number: wire.encode(message) for number, message in snapshot.messages.items()}
         replica.peer_connections = {connection.key: wire.encode(connection) for connection in snapshot.connections}
         events = [wire.encode(event) for event in snapshot.events]
         replica.add_events(wire.ReplicatedEvents(snapshot.room.id, snapshot.seq, snapshot.old, events))
+
+    def discard(self, room: str) -> Replica | None:
+        """Remove and return a replica that its owner has not dropped."""
+        if (replica := self.pop(room, None)) is not None:
+            self.on_discard(replica)
+        return replica
 
     def rooms_of(self, owner: NodeIncarnation) -> list[str]:
         return [room for room, replica in self.items() if replica.owner == owner]
@@ -249,6 +265,7 @@ class ReplicaStore(dict[str, Replica]):
         match message:
             case wire.ReplicatedRoom():
                 replica.term, replica.room = message.term, message.record
+                replica.decisions = message.decisions or replica.decisions
                 replica.clock_offset = min(replica.clock_offset, self._clock() - message.now)
             case wire.ReplicatedParticipant():
                 replica.put_participant(message.peer, message.record)
@@ -276,6 +293,8 @@ class ReplicaStore(dict[str, Replica]):
         if existing is not None and existing.owner != owner:
             self._links.send(existing.owner if is_higher else owner, wire.encode(wire.ReplicaConflict(room)))
         if is_higher:
+            if existing is not None and existing.owner != owner:
+                self.discard(room)
             replica = self[room] = Replica(owner, self._limits())
             replica.participants = participants
 

@@ -114,8 +114,9 @@ class ProducerHandler:
         if producer.peer == participant.peer:
             room.media.set_paused(producer, by=participant.peer, self_bit=paused)
         elif participant.is_moderator:
+            message.is_decision = True
             with room.muting(by=participant.peer):
-                (room.mutes.mute if paused else room.mutes.unmute)(producer.identity, producer.source)
+                room.set_muted(producer.identity, producer.source, participant.identity, is_muted=paused)
             room.media.set_paused(producer, by=participant.peer, moderator_bit=paused)
         else:
             raise ProtocolError("forbidden", "only its owner or a moderator can pause a producer", need="roomAdmin")

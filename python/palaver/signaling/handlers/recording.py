@@ -23,8 +23,8 @@ class RecordingHandler:
         return {"startRecording": self.start, "stopRecording": self.stop, "reportRecording": self.report}
 
     def start(self, message: Message, params: StartRecording) -> Deferred[ChangedFlagResult]:
-        room, _ = caller_as_moderator(message)
-        result = ChangedFlagResult(self._recordings.start(room, params.mix))
+        room, actor = caller_as_moderator(message)
+        result = ChangedFlagResult(self._recordings.start(room, params.mix, actor=actor))
         return then(self._recordings.wait_until_stored(room.recording.requested_id), lambda _: result)
 
     def stop(self, message: Message, params: StopRecording) -> ChangedFlagResult:

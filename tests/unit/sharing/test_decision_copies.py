@@ -1,0 +1,139 @@
+"""A decision is acknowledged only when two nodes have it, and no node drops a copy whose decisions the owner may lack."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from harness.nodes import Cluster, ClusterClient, DelayedCluster
+from harness.settings import node_settings
+from palaver.sharing import wire
+
+CUT_SECONDS = 3.0
+
+
+def decide(cluster: Cluster, client: ClusterClient, consent: str) -> None:
+    request = client.request("updateRoom", attributes={"consent": consent})
+    cluster.advance(0.1)
+    client.result(request)
+
+
+def consent_in(cluster: Cluster) -> str | None:
+    return cluster.nodes[cluster.owner()].plane.sessions.rooms["room"].attributes.get("consent")
+
+
+def with_host(cluster: Cluster) -> tuple[ClusterClient, str, str]:
+    """Return a moderator at the room's owner who has consented, and the names of the owner and the successor."""
+    first = cluster.enter_at("a", "first")
+    host = cluster.enter_at(cluster.owner(), "host", role="owner")
+    first.request("leave")
+    decide(cluster, host, "yes")
+    return host, cluster.owner(), cluster.successor()
+
+
+def test_decisions_wait_for_the_successor_and_a_participants_own_reports_do_not() -> None:
+    cluster = Cluster("a", "b")
+    host, owner, successor = with_host(cluster)
+    ben = cluster.enter_at(owner, "ben")
+    ben.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
+    requests: list[tuple[ClusterClient, str, dict[str, Any], bool]] = [
+        (host, "updateRoom", {"maxPeers": 5}, True),
+        (ben, "updatePeer", {"attributes": {"hand": "up"}}, True),
+        (host, "mute", {"target": {"peer": ben.peer}}, True),
+        (host, "unmute", {"target": {"allExcept": []}}, True),
+        (host, "pauseProducer", {"id": "mic"}, True),
+        (host, "resumeProducer", {"id": "mic"}, True),
+        (host, "unmute", {"target": "self"}, False),
+        (ben, "mute", {"target": "self"}, False),
+        (ben, "resumeProducer", {"id": "mic"}, False),
+        (ben, "sendMessage", {"topic": "chat", "data": "hello"}, False),
+    ]
+    for client, method, params, waits in requests:
+        cluster.network.stall(cluster.nodes[successor].member)
+        request = client.request(method, **params)
+        cluster.pump()
+        assert (method, request not in client.replies) == (method, waits)
+        cluster.network.resume(cluster.nodes[successor].member)
+        cluster.advance(0.1)
+        client.result(request)
+
+
+def test_a_decision_waits_while_the_successor_holds_another_owners_replica() -> None:
+    cluster = DelayedCluster("a", "b", "c")
+    host, owner, successor = with_host(cluster)
+    (rival,) = cluster.others(owner, successor)
+    replicas = cluster.nodes[successor].router.replicas
+    claim = wire.ReplicatedRoom("room", 9, cluster.now, True, replicas["room"].room)
+    replicas.apply(cluster.nodes[rival].member, claim)
+    request = host.request("updateRoom", attributes={"consent": "no"})
+    cluster.advance(CUT_SECONDS)
+    assert request not in host.replies
+    replicas.apply(cluster.nodes[rival].member, wire.ReplicaDropped("room"))
+    cluster.advance(1.5)
+    host.result(request)
+    cluster.kill(owner, with_machine=True)
+    cluster.advance(CUT_SECONDS)
+    assert consent_in(cluster) == "no"
+
+
+def test_decisions_of_a_room_that_has_closed_on_one_side_reach_the_other() -> None:
+    cluster = Cluster("a", "b", "c")
+    host, owner, successor = with_host(cluster)
+    cluster.partition([successor], cluster.others(successor))
+    cluster.advance(CUT_SECONDS)
+    cluster.enter_at(successor, "ben")
+    decide(cluster, host, "no")
+    host.call("leave")
+    cluster.advance(cluster.settings.rooms.empty_seconds + 1)
+    assert "room" not in cluster.nodes[owner].plane.sessions.rooms
+    cluster.heal_partition()
+    cluster.advance(1.0)
+    assert consent_in(cluster) == "no"
+
+
+@pytest.mark.parametrize("dying", ["loser", "winner"])
+def test_a_decision_survives_the_death_of_either_owner_at_any_moment_of_a_merge(dying: str) -> None:
+    for step in range(6):
+        cluster = DelayedCluster("a", "b", "c", "d")
+        host, loser, winner = with_host(cluster)
+        near, far = cluster.others(loser, winner)
+        cluster.partition([loser, near], [winner, far])
+        cluster.advance(CUT_SECONDS)
+        cluster.enter_at(winner, "ben")
+        decide(cluster, host, "no")
+        cluster.heal_partition()
+        while "room" in cluster.nodes[loser].plane.sessions.rooms:
+            cluster.advance(0.002)
+        cluster.advance(step * 0.007)
+        cluster.kill(loser if dying == "loser" else winner, with_machine=True)
+        cluster.advance(CUT_SECONDS)
+        assert (step, consent_in(cluster)) == (step, "no")
+
+
+def test_a_suspended_rooms_decisions_survive_the_death_of_its_owner_in_the_minority() -> None:
+    cluster = Cluster("a", "b", "c", "d", "e", settings=node_settings(rooms={"partition": "refuse"}))
+    _, owner, successor = with_host(cluster)
+    cluster.partition([owner, successor], majority := cluster.others(owner, successor))
+    cluster.advance(CUT_SECONDS)
+    cluster.kill(owner, with_machine=True)
+    cluster.enter_at(majority[0], "ben")
+    cluster.advance(CUT_SECONDS)
+    cluster.heal_partition()
+    cluster.advance(8.0)
+    assert consent_in(cluster) == "yes"
+    assert cluster.successor()
+
+
+def test_a_returning_replica_gives_its_decisions_to_no_later_meeting() -> None:
+    cluster = Cluster("a", "b", "c", settings=node_settings(rooms={"partition": "refuse"}))
+    _, owner, successor = with_host(cluster)
+    cluster.partition([successor], majority := cluster.others(successor))
+    cluster.advance(CUT_SECONDS)
+    sessions = cluster.nodes[owner].plane.sessions
+    sessions.close_room(sessions.rooms["room"], "over")
+    cluster.advance(1.0)
+    cluster.enter_at(majority[0], "ben")
+    cluster.heal_partition()
+    cluster.advance(8.0)
+    assert consent_in(cluster) is None
