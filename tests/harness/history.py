@@ -7,7 +7,6 @@ it serves simulated and real nodes alike. All times are seconds on one clock.
 from __future__ import annotations
 
 import math
-from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import combinations, permutations
@@ -259,18 +258,25 @@ def _ambiguous_event_ids(history: History) -> Iterator[Violation]:
 
 
 def _message_faults(history: History) -> Iterator[Violation]:
-    """Check that each client that has kept its session got each acknowledged message once."""
-    received = Counter((seen.client, seen.params["id"]) for seen in history.seen if seen.name == "message")
+    """Check that each client that has kept its session got each acknowledged message once.
+
+    A client that changes sides may get a message again after its snapshot. Palaver's clients drop such a copy by its id.
+    """
     for client in history.listeners:
         if history.has_lost_session(client):
             continue
+        received, since_snapshot = set(), set()
+        for seen in (seen for seen in history.seen if seen.client == client):
+            if seen.name == "resumed" and seen.params.get("snapshot"):
+                since_snapshot.clear()
+            elif seen.name == "message":
+                if (id := seen.params["id"]) in since_snapshot:
+                    yield Violation("repeated message", f"{client} got {id} again at {seen.at:.2f}")
+                received.add(id)
+                since_snapshot.add(id)
         for message in history.messages:
-            count = received[client, message.key]
-            if count > 1:
-                yield Violation("repeated message", f"{client} got {message.key} {count} times")
-            elif (
-                not count and message.error is None and message.client != client and not _may_be_lost(history, message)
-            ):
+            is_due = message.error is None and message.client != client
+            if is_due and message.key not in received and not _may_be_lost(history, message):
                 yield Violation("lost message", f"{client} lacks {message.key}, sent at {message.sent:.2f}")
 
 

@@ -111,6 +111,7 @@ def test_a_client_that_keeps_its_session_gets_each_acknowledged_message_once() -
     history = History("room", messages=[message], listeners=["ada", "host"], final={})
     assert kinds(history, seen=[received]) == []
     assert kinds(history, seen=[received, received]) == ["repeated message"]
+    assert kinds(history, seen=[received, Seen(6.0, "host", "resumed", {"snapshot": True}), received]) == []
     assert kinds(history) == kinds(history, crashes=[Crash(5.2, "a")]) == ["lost message"]
     assert kinds(history, crashes=[Crash(5.2, "a", is_power_loss=True)]) == []
     assert kinds(history, seen=REJOINED) == kinds(history, messages=[replace(message, error="timeout")]) == []
