@@ -280,22 +280,20 @@ class Message(Struct, eq=False, gc=False):
         return session.room, session.participant
 
 
+@dataclass(eq=False, repr=False, slots=True)
 class QueuedReply:
     """Reply that keeps a place among its session's events: that of one request, or of a whole batch (JSON-RPC 2.0 § 6)."""
 
-    __slots__ = ("batch_codec", "follows_seq", "joins", "messages", "parts", "size", "unanswered")
-
-    def __init__(self, requests: int = 1, batch_codec: Codec | None = None) -> None:
-        self.unanswered = requests
-        self.batch_codec = batch_codec
-        self.parts: list[bytes] = []
-        self.messages: list[Message] = []
-        self.size = 0
-        """Memory that the parts need, in bytes."""
-        self.follows_seq: int | None = None
-        """Sequence number of the last event that precedes the reply. None until a request has a result or an error."""
-        self.joins = 0
-        """Number of joins in the batch so far. Only the first may cause the connection to be forwarded to another node."""
+    unanswered: int = 1
+    batch_codec: Codec | None = None
+    parts: list[bytes] = field(default_factory=list)
+    messages: list[Message] = field(default_factory=list)
+    size: int = 0
+    """Memory that the parts need, in bytes."""
+    follows_seq: int | None = None
+    """Sequence number of the last event that precedes the reply. None until a request has a result or an error."""
+    joins: int = 0
+    """Number of joins in the batch so far. Only the first may cause the connection to be forwarded to another node."""
 
     def add(self, caller: ClientConnectionState, part: bytes | None, message: Message | None) -> None:
         """Add the encoded reply to one request, or None for a notification."""
@@ -323,8 +321,7 @@ class QueuedReply:
 
     def would_overtake(self, session: SignalingSession) -> bool:
         """Return whether a `disconnect` has left earlier events to the resume, after which the client repeats the request."""
-        is_late = session.state == "suspended" and (self.follows_seq or 0) > session.corked_at
-        return is_late and not any(message.close_after_reply for message in self.messages)
+        return (self.follows_seq or 0) > session.corked_at and not any(sent.close_after_reply for sent in self.messages)
 
 
 def apply_idempotently(

@@ -725,7 +725,7 @@ class SignalingMessageHandler:
         while queue and not queue[0].unanswered:
             reply = queue.pop(0)
             caller.reply_bytes -= reply.size
-            if reply.parts and not reply.would_overtake(session):
+            if reply.parts and not (session.state == "suspended" and reply.would_overtake(session)):
                 connection.send(reply.parts[0] if reply.batch_codec is None else reply.batch_codec.batch(reply.parts))
             if session.sink is connection:
                 session.uncork(queue[0].follows_seq if queue else None)
@@ -733,7 +733,8 @@ class SignalingMessageHandler:
                 self._after_reply(message)
             if not queue and (caller.errors or caller.refusals):
                 self._error_limiter.close_if_excessive(caller)
-        self.sessions.deliver_all()
+        if self.sessions.undelivered:
+            self.sessions.deliver_all()
         if queue:
             connection.fast_path = None  # its replies would overtake the queue
             if caller.reply_bytes > MAX_BACKLOG_BYTES:
@@ -743,7 +744,8 @@ class SignalingMessageHandler:
         """Finish a request after its reply: send the events that it caused, then close the connection if requested."""
         if message.reply_precedes_events:
             self.join_seconds.observe(self.clock() - message.caller.connected_at)
-        self.sessions.deliver_all()
+        if self.sessions.undelivered:
+            self.sessions.deliver_all()
         if message.close_after_reply is not None:
             message.caller.connection.close(*message.close_after_reply)
 
