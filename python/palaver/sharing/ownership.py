@@ -456,7 +456,7 @@ class Ownership:
 
     def send_replica(self, member: NodeIncarnation, room: str) -> None:
         """Send the latest replica of a room to the member that takes over the room."""
-        replica = self.replicas.discard(room)
+        replica = self.replicas.discard(room, is_sent=True)
         if replica is not None:
             for participants in replica.slices(room):
                 wire.send(self.links, member, participants)

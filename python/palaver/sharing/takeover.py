@@ -188,11 +188,17 @@ class PartitionMerger:
         confirm = partial(wire.send, self.links, member, wire.MergeDone(message.room, message.number))
         self._deliver(Offer(msgspec.msgpack.decode(records, type=Snapshot), self.clock() - message.now, confirm))
 
-    def salvage(self, replica: Replica) -> None:
-        """Offer the decisions of a discarded replica to the room's owner, which may lack some of them."""
+    def salvage(self, replica: Replica, is_sent: bool) -> None:
+        """Offer the decisions of a discarded replica to the room's owner, which may lack some of them.
+
+        A room that this node has suspended is offered whole, with its participants and messages, unless it `is_sent` already.
+        """
 
         def offer() -> None:
             snapshot = replica.snapshot()
+            if replica.owner == self.links.me and not is_sent:
+                self._deliver(Offer(snapshot, replica.clock_offset, replica.release))
+                return
             absent = {record.peer: record.decisions for record in snapshot.participants if record.decisions}
             if snapshot.decisions is None or not (snapshot.decisions.table or absent):
                 replica.release()

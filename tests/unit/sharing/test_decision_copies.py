@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
 
 from harness.nodes import Cluster, ClusterClient, DelayedCluster
 from harness.settings import node_settings
+from palaver.protocol.webhooks import WebhookDecision
+from palaver.rooms.observer import RoomChangeEvent
 from palaver.sharing import wire
+from palaver.webhooks.event_encoder import EventEncoder
 
 CUT_SECONDS = 3.0
 
@@ -137,3 +141,37 @@ def test_a_returning_replica_gives_its_decisions_to_no_later_meeting() -> None:
     cluster.heal_partition()
     cluster.advance(8.0)
     assert consent_in(cluster) is None
+
+
+def test_a_suspended_room_that_another_owners_replica_displaces_is_merged_whole() -> None:
+    cluster = Cluster("a", "b", "c")
+    _, owner, successor = with_host(cluster)
+    (third,) = cluster.others(owner, successor)
+    cluster.partition([owner], [successor, third])
+    cluster.advance(CUT_SECONDS)
+    cluster.enter_at(successor, "ben")
+    cluster.enter_at(owner, "carol")
+    cluster.nodes[owner].router.rooms._suspend("room")
+    record = cluster.nodes[third].router.replicas["room"].room
+    replica = wire.ReplicatedRoom("room", 9, cluster.now, True, record)
+    cluster.nodes[owner].router.replicas.apply(cluster.nodes[successor].member, replica)
+    cluster.heal_partition()
+    cluster.advance(CUT_SECONDS)
+    assert {"ben", "carol"} <= cluster.nodes[cluster.owner()].plane.sessions.rooms["room"].peer_of.keys()
+
+
+@pytest.mark.parametrize("is_current", [True, False])
+def test_only_a_successor_that_can_decode_it_gets_an_undelivered_decision_overruled(is_current: bool) -> None:
+    cluster = Cluster("a", "b")
+    _, owner, successor = with_host(cluster)
+    if not is_current:
+        cluster.nodes[successor].router.roster.set_status(features=wire.FEATURES - {wire.DECISIONS})
+        cluster.pump()
+    event = RoomChangeEvent(
+        "decision_overruled", "room", 1, details=WebhookDecision("attribute", "yes", None, key="consent")
+    )
+    body = EventEncoder("a", 0, lambda: 0.0, bytes).encode(event).body
+    assert json.loads(body)["decision"] == {"kind": "attribute", "value": "yes", "kept": None, "key": "consent"}
+    cluster.nodes[owner].plane.sessions.rooms["room"].undelivered_events.add(1, body)
+    cluster.advance(0.2)
+    assert cluster.nodes[successor].router.replicas["room"].undelivered_events == ({1: body} if is_current else {})

@@ -346,6 +346,7 @@ def a_successor_is_started_on_the_other_side(cluster: Cluster) -> None:
     cluster.heal_partition()
     cluster.advance(1.0)
     assert (cluster.owner(), alice.closed) == (owner, None), "it stays where its people are"
+    assert cluster.nodes[cluster.successor()].router.replicas["room"].owner == cluster.nodes[owner].member
     cluster.kill(owner)
     cluster.advance(0.5)
     assert cluster.connect_at(successor, bearer=cluster.token("alice")).resume(alice)["resumed"]

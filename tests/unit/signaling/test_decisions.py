@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from harness.plane import Refusal, Stage
 from harness.settings import node_settings
 from harness.slow_media import SlowMedia
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.conversation import UpdatePeer, UpdateRoom
 from palaver.protocol.methods.media_control import MuteTarget
@@ -248,3 +249,14 @@ def test_rights_of_a_copy_from_an_earlier_release_count_as_decided(partition: st
     assert (new.room.mutes.covers("ben", "camera"), new.room.recording.requested_id) == (True, snapshot.room.recording)
     with pytest.raises(Refusal, match="room_locked"):
         new.stage.enter("stranger")
+
+
+def test_a_merge_keeps_attributes_beyond_the_limit() -> None:
+    one = Side()
+    other = one.fork()
+    for side, key in (one, "one"), (other, "other"):
+        side.admin.update_room(side.room, UpdateRoom({key: "x" * 10_000}), ADA)
+    assert (one.merge(other), {*one.fork().room.attributes}) == ([], {"one", "other"})
+    with pytest.raises(ProtocolError, match="at most"):
+        one.admin.update_room(one.room, UpdateRoom({"more": "x"}), ADA)
+    assert one.admin.update_room(one.room, UpdateRoom({"one": None}), ADA).changed

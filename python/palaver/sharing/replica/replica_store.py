@@ -204,7 +204,7 @@ class ReplicaStore(dict[str, Replica]):
         self._links = links
         self._limits = limits
         self._clock = clock
-        self.on_discard: Callable[[Replica], None] = lambda replica: None
+        self.on_discard: Callable[[Replica, bool], None] = lambda replica, is_sent: None
         """Called with a replica that is deleted although the room's owner may lack its decisions."""
         self._slices: dict[NodeIncarnation, dict[str, dict[str, bytes]]] = {}
         """Encoded participants of replicas that are still arriving, by sender, room and peer id. No takeover sees these."""
@@ -221,10 +221,10 @@ class ReplicaStore(dict[str, Replica]):
         events = [wire.encode(event) for event in snapshot.events]
         replica.add_events(wire.ReplicatedEvents(snapshot.room.id, snapshot.seq, snapshot.old, events))
 
-    def discard(self, room: str) -> Replica | None:
-        """Remove and return a replica that its owner has not dropped."""
+    def discard(self, room: str, *, is_sent: bool = False) -> Replica | None:
+        """Remove and return a replica that its owner has not dropped. `is_sent`: the caller sends it to the room's next owner."""
         if (replica := self.pop(room, None)) is not None:
-            self.on_discard(replica)
+            self.on_discard(replica, is_sent)
         return replica
 
     def rooms_of(self, owner: NodeIncarnation) -> list[str]:
