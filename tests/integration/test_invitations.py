@@ -1,4 +1,4 @@
-"""Invitations are valid at all nodes, across a kill and a full restart, until they are revoked."""
+"""Invitations are valid at all nodes, across a kill and a full restart, until they are revoked. So are locks."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ from harness.command import palaver
 from harness.nats import also_over_nats_for_release
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
+from harness.raw_client import joined_client
 from harness.waiting import poll_until
+from integration.test_planned_restart import assert_locked_out
 from palaver.client import RequestRefused, connect
 from palaver.server import Admin, AdminError
 
@@ -27,7 +29,7 @@ async def come(node: ClusterNode, code: str) -> str:
 
 
 @also_over_nats_for_release
-async def test_room_invitation_survives_the_loss_of_its_node_and_a_restart_of_the_whole_cluster(
+async def test_invitation_and_lock_survive_the_loss_of_a_node_and_a_restart_of_the_whole_cluster(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:
     with process_cluster(tmp_path, "ab", *transport) as cluster:
@@ -35,11 +37,13 @@ async def test_room_invitation_survives_the_loss_of_its_node_and_a_restart_of_th
         state = str(tmp_path / "a" / "state")
         made = json.loads(palaver("invite", ROOM, "--uses", "5", "--state-dir", state, "--json"))
         assert palaver("invite", ROOM, "--uses", "5", "--state-dir", state).strip().isalnum(), "no page, no link"
-        guests = {await come(first, made["code"]), await come(second, made["code"])}
-        assert len(guests) == 2
-        first.running.kill()
-        guests.add(await come(second, made["code"]))
-        second.running.kill()
+        async with joined_client(second.running, "alice", "private"):
+            second.post("/v1/rooms/private/lock")
+            guests = {await come(first, made["code"]), await come(second, made["code"])}
+            assert len(guests) == 2
+            first.running.kill()
+            guests.add(await come(second, made["code"]))
+            second.running.kill()
         first, second = cluster.start("a"), cluster.start("b")
         poll_until(cluster.is_settled)
         admin = Admin(second.http, ADMIN_TOKEN)
@@ -47,6 +51,9 @@ async def test_room_invitation_survives_the_loss_of_its_node_and_a_restart_of_th
         assert (len(shown), shown[made["id"]]["used"], shown[made["id"]]["by"]) == (2, 3, "operator")
         guests.add(await come(first, made["code"]))
         assert len(guests) == 4
+        await assert_locked_out(second.running, "private")
+        async with joined_client(first.running, "alice", "private"):
+            await assert_locked_out(first.running, "private")
         assert admin.revoke(ROOM, made["id"]) == {"changed": True}
         with pytest.raises(RequestRefused) as refused:
             await come(first, made["code"])

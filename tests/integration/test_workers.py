@@ -366,6 +366,7 @@ async def test_without_replicas_a_stopping_worker_hands_its_rooms_over_and_a_cra
             node.process.send_signal(signal.SIGCONT)
             assert (await host.call("claim", name="floor"))["number"] > lease["number"]
             assert await refusal(stack, node, "room", "guest", workers[owner]["ownGateway"]) == "banned"
+            assert await refusal(stack, node, "room", "eve", workers[owner]["ownGateway"]) == "room_locked"
             old_log = partial(ask, workers[owner]["http"], f"/v1/rooms/room/log?life={sid}")
             await asyncio.to_thread(poll_until, lambda: old_log().json["events"][-1]["event"] == "room_finished")
 

@@ -15,10 +15,8 @@ from harness.simulated_histories import scenario_of, simulate
 
 SEEDS = (*range(30), 37, 59, 63)
 KNOWN_FAULTS = {
-    "lost decision",
     "two holders",
     "falling number",
-    "stranger",
 }
 """Kinds of violation that the product still has in these seeds."""
 

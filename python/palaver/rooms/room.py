@@ -27,7 +27,7 @@ from palaver.protocol.types import CallKind, ChatMode, MediaLoss, Role, Source
 from palaver.protocol.webhooks import WebhookActor, WebhookLock, WebhookState
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.chat_rules import ChatRules
-from palaver.rooms.decisions import Decision, Key, Table, encode_value, next_stamp, trim
+from palaver.rooms.decisions import Decision, Key, Register, Table, encode_value, next_stamp, trim
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomChat
 from palaver.rooms.event_ids import fencing_floor
 from palaver.rooms.fault_injection import FaultInjector
@@ -494,7 +494,7 @@ class Room:
         # Permissions.
         self.lock: RoomLock | None = None
         self.returning: dict[str, float] = {}
-        """Identities that have lost their session to a drain or shutdown, each with the time until which it may pass the lock
+        """Identities that have lost their session to a shutdown or failure, each with the time until which it may pass the lock
         once, in seconds since the Unix epoch."""
         self.knocks = KnockThrottle()
         self.mutes = ModeratorMutes()
@@ -642,6 +642,15 @@ class Room:
         self.mark_changed("")
         if self.dirty_records is not None:
             self.dirty_records.has_decisions = True
+
+    @property
+    def lock_decisions(self) -> Register:
+        return self.decisions.get(LOCK, ())
+
+    @lock_decisions.setter
+    def lock_decisions(self, register: Register) -> None:
+        if register:
+            self.set_decisions(self.decisions | {LOCK: register})
 
     def decide_settings(self, attributes: Iterable[str], options: Sequence[str], author: str) -> None:
         """Record the present values of some attributes, and of some fields of RoomOptions, as decisions."""

@@ -90,7 +90,13 @@ class NodeRoster:
 
     def _start_timeout(self) -> None:
         self._timeout_number = number = self._timeout_number + 1
-        self.later(SETTLE_TIMEOUT_SECONDS, lambda: self._settle() if self._timeout_number == number else None)
+        self.later(SETTLE_TIMEOUT_SECONDS, lambda: self._time_out(number))
+
+    def _time_out(self, number: int) -> None:
+        if number == self._timeout_number == 1 and not self.is_in_sync():  # a new process may lack any ban or lock
+            self.later(HEARTBEAT_SECONDS, lambda: self._time_out(number))
+        elif number == self._timeout_number:
+            self._settle()
 
     def recover(self) -> bool:
         """Stop acting as an owner after a stall, until all members have answered a probe.

@@ -105,6 +105,7 @@ class RoomRouter:
         self._is_sibling = is_sibling
         self._soon = soon
         self._clock = clock
+        self.started_at = clock()
         self._read = read
         self._write = write
         self._stall_detector = ProcessStallDetector(clock, STALL_SECONDS)
@@ -545,6 +546,16 @@ class DeferredRoomRouter:
     @property
     def is_minority(self) -> bool:
         return self.router is not None and self.router.roster.is_minority
+
+    def has_lost_node(self, since: float) -> bool:
+        if (router := self.router) is None:
+            return False
+        is_cut_off_since_start = router.started_at > since and (self.is_minority or bool(router.roster.missing))
+        return is_cut_off_since_start or any(lost_at >= since for lost_at in router.roster.lost_at.values())
+
+    @property
+    def clock_lag(self) -> float:
+        return max([0.0, *(() if self.router is None else self.router.bans.clock_skews.values())])
 
     def place_media(self, client: object, candidates: Collection[str], used: Mapping[str, int]) -> str:
         assert self.router is not None, "rooms are only opened after `start`"

@@ -140,6 +140,8 @@ class ModerationService:
     """Prepared rooms, which the caller must assign before the first use. PreparedRooms needs this service, too."""
     send_token: Callable[[SignalingSession], None] = field(init=False, default=lambda session: None)
     """Function that sends a participant a token with its changed grants, if this node can sign one."""
+    on_lock_decided: Callable[[Room, RoomLock | None], None] = field(init=False, default=lambda room, before: None)
+    """Function that records a room's lock at all nodes. Its second argument is the previous lock."""
 
     @property
     def writes(self) -> WriteQueue:
@@ -161,7 +163,8 @@ class ModerationService:
         _check_may_change(room, actor)
         _check_version(room, if_version)
         room.decide(LOCK, lock, actor.identity)
-        has_changed = room.set_lock(lock, by=actor.peer)
+        before, has_changed = room.lock, room.set_lock(lock, by=actor.peer)
+        self.on_lock_decided(room, before)
         return RoomVersionResult(room.version, has_changed)
 
     @durable

@@ -61,6 +61,7 @@ from palaver.signaling.ports import (
 )
 from palaver.signaling.prepared_rooms import PreparedRooms
 from palaver.signaling.replicated_store import ReplicatedEntryStore
+from palaver.signaling.room_locks import RoomLocks
 from palaver.signaling.router import RoomQueryHandler, SignalingRouter
 from palaver.signaling.saved_rooms import SavedRooms
 from palaver.signaling.tokens import TokenVerifier
@@ -172,7 +173,9 @@ class SignalingPlane:
         self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
         self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)
         self.administration.prepared = self.prepared
-        self.saved_rooms: SavedRooms = SavedRooms(self.register, self.sessions, self.prepared, wall)
+        self.locks = RoomLocks(self.register, self.sessions, forwarding, wall)
+        self.administration.on_lock_decided = self.locks.decided
+        self.saved_rooms: SavedRooms = SavedRooms(self.register, self.sessions, self.prepared, self.locks, wall)
         self.recordings = RecordingController(self.administration, live, wall, self.sessions, why_no_recording)
 
         self.room_queries = RoomQueryHandler(lambda: self.router, self.sessions, self.admission, directory)
@@ -300,6 +303,7 @@ class SignalingPlane:
     def _set_up_room(self, room: Room) -> None:
         self.prepared.apply_to_new_room(room)
         self.saved_rooms.restore(room)
+        self.locks.opened(room)
 
     def record_gateway_refusal(self, address: str, reason: str, message: str) -> None:
         """Record a client that the gateway has refused before its first request."""
@@ -359,6 +363,7 @@ class SignalingPlane:
             room = yield from restore_in_steps(snapshot, records, self.sessions, clock_offset, fell_silent=fell_silent)
             if snapshot.decisions is None:
                 room.decisions = trim(assume_decided(snapshot.room, room.time), MAX_DECISIONS)
+            self.locks.restored(room)
             on_open()
             yield from self._resume_room(room)
 
@@ -403,6 +408,7 @@ class SignalingPlane:
                     yield
             elif room.log.epoch <= remote.last_epoch:
                 merge_decisions(room, remote, self.sessions)
+            self.locks.restored(room)
             self.sessions.deliver_all()
 
         self.sessions.turns.begin_operation(room.id, steps())

@@ -419,6 +419,13 @@ class ClientForwarder(Protocol):
     def is_minority(self) -> bool:
         """Whether this node reaches fewer than half of the cluster's nodes, itself included."""
 
+    def has_lost_node(self, since: float) -> bool:
+        """Return whether a node that may still run has been unreachable from some monotonic time after `since` until now."""
+
+    @property
+    def clock_lag(self) -> float:
+        """Time by which the furthest clock of a member is ahead of this node's, in seconds. 0.0 for small differences."""
+
     def place_media(self, client: object, candidates: Collection[str], used: Mapping[str, int]) -> str:
         """Return the id of the media node, one of `candidates`, for the participant with this connection.
 

@@ -28,7 +28,7 @@ from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR, ModerationService, Principal, check_not_moved
 from palaver.signaling.admission import changed_attributes, check_attributes
 from palaver.signaling.media import StreamRouter
-from palaver.signaling.replicated_store import SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
+from palaver.signaling.replicated_store import LOCK_KIND, SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
 from palaver.signaling.write_queue import Change, durable
 
 ENTRY_KIND: Final = "room"
@@ -108,6 +108,9 @@ class PreparedRooms:
             prepared = yield from self._put(id, plan)
             check_not_moved(room)
             room = self.sessions.find_room(id)
+        if room is None and request.lock is not UNSET:
+            yield from self.store.drop(LOCK_KIND, id)
+            room = self.sessions.find_room(id)
         if room is None:
             return RoomVersionResult(prepared.version, has_changed)
         # Moderators may have changed the open room.
@@ -125,11 +128,12 @@ class PreparedRooms:
         """
         self.store.catch_up()
         room, entry = self.sessions.find_room(id), self.store.get(ENTRY_KIND, id)
-        saved = self.store.get(SAVED_ROOM_KIND, id)
-        if saved is not None and saved.is_active(self.wall()):
-            yield from self.store.drop(SAVED_ROOM_KIND, id)
-        elif entry is None or entry.gone:
+        remains = [self.store.get(SAVED_ROOM_KIND, id), self.store.get(LOCK_KIND, id) if room is None else None]
+        kinds = [rules.kind for rules in remains if rules is not None and rules.is_active(self.wall())]
+        if not kinds and (entry is None or entry.gone):
             room = self.administration.find_room(id)
+        for kind in kinds:
+            yield from self.store.drop(kind, id)
         yield from self.store.drop(ENTRY_KIND, id)
         check_not_moved(room)
         room = self.sessions.find_room(id)
@@ -214,7 +218,9 @@ class PreparedRooms:
                 room.decide_settings(changes, plan.differences(before), "")
             if plan.lock != before.lock:
                 room.decide(LOCK, plan.lock, "")
+                previous = room.lock
                 room.set_lock(plan.lock, by=OPERATOR.peer)
+                self.administration.on_lock_decided(room, previous)
         self._schedule_end(room)
 
     def _prepared_for(self, room: Room) -> PreparedRoom | None:

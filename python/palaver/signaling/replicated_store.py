@@ -30,6 +30,8 @@ KEEP_ENDED_SECONDS: Final = 24 * 3600.0
 
 SAVED_ROOM_KIND: Final = "saved room"
 """Kind of the entries of `SavedRooms`. They expire within minutes, and do not count towards `limits.prepared`."""
+LOCK_KIND: Final = "lock"
+"""Kind of the entries of `RoomLocks`. They belong to rooms that are or were open, and do not count towards `limits.prepared`."""
 
 Key = tuple[str, str]
 """Key of a stored entry: its kind and its id."""
@@ -132,7 +134,7 @@ class ReplicatedStore(ABC, Generic[R]):
             self._is_write_queued = False
         for key, record in batch.items():
             if self._records.get(key) is record:
-                del self._unwritten[key]
+                self._unwritten.pop(key, None)
         self.write_pending()
 
     def _erase_in_background(self, erase: Callable[[], Write]) -> None:
@@ -183,7 +185,7 @@ class VersionedEntry(Struct, frozen=True):
     """One version of a prepared room or an invitation. Times are in seconds since the Unix epoch."""
 
     kind: str
-    """Type of the entry: "room", "invitation" or "saved room". Nodes of other releases may replicate further kinds."""
+    """Type of the entry: "room", "invitation", "saved room" or "lock". Nodes of other releases may replicate further kinds."""
     id: str
     version: int
     """Number that increases with each change: milliseconds since the Unix epoch, or the previous version plus one."""
@@ -236,8 +238,8 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         self._ids: dict[str, SortedKeys[str]] = {}
         """Ids of active entries by kind."""
         self._active: set[Key] = set()
-        self._saved_rooms = 0
-        """Number of active entries of SAVED_ROOM_KIND."""
+        self._uncounted = 0
+        """Number of active entries of SAVED_ROOM_KIND and LOCK_KIND."""
         self._ends: SortedKeys[tuple[float, Key]] = SortedKeys()
         """Expiry times and keys of active entries."""
         self._ended: SortedKeys[tuple[float, int, Key]] = SortedKeys()
@@ -246,7 +248,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
 
     def __len__(self) -> int:
         """Return the number of active entries that count towards `limits.prepared`."""
-        return len(self._active) - self._saved_rooms
+        return len(self._active) - self._uncounted
 
     def subscribe(self, kind: str, changed: Callable[[VersionedEntry], object]) -> None:
         """Call `changed` with each new version of an entry of this kind, from any node."""
@@ -299,7 +301,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
 
     def _next_version(self, entry: VersionedEntry) -> VersionedEntry:
         known = self._records.get(entry.key)
-        version = max(round(self._wall() * 1000), known.version + 1 if known is not None else 0)
+        version = max(entry.version or round(self._wall() * 1000), known.version + 1 if known is not None else 0)
         reach = max(entry.end, known.reach) if known is not None else entry.end
         return replace(entry, version=version, reach=reach)
 
@@ -311,7 +313,10 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         return changed
 
     def write_behind(self, entries: Iterable[VersionedEntry]) -> None:
-        """Apply and replicate the next versions of entries at once, and write them in the background. No limit applies."""
+        """Apply and replicate the next versions of entries at once, and write them in the background. No limit applies.
+
+        An entry's `version` is the lowest version that it gets. 0 stands for the current time.
+        """
         if changed := self._merge(map(self._next_version, entries)):
             self.on_local_change(changed)
 
@@ -348,7 +353,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
             self._ended.add(_removal_key(entry))
             return
         self._active.add(entry.key)
-        self._saved_rooms += entry.kind == SAVED_ROOM_KIND
+        self._uncounted += entry.kind in (SAVED_ROOM_KIND, LOCK_KIND)
         self._ids.setdefault(entry.kind, SortedKeys()).add(entry.id)
         if entry.until is not None:
             self._ends.add((entry.until, entry.key))
@@ -362,7 +367,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
     def _deactivate(self, entry: VersionedEntry) -> None:
         """Remove an entry from the indexes of active entries."""
         self._active.remove(entry.key)
-        self._saved_rooms -= entry.kind == SAVED_ROOM_KIND
+        self._uncounted -= entry.kind in (SAVED_ROOM_KIND, LOCK_KIND)
         self._ids[entry.kind].remove(entry.id)
         if entry.until is not None:
             self._ends.remove((entry.until, entry.key))
@@ -384,6 +389,8 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
             return
         due = takewhile(lambda removal: removal[0] <= now, self._ended)
         purged = self._remove(key for _, _, key in chain(due, islice(self._ended, excess)))
+        for entry in purged:  # or the keys would accumulate while the disk fails
+            self._unwritten.pop(entry.key, None)
         if purged and (disk := self._disk) is not None:
             self._erase_in_background(lambda: partial(disk.erase, self._still_removed(purged)))
 

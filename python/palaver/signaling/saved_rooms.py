@@ -1,7 +1,8 @@
 """Rules of rooms that a drain or a shutdown has interrupted, stored until their participants return.
 
 A room that no other node can continue closes with its node. The next room of that name opens with the same lock, attributes,
-limits, chat rules, mutes, demotions and promotions. Each former participant passes the lock once.
+limits, chat rules, mutes, demotions and promotions. Each former participant passes the lock once. `RoomLocks` keeps the
+lock for longer, and through crashes.
 
 Saved rooms are entries of the store for prepared rooms, so every worker and node can reopen them. Earlier releases replicate
 these entries without reading them.
@@ -19,6 +20,7 @@ from msgspec import Struct, field
 
 from palaver.protocol.types import CallKind
 from palaver.rooms.chat_rules import ChatRules
+from palaver.rooms.decisions import Register
 from palaver.rooms.jobs import REGISTRY
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ModeratorMutes, RoleDemotions
@@ -27,6 +29,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.standings import RETURN_SECONDS, Standings
 from palaver.signaling.prepared_rooms import PreparedRooms
 from palaver.signaling.replicated_store import SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
+from palaver.signaling.room_locks import RoomLocks
 
 log = logging.getLogger(__name__)
 
@@ -48,13 +51,15 @@ class SavedRoom(Struct):
     chat_rules: ChatRules
     options: RoomOptions  # restored after `chat_rules`, whose mode a changed plan overrides
     standings: Standings = field(default_factory=Standings)
+    lock_decisions: Register = ()
 
     def apply_plan(self, plan: PreparedRoomSettings) -> None:
         """Apply the prepared settings that the operator has changed since the room was saved."""
         before, self.plan = self.plan or PreparedRoomSettings(), plan
-        for name in ("attributes", "lock"):
-            if getattr(plan, name) != getattr(before, name):
-                setattr(self, name, getattr(plan, name))
+        if plan.attributes != before.attributes:
+            self.attributes = plan.attributes
+        if plan.lock != before.lock:
+            self.lock, self.lock_decisions = plan.lock, ()
         self.call = plan.call or self.call
         self.options = self.options.follow(before, plan)
 
@@ -66,6 +71,7 @@ class SavedRooms:
     store: ReplicatedEntryStore
     sessions: SessionManager
     prepared: PreparedRooms
+    locks: RoomLocks
     wall: Callable[[], float]
 
     def __post_init__(self) -> None:
@@ -76,7 +82,10 @@ class SavedRooms:
     def save(self, rooms: Iterable[Room]) -> None:
         """Store the rules and the participants of rooms that are about to close with this node."""
         entries = []
-        for room in filter(_has_rules, rooms):
+        for room in rooms:
+            self.locks.save(room)
+            if not _has_rules(room):
+                continue
             for participant in room.participants.values():
                 self._await_return(room, participant)
                 room.standings.record_leave(participant, room.role_revocations, self.wall(), needs_pass=False)
@@ -97,6 +106,8 @@ class SavedRooms:
             return None
         if (prepared := self.prepared.get(id)) is not None:
             saved.apply_plan(prepared.plan)
+        if saved.lock_decisions and (record := self.locks.find(id)) is not None:  # which is at least as new
+            saved.lock, saved.lock_decisions = record.lock, record.decisions
         return saved
 
     def find_demotions(self, id: str) -> RoleDemotions | None:

@@ -75,13 +75,13 @@ def test_rules_last_until_everybody_has_returned_and_left(stage: Stage) -> None:
     stage.enter("eve")
 
 
-def test_saved_rules_expire(stage: Stage) -> None:
-    lock_with(stage)
+def test_saved_rules_expire_before_the_lock(stage: Stage) -> None:
+    lock_with(stage, "alice")
+    stage.enter("otto", role="owner").call("updateRoom", attributes={"title": "Plenum"})
     restart(stage)
-    stage.advance(RETURN_SECONDS - 1)
+    stage.advance(RETURN_SECONDS + 1)
     assert_locked_out(stage, "eve")
-    stage.advance(2)
-    stage.enter("eve")
+    assert stage.enter("alice").call("roomInfo")["room"]["attributes"] == {}
 
 
 def test_participant_who_returns_too_late_is_locked_out(stage: Stage) -> None:
@@ -112,6 +112,7 @@ def test_lock_survives_a_drain_that_is_longer_than_the_grace_period(stage: Stage
     stage.advance(60)
     assert not stage.plane.sessions.rooms
     restart(stage)
+    stage.advance(RETURN_SECONDS)
     assert_locked_out(stage, "bob")
     stage.enter("alice")
 

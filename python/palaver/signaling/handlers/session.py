@@ -394,7 +394,7 @@ class SessionHandler:
 
         Participants in the room pass, as do those who return after a restart. A lock admits moderators, the identities on its
         list, and those who have just left the locked room; others may have to wait for approval, as some guests do in an open
-        room. The lock of a prepared or saved room applies before the room is open.
+        room. A prepared, saved or recorded lock applies before the room is open.
 
         Raise ProtocolError room_not_open, room_over or invitation_over.
         """
@@ -408,6 +408,10 @@ class SessionHandler:
             return None
         room_or_plan = rules or plan
         lock = None if room_or_plan is None else room_or_plan.lock
+        if room is None and (record := self.saved_rooms.locks.find(name)) is not None:
+            if claims.identity in record.members:
+                return None
+            lock = record.lock or lock
         if lock is not None:
             if claims.identity in lock.admit:
                 return None
