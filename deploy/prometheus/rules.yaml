@@ -171,6 +171,14 @@ groups:
           summary: "{{ $labels.instance }} has lost contact with more members than usually fail at once"
           runbook: "Check the network between the nodes: cluster.port, UDP and TCP. No member is declared dead in the meantime. The setting rooms.partition determines what the smaller side does."
 
+      - alert: PalaverNoMajority
+        expr: palaver_node_attention{kind="majority"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} reaches no majority of its cluster, and grants no leases"
+          runbook: "`palaver doctor` names the missing machines. Start them or repair the network. Remove a machine that has ended for good with `palaver force-leave`."
+
       - alert: PalaverAlone
         expr: palaver_cluster_alone == 1
         for: 5m

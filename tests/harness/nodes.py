@@ -21,6 +21,7 @@ from palaver.node.wiring import ClusterRoomDirectory
 from palaver.rooms.observer import Observer
 from palaver.rooms.turns import TurnScheduler
 from palaver.sharing import wire
+from palaver.sharing.majority import Voter
 from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
 from palaver.sharing.roster import DEFAULT_REGION
@@ -107,7 +108,15 @@ class Node:
             is_routed=lambda connection: stage.is_routed(connection),
             is_running=lambda member: stage.gives_sign_of_life(member, name),
             name=name,
+            voter=Voter(
+                "one" if name in stage.workers else "",
+                name,
+                stage.electorates.get(name, b""),
+                partial(stage.electorates.__setitem__, name),
+            ),
         )
+        if life > 1:
+            self.plane.reservations.mark_restarted()
         self.router.roster.set_location(*stage.locations.get(name, (DEFAULT_REGION, "")))
         self.forwarding.start(self.router, self.plane.messages)
         self.router.roster.set_status(weight=1, media_capacity=1000 if self.engine else 0)
@@ -300,6 +309,8 @@ class Cluster(Stage):
         """Names of the nodes on each side of a partition."""
         self.ledgers: dict[str, Any] = {names[-1]: self.ledger}
         """Persistent ledger of each node."""
+        self.electorates: dict[str, bytes] = {}
+        """Stored electorate of each node."""
         self.skews: dict[str, float] = {}
         """Clock skew of each node in seconds. Positive values are ahead."""
         for name in names:

@@ -65,6 +65,7 @@ ALERTS = {
     "banned": "PalaverBanned",
     "alone": "PalaverAlone",
     "parted": "PalaverNotReady",
+    "majority": "PalaverNoMajority",
     "name": "PalaverSameName",
     "members": "PalaverUnreachable",
     "release": "PalaverLinksMissing",
@@ -326,18 +327,26 @@ async def bereaved(directory: Path, count: int, **parts: Any) -> AsyncIterator[R
     async with watched(cluster={"enabled": True}, **parts) as node:
         cluster = node.node.cluster
         assert cluster is not None
+        others = []
         with ExitStack() as stack:
             for number in range(count):
                 place = directory / str(number)
                 place.mkdir()
                 other = serving_process(place, "", "--join", cluster.address, "--gossip-port", "0")
-                await asyncio.to_thread(stack.enter_context, other)
-            await wait_until(lambda: len(cluster.members()) > count)
+                others.append(await asyncio.to_thread(stack.enter_context, other))
+            await wait_until(lambda: len(node.node.rooms.majority().voter_names) > count)
+            for other in others:  # before this node's event loop can remove the first one from the voters
+                other.process.kill()
+                other.process.wait()
         yield node
 
 
 def members(directory: Path) -> Scene:
     return bereaved(directory, 1)
+
+
+def majority(directory: Path) -> Scene:
+    return bereaved(directory, 2)
 
 
 def parted(directory: Path) -> Scene:

@@ -37,6 +37,8 @@ class ClusterView(Result):
     seeds: list[str]
     root: str
     """Hash of the membership list. Two nodes have the same hash exactly if they agree on all members."""
+    voters: list[str] = []
+    """Names of the machines that count for the majority. The first one wins a tie. Empty beside nodes before 0.6."""
 
 
 class MemberView(Result):
@@ -110,6 +112,8 @@ class ForceLeaveView(Result):
     node_id: str
     status: MemberStatus
     """Status of the member after the operation. A member that still responds remains "alive"."""
+    lost_vote: bool = False
+    """Whether the answering node lacked a majority, and has removed the member's machine from the voters."""
 
 
 class ClusterEvent(Result):

@@ -24,7 +24,8 @@ def force_leave(
     """Declare an unreachable member dead.
 
     This has no effect if the member answers or most of the cluster reaches it. Then ban it instead (`palaver cluster keys
-    revoke`).
+    revoke`). A node that reaches no majority also stops counting the member's machine for the majority. Do that only if the
+    machine has ended for good: otherwise both sides grant leases.
 
     Example: palaver force-leave node-b
     """
@@ -32,8 +33,10 @@ def force_leave(
     targets = _find_workers(node.members(), member) or {member: member}
     results = [node.post(member_path(id, "/force-leave")) for id in targets]
     lines = (f"{name} is {result['status']}" for name, result in zip(targets.values(), results, strict=True))
-    print_result(results[0] if member in targets else {"workers": results}, "\n".join(lines), json=json)
-    if any(result["status"] in ("alive", "unreachable") for result in results):
+    lost_vote = any(result.get("lostVote") for result in results)
+    text = "\n".join([*lines, *([f"{member} no longer counts for the majority"] if lost_vote else [])])
+    print_result(results[0] if member in targets else {"workers": results}, text, json=json)
+    if not lost_vote and any(result["status"] in ("alive", "unreachable") for result in results):
         raise typer.Exit(EXIT_FAILED)
 
 

@@ -50,6 +50,7 @@ CHECKS: Final[dict[str, Check]] = {
     "object store": object_store.check,
     "cluster": cluster.check,
     "members": members.check,
+    "majority": members.check_majority,
     "file limits": file_limit.check,
     "kernel": kernel.check,
     "installation": installation.check,

@@ -30,6 +30,21 @@ CLOCK_TOLERANCE_SECONDS: Final = 2.0
 """Maximum tolerated clock offset between nodes, in seconds. The measured offset includes the time that a node takes to answer."""
 
 
+async def check_majority(target: CheckTarget) -> list[Finding]:
+    """Warn if a running cluster has an even number of machines, so that one half of them cannot continue without the other."""
+    if target.running is None or not target.settings.cluster.enabled:
+        return []
+    voters = (await run_in_daemon_thread(target.running.query, "/v1/cluster")).get("voters", ())
+    if not voters or len(voters) % 2:
+        return []
+    effect = "refuses all clients" if target.settings.rooms.partition == "refuse" else "grants no leases"
+    message = (
+        f"the cluster has an even number of machines ({len(voters)}), so after a split into halves or a power loss of one "
+        f"half, the half without {voters[0]} {effect}: add a machine, which may have cluster.weight = 0"
+    )
+    return [warning(message)]
+
+
 async def check(target: CheckTarget) -> list[Finding]:
     running = target.running
     if running is None or not target.settings.cluster.enabled:

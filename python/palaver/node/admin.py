@@ -23,7 +23,7 @@ from palaver.admin import (
 from palaver.admin.recordings import finished_recording_operations
 from palaver.cluster import ClusterMember
 from palaver.node.admin_nodes import LinkedClusterAdminClient
-from palaver.node.cluster_admin import GossipClusterAdmin, NatsClusterAdmin, StatusSource
+from palaver.node.cluster_admin import GossipClusterAdmin, MajoritySource, NatsClusterAdmin, StatusSource
 from palaver.node.report import node_report, node_view
 from palaver.recording.finished_recordings import FinishedRecordings
 from palaver.sharing.owner_requests import RequestHandler
@@ -114,9 +114,10 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         *node_api.operations,
     ]
     statuses: StatusSource = dict if rooms is None else rooms.statuses
+    majority: MajoritySource = (lambda: None) if rooms is None else rooms.majority
     if isinstance(cluster, ClusterMember):
-        table += ClusterApi(GossipClusterAdmin(cluster, statuses)).operations
+        table += ClusterApi(GossipClusterAdmin(cluster, statuses, majority)).operations
     elif cluster is not None:
-        table += ClusterApi(NatsClusterAdmin(cluster, statuses)).operations
+        table += ClusterApi(NatsClusterAdmin(cluster, statuses, majority)).operations
     api = AdminApi(table, room_api.notify_participants, nodes)
     return NodeAdminService(api, handle_request, events, nodes, door_api)

@@ -25,17 +25,23 @@ from palaver.errors import SettingsError
 from palaver.node.membership import Membership
 from palaver.observe import DiagnosticTool
 from palaver.protocol.errors import ProtocolError
+from palaver.sharing.majority import Majority
 from palaver.sharing.wire import NodeStatus
 
 log = logging.getLogger(__name__)
 
 StatusSource = Callable[[], Mapping[str, NodeStatus]]
 """Function that returns the statuses of this node and of the linked members, by node id."""
+MajoritySource = Callable[[], Majority | None]
+"""Function that returns this node's part in the majority, or None before the node has links."""
 
 
 class GossipClusterAdmin:
-    def __init__(self, member: ClusterMember, statuses: StatusSource = dict) -> None:
+    def __init__(
+        self, member: ClusterMember, statuses: StatusSource = dict, majority: MajoritySource = lambda: None
+    ) -> None:
         self._member = member
+        self._majority = majority
         self._statuses = statuses
         self._diagnostics = DiagnosticTool(member.tracker)
 
@@ -44,6 +50,7 @@ class GossipClusterAdmin:
         return _cluster_view(
             member,
             self.reachability(),
+            self._majority(),
             state=self._state(),
             address=member.address if member.is_member else "",
             incarnation=member.driver.incarnation if member.is_member else 0,
@@ -97,9 +104,12 @@ class GossipClusterAdmin:
 
     async def leave(self) -> LeaveView:
         try:
-            return LeaveView(await self._member.leave())
+            view = LeaveView(await self._member.leave())
         except CoreError as error:
             raise ProtocolError("unavailable", str(error)) from None
+        if (majority := self._majority()) is not None:
+            majority.secede()
+        return view
 
     async def force_leave(self, node_id: str) -> ForceLeaveView:
         self._require_membership()
@@ -111,8 +121,9 @@ class GossipClusterAdmin:
             self._member.manager.leave(node_id)
         except CoreError as error:
             raise ProtocolError("invalid_params", str(error)) from None
-        member = self._member.member(node_id)
-        return ForceLeaveView(node_id, "dead" if member is None else member.status)
+        member, majority = self._member.member(node_id), self._majority()
+        lost_vote = majority is not None and majority.remove_by_force(node_id, "" if member is None else member.name)
+        return ForceLeaveView(node_id, "dead" if member is None else member.status, lost_vote)
 
     def _require_membership(self) -> None:
         if not self._member.is_member:
@@ -149,8 +160,11 @@ def _findings(reachability: cluster_events.Reachability) -> Iterable[str]:
 class NatsClusterAdmin:
     """Admin of a cluster over NATS, which has no suspicions, diagnostics or event journal."""
 
-    def __init__(self, member: Membership, statuses: StatusSource = dict) -> None:
+    def __init__(
+        self, member: Membership, statuses: StatusSource = dict, majority: MajoritySource = lambda: None
+    ) -> None:
         self._member = member
+        self._majority = majority
         self._statuses = statuses
 
     def view(self) -> ClusterView:
@@ -159,6 +173,7 @@ class NatsClusterAdmin:
         return _cluster_view(
             member,
             self.reachability(),
+            self._majority(),
             state="banned" if member.is_banned else "member" if member.why_alone() is None else "alone",
             address=member.address,
             incarnation=0 if own is None else own.incarnation,
@@ -208,7 +223,9 @@ def _raise_unsupported() -> NoReturn:
     raise ProtocolError("wrong_state", message)
 
 
-def _cluster_view(membership: Membership, reachability: ReachabilityView, **specific: Any) -> ClusterView:
+def _cluster_view(
+    membership: Membership, reachability: ReachabilityView, majority: Majority | None, **specific: Any
+) -> ClusterView:
     """Return the view of the cluster. `specific` has the fields that gossip and NATS determine differently."""
     keeper = membership.keeper
     return ClusterView(
@@ -223,6 +240,7 @@ def _cluster_view(membership: Membership, reachability: ReachabilityView, **spec
         partition_suspected=reachability.partition_suspected,
         admission=keeper.kind,
         ticket_ends=None if keeper.credentials is None else keeper.credentials.not_after,
+        voters=[] if majority is None else majority.voter_names,
         **specific,
     )
 

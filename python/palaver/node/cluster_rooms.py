@@ -17,10 +17,13 @@ from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.links.tcp import ClusterLinks
 from palaver.net.turn_share import TurnShare
 from palaver.node.membership import InterNodeLinks, Membership, host_of, links_of, machines_of
+from palaver.node.voter import load_voter
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe.load import Load
 from palaver.settings import Settings
 from palaver.settings.addresses import url_host
+from palaver.settings.workers import Worker
+from palaver.sharing.majority import Majority
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
@@ -65,7 +68,13 @@ class LoopTimers:
 class RoomRouterDriver:
     """Adapter that runs the RoomRouter in a real node: provides its links and timers, and passes on changes of the membership."""
 
-    def __init__(self, engine: EngineFactory, worker_handoff: WorkerHandoff | None, settings: Settings) -> None:
+    def __init__(
+        self,
+        engine: EngineFactory,
+        worker_handoff: WorkerHandoff | None,
+        settings: Settings,
+        worker: Worker | None = None,
+    ) -> None:
         self.forwarding = DeferredRoomRouter()
         self.media_nodes: dict[str, MediaNode] = {}
         """Reachable media nodes by node id, which the router updates."""
@@ -73,7 +82,7 @@ class RoomRouterDriver:
         self.hosted_media = MediaRpcServer(self.timers.call_later, _call_soon, self.forwarding.owns, engine)
         self.links: InterNodeLinks | None = None
         self._worker_handoff = worker_handoff
-        self._settings = settings
+        self._settings, self._worker = settings, worker
         self._weight = settings.cluster.weight
         self._location = settings.node.region, settings.cluster.zone
         self._has_worker_replicas = self._replicates_to_siblings = settings.gateway.worker_replicas
@@ -114,6 +123,7 @@ class RoomRouterDriver:
             has_time_for_sdp=TurnShare(seconds=TRANSLATION_SHARE_SECONDS).try_enter,
             client_url=client_url(self._settings, gateway.address[1], cluster.advertised),
             name=cluster.name,
+            voter=load_voter(self._settings, self._worker, cluster),
         )
         router.roster.set_location(*self._location)
         self.forwarding.start(router, plane.messages)
@@ -148,6 +158,9 @@ class RoomRouterDriver:
     def statuses(self) -> dict[str, NodeStatus]:
         """Return the latest statuses of this node and of the linked members, by node id. Empty before `start`."""
         return self.router.roster.statuses if self.has_started else {}
+
+    def majority(self) -> Majority | None:
+        return self.router.majority if self.has_started else None
 
     def set_draining(self, draining: bool, *, with_siblings: bool = False) -> None:
         """Set whether the node drains, and announce its capacity. A draining node accepts no new rooms and no media.
@@ -225,11 +238,20 @@ class RoomRouterDriver:
 
     async def stop(self) -> None:
         if self.links is not None:
+            if self.has_started:
+                await self._leave_electorate()
             if self._worker_handoff is not None:
                 self._worker_handoff.stop()
             if self.has_started:
                 self.router.replicas.clear()
             await self.links.stop()
+
+    async def _leave_electorate(self) -> None:
+        """Vote for this machine's own removal, so that the others keep a majority even if most nodes stop together."""
+        self.router.majority.leave()
+        deadline = time.monotonic() + LAST_HANDOVER_SECONDS
+        while self.router.majority.awaits_removal and time.monotonic() < deadline:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_SECONDS)
 
     def _handle_event(self, event: events.Event) -> None:
         match event:

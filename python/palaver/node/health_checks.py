@@ -8,10 +8,11 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from palaver.node.cluster_rooms import may_link
+from palaver.node.cluster_rooms import RoomRouterDriver, may_link
 from palaver.node.connection_checks import check_peer_connections, check_sfu_connections
 from palaver.node.expiry import WARNING_SECONDS, find_expiries
 from palaver.node.health import HealthIssue
+from palaver.node.voter import VOTERS_FILE
 from palaver.observe.load import Resource
 from palaver.settings.addresses import redacted_source
 from palaver.settings.tls import certificate_expiry
@@ -154,11 +155,8 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
     if why_alone is not None:
         advice = "check that other nodes run and are reachable from this one (palaver reachability)"
         yield HealthIssue("alone", why_alone, advice)
-    if rooms.has_started and rooms.router.ownership.is_cut_off:
-        summary = (
-            "the node reaches fewer than half of its cluster, and refuses clients because rooms.partition is refuse"
-        )
-        yield HealthIssue("parted", summary, "repair the network between the nodes, or start the missing ones")
+    if rooms.has_started and rooms.router.majority.is_minority:
+        yield _majority_issue(rooms, is_over_nats=bool(node.live.tree.cluster.nats))
     if rooms.has_started and (skew := rooms.router.clock_skew):
         summary = (
             f"the clock of this node is {abs(skew):.0f} s {'ahead of' if skew > 0 else 'behind'} those of other nodes"
@@ -191,6 +189,20 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
                 "rooms are unreachable"
             )
             yield HealthIssue("links", "there is no link to some members of the cluster", advice)
+
+
+def _majority_issue(rooms: RoomRouterDriver, *, is_over_nats: bool) -> HealthIssue:
+    removal = "run palaver force-leave for each of them"
+    if is_over_nats:
+        removal = f"stop all nodes, delete the file {VOTERS_FILE} in their state directories, and start them again"
+    advice = (
+        f"{rooms.router.majority.why_no_majority()}; repair the network between the nodes, or start the missing ones; "
+        f"only if those have ended for good, {removal}"
+    )
+    if rooms.router.ownership.is_cut_off:
+        summary = "the node reaches no majority of its cluster, and refuses clients because rooms.partition is refuse"
+        return HealthIssue("parted", summary, advice)
+    return HealthIssue("majority", "the node reaches no majority of its cluster, and grants no leases", advice)
 
 
 def _release_issue(member: Member) -> HealthIssue:

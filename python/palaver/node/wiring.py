@@ -45,7 +45,7 @@ from palaver.node.page_config import page_config
 from palaver.node.parts import NodeParts
 from palaver.node.reload import SettingsReloader
 from palaver.node.report import node_vitals
-from palaver.node.state_lock import StateLock
+from palaver.node.state_lock import LOCK_FILE, StateLock
 from palaver.node.turn import TurnDriver
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
@@ -206,6 +206,7 @@ class NodeComponents(NodeParts):
 
         # Persistent state, and the delivery of events.
         state_dir = settings.node.state_dir
+        is_restart = bool(state_dir) and (Path(state_dir) / LOCK_FILE).exists()
         self.lock = StateLock.of(Path(state_dir)) if state_dir else None
         if self.lock is not None:
             self.lock.acquire()
@@ -248,7 +249,7 @@ class NodeComponents(NodeParts):
         directory = SingleNodeRoomDirectory(name, time.time)
         if settings.cluster.enabled:
             handoff = WorkerHandoff(worker, settings.gateway) if worker and worker.inboxes else None
-            rooms = RoomRouterDriver(create_engine, handoff, settings)
+            rooms = RoomRouterDriver(create_engine, handoff, settings, worker)
             media_nodes = rooms.media_nodes
             directory = ClusterRoomDirectory(name, time.time, rooms.forwarding)
         plane = self.plane = SignalingPlane(
@@ -280,6 +281,8 @@ class NodeComponents(NodeParts):
                 lambda: rooms is None or rooms.forwarding.may_read(),
             ),
         )
+        if is_restart:
+            plane.reservations.mark_restarted()
         if rooms is not None:
             media = cast("EmbeddedMediaNode | None", rooms.hosted_media.engine)
         elif media := create_engine(plane.media_reports):

@@ -330,26 +330,27 @@ class _RoomMerger(Struct, frozen=True):
             room.media.add_consumer(participant, restored)
 
     def merge_leases(self, remote: LeaseTable) -> None:
-        """Merge the leases (named locks) of both copies. If the holders differ, the one with the higher fencing token wins.
-
-        A holder that only one copy knows gets a new fencing token, because the other side may have issued higher ones.
-        """
+        """Merge the leases of both copies. The highest fencing token of each lease wins, unless either side has ended it."""
         room, local = self.room, self.room.leases
         local.last = max(local.last, remote.last)
         remote = remote.shift_clock(self.restorer.clock_offset)
-        for name in sorted(local.held.keys() | remote.held.keys()):
-            local_lease = local.held.get(name)
-            holders = [
-                lease for lease in (local_lease, remote.held.get(name)) if lease and lease.peer in room.participants
-            ]
-            if not holders or len({lease.number for lease in holders}) < len(holders):
+        for name in sorted({*remote.held, *remote.ended}):
+            ours, theirs, expiry = local.held.get(name), remote.held.get(name), remote.ends.get(name)
+            number = remote.ended[name] if theirs is None else theirs.number
+            if ours is not None and ours == theirs:
+                if name in local.ends:
+                    room.set_lease_expiry(name, expiry and max(expiry, local.ends[name]))
                 continue
-            latest = max(holders, key=lambda lease: lease.number)
-            expiry = (local if latest is local_lease else remote).ends.get(name)
-            if local_lease is not None and local_lease.peer != latest.peer:
+            if ours is not None and ours.number > number:
+                continue
+            is_new = number > local.ended.get(name, 0) and (expiry is None or expiry > self.manager.now())
+            if ours is not None:
                 room.end_lease(name, "released", by=EXTERNAL_ACTOR)
-            room.lease(name, latest.peer)
-            local.end_at(name, expiry)
+            if theirs is not None and is_new and theirs.peer in room.participants:
+                room.grant_lease(name, theirs)
+                room.set_lease_expiry(name, expiry)
+            else:
+                local.record_end(name, number)
         self.manager.room_timers.expire_leases(room)
 
     def send_missing_messages(self, remote: Snapshot) -> None:

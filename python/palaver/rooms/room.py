@@ -271,7 +271,7 @@ MAX_LEASES: Final = 100
 """Maximum number of leases per room. Every join result contains the whole list."""
 
 
-class LeaseTable(Struct):
+class LeaseTable(Struct, omit_defaults=True):
     """Leases of a room: named locks with a fencing token, which one participant holds at a time."""
 
     held: dict[str, Lease] = {}
@@ -279,6 +279,14 @@ class LeaseTable(Struct):
     """Expiry time by lease name, on this node's monotonic clock. Leases without an expiry end with their holder's connection."""
     last: int = 0
     """Highest fencing token issued so far in the room, for a lease or a job offer."""
+    ended: dict[str, int] = {}
+    """Fencing token of the latest holder of each free lease, so that a merge does not bring a lease back. Has the MAX_LEASES
+    leases that have ended last."""
+
+    def record_end(self, name: str, number: int) -> None:
+        self.ended[name] = max(number, self.ended.pop(name, 0))
+        if len(self.ended) > MAX_LEASES:
+            del self.ended[next(iter(self.ended))]
 
     def held_by(self, peer: str) -> list[str]:
         return [name for name, lease in self.held.items() if lease.peer == peer]
@@ -297,7 +305,7 @@ class LeaseTable(Struct):
 
     def shift_clock(self, offset: float) -> LeaseTable:
         """Return a copy with `offset` seconds added to the expiry times, for the clock of another node."""
-        return LeaseTable(self.held, {name: ends + offset for name, ends in self.ends.items()}, self.last)
+        return replace(self, ends={name: ends + offset for name, ends in self.ends.items()})
 
 
 class RoomLock(Struct, frozen=True):
@@ -1008,29 +1016,36 @@ class Room:
 
     # --- leases ---
 
-    def next_number(self) -> int:
-        """Return a new fencing token, greater than all that this or an earlier owner of the room has issued.
+    @property
+    def last_number(self) -> int:
+        """Upper bound of the fencing tokens that this or an earlier owner of the room has issued.
 
         A reopened room has a greater epoch, and a takeover from an outdated replica leaves a gap after `leases.last`.
         """
-        self.leases.last = max(self.leases.last, fencing_floor(self.log.epoch, self.log.seq)) + 1
+        return max(self.leases.last, fencing_floor(self.log.epoch, self.log.seq))
+
+    def next_number(self) -> int:
+        """Issue a new fencing token."""
+        self.leases.last = self.last_number + 1
         return self.leases.last
 
-    def lease(self, name: str, peer: str, by: str | None = None) -> Lease:
-        """Grant a free lease to a peer, with a new fencing token."""
-        self.list_participant(self.participants[peer])
-        lease = self.leases.held[name] = Lease(peer, self.next_number())
+    def grant_lease(self, name: str, lease: Lease, by: str | None = None) -> None:
+        """Give a free lease to the holder for whom a majority has reserved it."""
+        self.list_participant(self.participants[lease.peer])
+        self.leases.held[name], self.leases.last = lease, max(self.leases.last, lease.number)
+        self.leases.ended.pop(name, None)
         self.version += 1
-        self.mark_changed(peer)
-        self.notify(events.LeaseTaken(name, peer, lease.number), but=by)
-        return lease
+        self.mark_changed(lease.peer)
+        self.notify(events.LeaseTaken(name, lease.peer, lease.number), but=by)
 
     def set_lease_expiry(self, name: str, when: float | None) -> None:
         self.leases.end_at(name, when)
         self.mark_changed(self.leases.held[name].peer)
 
-    def end_lease(self, name: str, reason: events.LeaseEnd, by: str | None = None) -> None:
+    def end_lease(self, name: str, reason: events.LeaseEnd, by: str | None = None, *, is_final: bool = True) -> None:
+        """End a lease. Unless `is_final`, the lease may continue in the room's copy on the other side of a partition."""
         lease = self.leases.held.pop(name)
+        self.leases.record_end(name, lease.number if is_final else lease.number - 1)
         self.leases.end_at(name, None)
         self.version += 1
         self.mark_changed(lease.peer)

@@ -343,6 +343,8 @@ class SessionManager:
         self.entropy = entropy
         self._owner = owner
         self._on_closed = closed
+        self.on_holder_left: Callable[[Room, Participant], None] = lambda room, participant: None
+        """Called before a participant leaves a room with leases of their own accord."""
         self.epoch = 0
         """Highest epoch (incarnation number) used or seen. All rooms share it, so closed rooms need not be remembered."""
         self.event_ids = EventIdAllocator(self.wall)
@@ -607,6 +609,8 @@ class SessionManager:
     ) -> None:
         """End a session and remove its participant. A room that is now empty closes after a delay."""
         room, participant = session.room, session.participant
+        if reason == "left" and room is not None and participant is not None and room.leases.held:
+            self.on_holder_left(room, participant)
         self._remove_participant(session, reason, by, cause)
         if room is None:
             return

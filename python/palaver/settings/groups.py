@@ -442,7 +442,7 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 0.0
     partition: Annotated[
         Literal["serve", "refuse"],
-        "Behaviour of a node that reaches fewer than half of its cluster. serve: the node keeps serving its rooms, so that all "
+        "Behaviour of a node that reaches no majority of its cluster. serve: the node keeps serving its rooms, so that all "
         "its clients can join calls. refuse: the node answers `unavailable` until the partition heals, so that a room does not "
         "stay open on both sides. Use the same value on all nodes.",
     ] = "serve"

@@ -13,6 +13,7 @@ from palaver.links.port import CallSoon, NodeIncarnation
 from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.sharing import placement, wire
 from palaver.sharing.clients.remote_clients import RemoteClients
+from palaver.sharing.majority import Majority
 from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.owner_requests import OwnerRequestForwarder
 from palaver.sharing.ownership import Ownership
@@ -43,6 +44,7 @@ class LocalRooms:
     remote_clients: RemoteClients
     owner_requests: OwnerRequestForwarder
     media: MediaNodes
+    majority: Majority
     soon: CallSoon
     is_sibling: Callable[[NodeIncarnation], bool]
 
@@ -287,9 +289,21 @@ class LocalRooms:
 
     # --- membership ---
 
+    @property
+    def needs_majority(self) -> bool:
+        """Whether this node must serve rooms and acknowledge decisions only together with a majority."""
+        return self.plane.sessions.settings.rooms.partition == "refuse"
+
+    def give_up_leases(self) -> None:
+        """End all leases of this node's rooms, because a majority that this node cannot reach may grant them again."""
+        sessions = self.plane.sessions
+        for room in [room for room in sessions.rooms.values() if room.leases.held]:
+            for name in [*room.leases.held]:
+                room.end_lease(name, "expired", is_final=False)
+        sessions.deliver_all()
+
     def set_members(self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool) -> None:
-        refuses = self.plane.sessions.settings.rooms.partition == "refuse"
-        self.ownership.set_members(members, weights, is_settled, refuses and self.roster.is_minority)
+        self.ownership.set_members(members, weights, is_settled, self.needs_majority and self.majority.is_minority)
         self.replica_sender.set_members(members, self._successor_candidates())
         if self.ownership.is_cut_off:
             for room in [*self.open_rooms]:

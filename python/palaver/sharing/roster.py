@@ -108,7 +108,7 @@ class NodeRoster:
         self.is_settled = False
         self._start_timeout()
         self.probe_all()
-        self._report_change()
+        self.report_change()
         return True
 
     def probe_all(self) -> None:
@@ -175,6 +175,16 @@ class NodeRoster:
         status = self._statuses.get(member)
         return status is not None and feature in status.features
 
+    def has_member_without(self, feature: str) -> bool:
+        """Return whether a linked member has announced features other than this one, or a refused member is alive."""
+        lacks = any(status.features and feature not in status.features for status in self._statuses.values())
+        return lacks or not self.refused.isdisjoint(self._expected or ())
+
+    @property
+    def reaches_all(self) -> bool:
+        """Whether this node is settled, and has a link with every member that gossip reports as alive or unreachable."""
+        return self.is_settled and self._expected is not None and len(self._statuses) >= self._cluster_size
+
     @property
     def missing(self) -> frozenset[str]:
         """Ids of nodes that are alive according to gossip and not refused, but have no link with this node."""
@@ -186,7 +196,7 @@ class NodeRoster:
     def is_minority(self) -> bool:
         """Whether this node reaches fewer than half of the cluster's nodes, itself included.
 
-        Dead and departed nodes do not count.
+        Dead and departed nodes do not count. This is the rule of releases up to 0.5, which `Majority` uses in their company.
         """
         return 2 * (1 + len(self._statuses)) < 1 + self._cluster_size
 
@@ -198,7 +208,7 @@ class NodeRoster:
         self._expected = frozenset(nodes)
         self._cluster_size = len(self._expected) + unreachable
         self.settle_if_complete()
-        self._report_change()
+        self.report_change()
 
     def set_status(self, **fields: object) -> None:
         """Change fields of this node's `wire.NodeStatus`, and announce the status if it has changed."""
@@ -231,7 +241,7 @@ class NodeRoster:
             self.links.send(member, wire.encode(self._own_status))
         else:  # The member sends the list of its rooms before its answer.
             self._probe(member)
-        self._report_change()
+        self.report_change()
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
         self.disconnects_until = max(self.disconnects_until, self.clock())
@@ -240,7 +250,7 @@ class NodeRoster:
         if has_ended:
             self._slotless.discard(member.node)
         self._unconfirmed.discard(member)
-        self._report_change()
+        self.report_change()
 
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
         before, self._statuses[member] = self._statuses[member], status
@@ -268,7 +278,7 @@ class NodeRoster:
         if before != after:
             self._eligible = None
         if replace(before, **{name: getattr(after, name) for name in PLACEMENT_FIGURES}) != after:
-            self._report_change()
+            self.report_change()
 
     def settle_if_complete(self) -> None:
         """Allow this node to own rooms after a start or stall, once all expected members have answered and the bans are in sync.
@@ -283,7 +293,7 @@ class NodeRoster:
         if not self.is_settled:
             self.is_settled = True
             self._announce_status()
-            self._report_change()
+            self.report_change()
 
     def _announce_status(self) -> None:
         status = wire.encode(self._own_status)
@@ -297,7 +307,7 @@ class NodeRoster:
             dict.fromkeys(status.client_url for status in statuses if status.weight and status.client_url)
         )
 
-    def _report_change(self) -> None:
+    def report_change(self) -> None:
         self._update_client_urls()
         self._eligible = None
         weights = {node: status.weight for node, status in self.eligible.items()}

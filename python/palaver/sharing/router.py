@@ -22,6 +22,7 @@ from typing import Any, Final, get_args
 from palaver.links.indirect import IndirectLinks
 from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
 from palaver.native import HeartbeatReplyContext, ProcessStallDetector
+from palaver.rooms.reservations import LeaseRequest
 from palaver.sharing import wire
 from palaver.sharing.client_links import ClientTrafficLinks
 from palaver.sharing.clients.proxies import (
@@ -33,6 +34,7 @@ from palaver.sharing.clients.proxies import (
 )
 from palaver.sharing.clients.remote_clients import RemoteClient, RemoteClients
 from palaver.sharing.local_rooms import LocalRooms
+from palaver.sharing.majority import Majority, VoteCallback, Voter
 from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.media.media_nodes import MediaNodes, engine_status
 from palaver.sharing.media.media_placement import MediaPlacement
@@ -91,6 +93,7 @@ class RoomRouter:
         has_time_for_sdp: Callable[[], bool] = lambda: True,
         client_url: str = "",
         name: str = "",
+        voter: Voter | None = None,
     ) -> None:
         """Create a router, which `DeferredRoomRouter.start` connects to the links.
 
@@ -134,6 +137,18 @@ class RoomRouter:
             is_in_sync=lambda: self.bans.is_in_sync and self.room_setup.is_in_sync,
             client_url=client_url,
             name=name,
+        )
+        self.majority = Majority(
+            links=links,
+            roster=self.roster,
+            reservations=plane.reservations,
+            voter=voter or Voter(name=name),
+            writes=plane.writes,
+            later=later,
+            soon=soon,
+            clock=clock,
+            wall=plane.wall,
+            on_change=self.roster.report_change,
         )
         self.ownership = Ownership(links, plane.sessions, self.replicas, later, clock, self.roster, is_sibling)
         self.client_links = ClientTrafficLinks(links, self.replicas)
@@ -195,6 +210,7 @@ class RoomRouter:
             remote_clients=self.remote_clients,
             owner_requests=self.owner_requests,
             media=self.media,
+            majority=self.majority,
             soon=soon,
             is_sibling=is_sibling,
         )
@@ -206,6 +222,9 @@ class RoomRouter:
     def tick(self) -> None:
         self.check_stall()
         self.roster.settle_if_complete()
+        self.majority.tick()
+        if self.majority.is_minority and self.roster.is_settled:
+            self.rooms.give_up_leases()
         self.proxies.update_slow_clients()
         self.proxies.caches.set_behind(self._plane.is_behind)
         self.ownership.release_unopened()
@@ -241,6 +260,7 @@ class RoomRouter:
         self.on_members(members)
         if members:
             self._plane.sessions.event_ids.slot = self.roster.id_slot
+        self.majority.refresh()
         self.rooms.set_members(members, weights, is_settled)
         if is_settled and self._buffered is not None:
             self._soon(self._resume_after_stall)
@@ -323,6 +343,7 @@ class RoomRouter:
     def linked(self, member: NodeIncarnation) -> None:
         self.check_stall()
         self.client_links.add(member)
+        self.majority.linked(member)
         self.roster.linked(member)
         self.media.linked(
             member
@@ -343,6 +364,7 @@ class RoomRouter:
         self.replicas.unlinked(member, has_ended, self.roster.region_of(member))
         self.hosted_media.unlinked(member)
         self.media.unlinked(member, has_ended, self._stall_detector.has_recently_stalled)
+        self.majority.unlinked(member, has_ended)
         self.roster.unlinked(member, has_ended)
         self.rooms.link_lost(member)
         self.bans.unlinked(member)
@@ -420,6 +442,9 @@ class RoomRouter:
             ),
             wire.ReplicationAck: self._handle_confirmation,
             wire.NodeStatus: self._update_status,
+            wire.VoterStatus: self.majority.handle_status,
+            wire.VoteRequest: self.majority.handle_request,
+            wire.VoteReply: self.majority.handle_reply,
             wire.TurnRevocations: lambda member, message: self.on_turn_revocations(message.revocations),
             wire.MediaRpcRequest: self.hosted_media.handle_call,
             wire.MediaRpcReply: self.media.handle_result,
@@ -519,8 +544,12 @@ class DeferredRoomRouter:
     def confirm(self, room: str, confirmed: Callable[[], None], is_join: bool = False) -> None:
         if self.router is None:
             confirmed()
-        else:
-            self.router.replica_sender.confirm(room, confirmed, is_join)
+            return
+        if (
+            self.router.rooms.needs_majority
+        ):  # afterwards, because the successor may be replaced by one on the smaller side
+            confirmed = partial(self.router.majority.confirm, confirmed)
+        self.router.replica_sender.confirm(room, confirmed, is_join)
 
     def has_successor(self, room: str) -> bool:
         router = self.router
@@ -543,14 +572,22 @@ class DeferredRoomRouter:
         distant = {url.replace("{host}", client.host) for url in self.router.roster.distant_urls(home)}
         return sorted(urls, key=distant.__contains__)
 
-    @property
-    def is_minority(self) -> bool:
-        return self.router is not None and self.router.roster.is_minority
+    def why_no_majority(self) -> str:
+        return "" if self.router is None else self.router.majority.why_no_majority()
+
+    def vote(self, request: LeaseRequest, on_result: VoteCallback | None) -> None:
+        assert self.router is not None, "rooms are only opened after `start`"
+        if on_result is None:
+            self.router.majority.notify(request)
+        else:
+            self.router.majority.vote(request, on_result)
 
     def has_lost_node(self, since: float) -> bool:
         if (router := self.router) is None:
             return False
-        is_cut_off_since_start = router.started_at > since and (self.is_minority or bool(router.roster.missing))
+        is_cut_off_since_start = router.started_at > since and (
+            router.majority.is_minority or bool(router.roster.missing)
+        )
         return is_cut_off_since_start or any(lost_at >= since for lost_at in router.roster.lost_at.values())
 
     @property

@@ -284,7 +284,7 @@ RELEASE_MESSAGES: Final[dict[ReleaseReason, str]] = {
     "drain": "handed over rooms to another node, because this node drains",
     "full": "handed over rooms to another node, because this node has reached limits.sessions",
     "parted": "handed over rooms to another node that also owned them after a partition",
-    "cut": "suspended rooms, because fewer than half of the nodes are reachable",
+    "cut": "suspended rooms, because no majority of the cluster is reachable",
 }
 """Log messages for rooms that this node gives up, by reason."""
 

@@ -14,6 +14,8 @@ from msgspec import Struct
 from palaver.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
 from palaver.protocol.errors import ExceededLimit
 from palaver.rooms.peer_to_peer import Key
+from palaver.rooms.reservations import LeaseRequest
+from palaver.sharing.electorate import Electorate, VoterList
 
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
 """Size of the pieces of a message that is too long for a link, in bytes."""
@@ -25,7 +27,9 @@ CENSUS: Final = "census"
 """Feature of a node that takes part in the census of room names, and understands `OwnershipClaim.scope`."""
 DECISIONS: Final = "decisions"
 """Feature of a node that understands `Snapshot.last_epoch` and the webhook event `decision_overruled`."""
-FEATURES: Final = REQUIRED_FEATURES | {DECISIONS, CENSUS}
+VOTES: Final = "votes"
+"""Feature of a node that belongs to the electorate, and votes on leases."""
+FEATURES: Final = REQUIRED_FEATURES | {CENSUS, DECISIONS, VOTES}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"
@@ -216,6 +220,42 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     """Sender's `EventIdAllocator.slot`. Releases before 0.6 have none."""
     max_spare_sessions: int = 0
     """Upper bound of the sessions that the sender can still accept. 0 from releases before 0.6, which reserve no places."""
+
+
+class VoterStatus(Message, frozen=True):
+    """Machine of the sender, with the electorate and the reservations of leases that the sender knows."""
+
+    route = "member", "member"
+    machine: str
+    name: str
+    electorate: Electorate
+    stored_list: VoterList | None
+    """Latest list of voters on the sender's disk."""
+    may_break_ties: bool
+    is_leaving: bool
+    highest_number: int = 0
+    reservations: list[LeaseRequest] = []
+
+
+class VoteRequest(Message, frozen=True):
+    """Request to reserve or release a lease, or only to show that the receiver is reachable."""
+
+    route = "owner", "member"
+    number: int
+    """Number of the vote; 0 if the request needs no reply."""
+    lease: LeaseRequest | None
+
+
+class VoteReply(Message, frozen=True):
+    """Answer to the `VoteRequest` with the same number."""
+
+    route = "member", "owner"
+    number: int
+    is_accepted: bool
+    workers: int
+    """Number of processes of the sender's machine that must accept before the machine counts; 0 if the sender cannot tell."""
+    highest_number: int = 0
+    """Highest fencing number of the lease that the sender has seen."""
 
 
 class TurnRevocations(Message, frozen=True):

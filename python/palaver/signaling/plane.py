@@ -16,6 +16,7 @@ from palaver.rooms.merge import merge_decisions, merge_rooms
 from palaver.rooms.observer import Observer
 from palaver.rooms.participant import Participant
 from palaver.rooms.replica import ParticipantRecord, Snapshot, restore_in_steps
+from palaver.rooms.reservations import LeaseReservations
 from palaver.rooms.room import MAX_DECISIONS, Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.turns import Steps, TurnScheduler, in_steps
@@ -226,6 +227,7 @@ class SignalingPlane:
             check_entry=joins.check_entry,
         )
         self.peer_outcomes = ConnectionOutcomes()
+        self.reservations = LeaseReservations(clock)
         conversation = ConversationHandler(self.sessions, self.administration, wall, live)
         handlers = (
             auth,
@@ -235,7 +237,7 @@ class SignalingPlane:
             TransportHandler(self.streams, publishing, negotiation, live),
             MediaControlHandler(self.sessions, self.streams, live, self.peer_outcomes),
             conversation,
-            LeaseHandler(self.sessions, lambda: forwarding is not None and forwarding.is_minority),
+            LeaseHandler(self.sessions, self.reservations, forwarding),
             AgentHandler(self.sessions),
             RoomAdminHandler(self.administration),
             RecordingHandler(self.recordings),

@@ -25,6 +25,7 @@ from palaver.rooms.participant import SfuTransportId as SfuTransportId
 
 if TYPE_CHECKING:
     from palaver.rooms.participant import Participant
+    from palaver.rooms.reservations import LeaseRequest
     from palaver.rooms.room import Room
     from palaver.signaling.bans import BanRecord
     from palaver.signaling.replicated_store import VersionedEntry
@@ -415,9 +416,14 @@ class ClientForwarder(Protocol):
     def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
         """Return the result of `RoomDirectory.nodes` with the nodes of the client's own region first."""
 
-    @property
-    def is_minority(self) -> bool:
-        """Whether this node reaches fewer than half of the cluster's nodes, itself included."""
+    def why_no_majority(self) -> str:
+        """Return why this node cannot win a vote on a lease, or an empty string if it reaches a majority of its cluster."""
+
+    def vote(self, request: LeaseRequest, on_result: Callable[[bool, int], None] | None) -> None:
+        """Send the other nodes a request that this node has applied to its own reservations.
+
+        `on_result` gets whether a majority has accepted the request, and the highest fencing number that a voter has seen.
+        """
 
     def has_lost_node(self, since: float) -> bool:
         """Return whether a node that may still run has been unreachable from some monotonic time after `since` until now."""

@@ -114,22 +114,39 @@ def test_partition_merge_applies_producer_changes_of_the_losing_side() -> None:
     parted.people["carol there"].call("closeConsumer", id="c")
 
 
-def test_partition_merge_gives_a_contested_lease_to_the_later_claim() -> None:
-    parted = Parted("bob here", "carol there")
-    first = parted.people["carol there"].call("claim", name="wheel")["number"]
-    parted.part()
-    carol, bob = parted.people["carol there"], parted.people["bob here"]
-    assert carol.call("claim", name="wheel")["number"] == first, "whoever has a connection keeps it"
-    second = bob.call("claim", name="wheel")["number"]
-    alone = carol.call("claim", name="alone")["number"]
-    parted.cluster.heal_partition()
-    while carol.closed is None:
-        parted.cluster.advance(0.05)
-    parted.come_back()
-    leases = [each.call("roomInfo")["room"]["leases"] for each in parted.people.values()]
-    assert leases[0] == leases[1]
-    assert {name: each["peer"] for name, each in leases[0].items()} == {"wheel": bob.peer, "alone": carol.peer}
-    assert min(each["number"] for each in leases[0].values()) > max(first, second, alone)
+@pytest.mark.parametrize("is_released", [False, True])
+def test_a_returning_owner_neither_ends_a_lease_nor_brings_one_back(is_released: bool) -> None:
+    cluster = Cluster("a", "b", "c")
+    cluster.enter_at("a", "first")
+    owner, successor = cluster.owner(), cluster.successor()
+    ada = cluster.enter_at(successor, "ada")
+    lease = {"peer": ada.peer, "number": ada.call("claim", name="wheel")["number"]}
+    cluster.stop(owner)
+    while ada.closed is None:
+        cluster.advance(0.05)
+    again = cluster.connect_at(successor, bearer=cluster.token("ada"))
+    again.resume(ada)
+    if is_released:
+        assert again.call("release", name="wheel") == {"changed": True}
+    cluster.resume(owner)
+    cluster.advance(CUT_SECONDS)
+    assert again.call("roomInfo")["room"].get("leases") == (None if is_released else {"wheel": lease})
+
+
+def test_the_lease_of_the_majority_survives_a_merge_into_the_room_of_a_lone_successor() -> None:
+    cluster = Cluster("a", "b", "c")
+    cluster.enter_at("a", "first")
+    owner, successor = cluster.owner(), cluster.successor()
+    ada, idle = cluster.enter_at(owner, "ada"), cluster.enter_at(successor, "idle")
+    lease = {"peer": ada.peer, "number": ada.call("claim", name="wheel")["number"]}
+    cluster.partition([successor], cluster.others(successor))
+    cluster.advance(CUT_SECONDS)
+    cluster.connect_at(successor, bearer=cluster.token("idle")).resume(idle)
+    cluster.heal_partition()
+    while ada.closed is None:
+        cluster.advance(0.05)
+    assert cluster.owner() == successor
+    assert cluster.connect_at(owner, bearer=cluster.token("ada")).resume(ada)["room"]["leases"] == {"wheel": lease}
 
 
 def test_minority_side_of_a_partition_grants_no_lease() -> None:
@@ -158,7 +175,8 @@ def test_majority_side_of_a_partition_grants_the_lease_of_a_cut_off_holder_with_
     cluster.partition([owner], cluster.others(owner))
     cluster.advance(CUT_SECONDS)
     assert cluster.enter_at(successor, "bob").call("claim", name="wheel")["number"] > held
-    assert alice.call("claim", name="wheel")["number"] == held
+    with pytest.raises(Refusal, match="no majority"):
+        alice.call("claim", name="wheel")
 
 
 @pytest.mark.parametrize("side", ["here", "there"])

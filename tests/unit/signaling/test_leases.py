@@ -8,6 +8,7 @@ import pytest
 
 from harness.nodes import Cluster
 from harness.plane import Client, Refusal, Stage
+from palaver.rooms.reservations import MAX_HOLD_SECONDS
 from palaver.rooms.room import MAX_LEASES
 
 
@@ -135,3 +136,33 @@ def test_lease_survives_the_failure_of_the_rooms_owner_node_and_still_expires() 
     cluster.advance(3.0)
     assert [(each["number"], each["reason"]) for each in bob.take("leaseEnded")] == [(number, "expired")]
     assert bob.call("claim", name="job")["number"] > number
+
+
+@pytest.mark.parametrize(("holder_sends", "seconds"), [("heartbeat", MAX_HOLD_SECONDS), ("release", 0.0)])
+def test_a_lease_that_a_moderator_has_ended_is_free_once_its_holder_knows(
+    stage: Stage, holder_sends: str, seconds: float
+) -> None:
+    alice, boss = stage.enter("alice"), stage.enter("boss", role="moderator")
+    number = alice.call("claim", name="wheel", ttlMs=60_000)["number"]
+    boss.call("release", name="wheel")
+    request = boss.request("claim", name="wheel")
+    stage.advance(max(0.0, seconds - 0.1))
+    assert request not in boss.replies
+    alice.request(holder_sends, **({"name": "wheel", "number": number} if holder_sends == "release" else {}))
+    stage.advance(0.2)
+    assert boss.result(request)["number"] > number
+
+
+def test_the_lease_of_a_holder_who_leaves_is_free_at_once(alice: Client, bob: Client) -> None:
+    number = alice.call("claim", name="wheel", ttlMs=60_000)["number"]
+    alice.call("leave")
+    assert bob.call("claim", name="wheel", ttlMs=1000)["number"] > number
+
+
+def test_a_restarted_node_waits_for_the_leases_of_its_previous_process(stage: Stage, alice: Client) -> None:
+    stage.plane.reservations.mark_restarted()
+    request = alice.request("claim", name="wheel", ttlMs=1000)
+    stage.advance(MAX_HOLD_SECONDS - 0.1)
+    assert request not in alice.replies
+    stage.advance(0.2)
+    assert alice.result(request)["number"]

@@ -2,69 +2,213 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Final
+from collections import deque
+from collections.abc import Callable, Generator, Mapping
+from functools import partial
+from typing import Final, TypeAlias, TypeVar
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from palaver.protocol.errors import ExceededLimit, ProtocolError
-from palaver.protocol.methods.lease import ClaimLease, ClaimResult, Release
+from palaver.protocol.methods.lease import ClaimLease, ClaimResult, Lease, Release
 from palaver.protocol.methods.producer import ChangedFlagResult
-from palaver.rooms.room import MAX_LEASES
+from palaver.rooms.participant import Participant
+from palaver.rooms.reservations import MAX_HOLD_SECONDS, LeaseRequest, LeaseReservations
+from palaver.rooms.room import MAX_LEASES, Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.admission import require_moderator, require_publishing
-from palaver.signaling.message import Message
+from palaver.signaling.message import Message, Resume, Wait
+from palaver.signaling.ports import ClientForwarder
 from palaver.signaling.router import HandlerMethod
 
-RETRY_MS: Final = 2_000
-"""Retry delay for a lease that is refused because this node is in the minority of a network partition, in ms."""
+RETRY_MS: Final = 1_000
+"""Retry delay for a claim that no majority has accepted, in ms."""
+MAX_WAIT_SECONDS: Final = MAX_HOLD_SECONDS + 1
+"""Time for which a claim is repeated, in seconds. Outlasts the reservation for a former holder."""
+PAUSE_SECONDS: Final = 0.05
+"""Time between two attempts of a claim, in seconds."""
+MAX_QUEUED: Final = 8
+"""Maximum number of a client's requests about one lease that wait behind its claim."""
+
+T = TypeVar("T")
+Attempts: TypeAlias = Generator[Callable[[Callable[[], None]], object], None, T]
+"""Generator that handles a request. It waits by yielding a function, which must later call its argument to continue."""
 
 
 class LeaseHandler:
-    def __init__(self, sessions: SessionManager, is_minority: Callable[[], bool]) -> None:
-        """Create the handler. `is_minority` returns whether this node reaches fewer than half of the cluster's nodes."""
+    """Handler that grants and renews a lease once a majority of the cluster has reserved it. A single node is a majority."""
+
+    def __init__(
+        self, sessions: SessionManager, reservations: LeaseReservations, cluster: ClientForwarder | None
+    ) -> None:
         self._sessions = sessions
-        self._is_minority = is_minority
+        self._reservations = reservations
+        self._cluster = cluster
+        self._voting: set[tuple[str, str]] = set()
+        """Rooms and names of the leases with a running vote. A second claim would outbid the first one's fencing number."""
+        self._queues: dict[tuple[str, str], deque[tuple[Attempts[Struct], Resume]]] = {}
+        """Waiting requests by session id and lease, in order, so that a `release` does not overtake its `claim`."""
+        sessions.on_holder_left = self._release_all
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {"claim": self.claim, "release": self.release}
 
-    def claim(self, message: Message, params: ClaimLease) -> ClaimResult:
+    def claim(self, message: Message, params: ClaimLease) -> Struct | Wait:
         """Grant a free lease to the caller, or extend the caller's own lease, which keeps its fencing token.
 
-        Raise ProtocolError held, limit, or unavailable on the smaller side of a network partition, because the lease
-        may have a holder on the other side.
+        Raise ProtocolError held, not_found, limit, or unavailable without a majority.
         """
+        return self._run(message, params.name, self._claim(message, params))
+
+    def release(self, message: Message, params: Release) -> Struct | Wait:
+        """End a lease. Only its holder can also end its reservation, and may do so after the lease has ended."""
+        return self._run(message, params.name, self._release(message, params))
+
+    def _claim(self, message: Message, params: ClaimLease) -> Attempts[ClaimResult]:
+        sessions, reservations, name = self._sessions, self._reservations, params.name
+        seconds = min(MAX_HOLD_SECONDS, (params.ttl_ms or 0) / 1000)
+        while True:
+            room, actor, lease = self._check_claim(message, params)
+            number = lease.number if lease else self._next_number(room, name)
+            request = LeaseRequest(
+                "renew" if lease else "grant", room.id, name, actor.session.session_id, number, seconds
+            )
+            if lease is not None and reservations.is_superseded(request):  # by another owner of the room
+                room.end_lease(name, "expired")
+                room.deliver()
+                continue
+            if (room.id, name) not in self._voting and reservations.apply(request):
+                is_granted = False
+                try:
+                    is_won = yield from self._vote(request)
+                    is_granted = is_won and self._check_claim(message, params) == (room, actor, lease)
+                finally:
+                    if lease is None and not is_granted:
+                        self._announce(replace(request, kind="withdraw"))
+                if is_granted:
+                    if lease is None:
+                        room.grant_lease(name, Lease(actor.peer, number), by=actor.peer)
+                    room.set_lease_expiry(name, params.ttl_ms and sessions.now() + params.ttl_ms / 1000)
+                    sessions.room_timers.expire_leases(room)
+                    return ClaimResult(number)
+            if sessions.now() > message.now + MAX_WAIT_SECONDS:
+                cause = "the cluster has not confirmed the lease in time, or has reserved it for another holder"
+                raise ProtocolError("unavailable", cause, after_ms=RETRY_MS)
+            yield partial(sessions.timers.call_at, sessions.now() + PAUSE_SECONDS, room=room.id)
+
+    def _next_number(self, room: Room, name: str) -> int:
+        """Return a new fencing token. The time in microseconds keeps the tokens rising after all nodes have forgotten them."""
+        known = max(room.last_number, self._reservations.highest_number(room.id, name))
+        return max(known + 1, int(self._sessions.wall() * 1e6))
+
+    def _check_claim(self, message: Message, params: ClaimLease) -> tuple[Room, Participant, Lease | None]:
+        """Return the caller's room and participant, and the lease if the caller holds it. Raise ProtocolError."""
         room, actor = message.room_and_participant
         require_publishing(actor.grants, actor.role, "data")
+        if actor.session.sink is not message.caller.connection:
+            raise ProtocolError("unavailable", "the socket has closed; repeat the request on the next one")
+        if self._cluster is not None and (cause := self._cluster.why_no_majority()):
+            advice = "leases need a majority: repair the network or start the missing nodes (palaver doctor)"
+            raise ProtocolError("unavailable", f"{cause}; {advice}", after_ms=RETRY_MS)
         lease = room.leases.held.get(params.name)
-        if params.number is not None and (lease is None or (lease.peer, lease.number) != (actor.peer, params.number)):
+        if params.number is not None and lease != Lease(actor.peer, params.number):
             raise ProtocolError("not_found", "you do not hold this lease under this number", path="$.number")
         if lease is None:
-            if self._is_minority():
-                raise ProtocolError(
-                    "unavailable", "this node reaches fewer than half of its cluster", after_ms=RETRY_MS
-                )
             if len(room.leases.held) >= MAX_LEASES:
-                raise ProtocolError(
-                    "limit",
-                    f"a room can have at most {MAX_LEASES} leases",
-                    path="$.name",
-                    limit=ExceededLimit("leases", MAX_LEASES),
-                )
+                limit = ExceededLimit("leases", MAX_LEASES)
+                raise ProtocolError("limit", f"a room can have at most {MAX_LEASES} leases", path="$.name", limit=limit)
             self._sessions.capacity.check_listing(room, actor)
-            lease = room.lease(params.name, actor.peer, by=actor.peer)
         elif lease.peer != actor.peer:
             raise ProtocolError("held", holder=lease.peer, number=lease.number)
-        room.set_lease_expiry(params.name, None if params.ttl_ms is None else message.now + params.ttl_ms / 1000)
-        self._sessions.room_timers.expire_leases(room)
-        return ClaimResult(lease.number)
+        return room, actor, lease
 
-    def release(self, message: Message, params: Release) -> ChangedFlagResult:
+    def _vote(self, request: LeaseRequest) -> Attempts[bool]:
+        """Return whether a majority has reserved the lease, and no later grant has become known meanwhile."""
+        if self._cluster is None:
+            return self._reservations.can_vouch_for(request)
+        results: list[bool] = []
+        waiters: list[Callable[[], None]] = []
+
+        def on_result(is_won: bool, highest_number: int) -> None:
+            if not is_won and request.kind == "grant":
+                self._reservations.merge(highest_number, [])
+            results.append(is_won)
+            for resume in waiters:
+                self._sessions.turns.call(request.room, resume)
+
+        self._cluster.vote(request, on_result)
+        if not results:
+            self._voting.add((request.room, request.name))
+            yield waiters.append
+            self._voting.discard((request.room, request.name))
+        return results[0] and not self._reservations.is_superseded(request)
+
+    def _release(self, message: Message, params: Release) -> Attempts[ChangedFlagResult]:
+        yield from ()
         room, actor = message.room_and_participant
         lease = room.leases.held.get(params.name)
-        if lease is None or params.number not in (None, lease.number):
-            return ChangedFlagResult(False)
-        if lease.peer != actor.peer:
+        if lease is not None and params.number not in (None, lease.number):
+            lease = None
+        if lease is not None and lease.peer != actor.peer:
             require_moderator(actor.role)
-        room.end_lease(params.name, "released", by=actor.peer)
-        return ChangedFlagResult(True)
+        self._end_reservation(room, actor, params.name, params.number)
+        if lease is not None:
+            room.end_lease(params.name, "released", by=actor.peer)
+        return ChangedFlagResult(lease is not None)
+
+    def _release_all(self, room: Room, participant: Participant) -> None:
+        for name in room.leases.held_by(participant.peer):
+            self._end_reservation(room, participant, name, None)
+
+    def _end_reservation(self, room: Room, participant: Participant, name: str, number: int | None) -> None:
+        holder = participant.session.session_id
+        if self._reservations.is_reserved_for(room.id, name, holder):
+            number = self._reservations.highest_number(room.id, name) if number is None else number
+            self._announce(LeaseRequest("release", room.id, name, holder, number))
+
+    def _announce(self, request: LeaseRequest) -> None:
+        self._reservations.apply(request)
+        if self._cluster is not None:
+            self._cluster.vote(request, None)
+
+    # --- order of a client's requests ---
+
+    def _run(self, message: Message, name: str, attempts: Attempts[Struct]) -> Struct | Wait:
+        """Return the result of a request at once if it needs no wait, and no earlier request about the lease waits."""
+        key = message.session.session_id, name
+        if (queue := self._queues.get(key)) is not None:
+            if len(queue) > MAX_QUEUED:
+                raise ProtocolError("unavailable", "too many of your requests wait for this lease", after_ms=RETRY_MS)
+            return Wait(lambda resume: queue.append((attempts, resume)))
+        try:
+            pause = next(attempts)
+        except StopIteration as end:
+            result: Struct = end.value
+            return result
+
+        def begin(resume: Resume) -> None:
+            self._queues[key] = deque([(attempts, resume)])
+            pause(partial(self._continue, key))
+
+        return Wait(begin)
+
+    def _continue(self, key: tuple[str, str]) -> None:
+        queue = self._queues[key]
+        while queue:
+            attempts, resume = queue[0]
+            try:
+                next(attempts)(partial(self._continue, key))
+            except StopIteration as end:
+                resume(_returning(end.value))
+            except Exception as error:
+                resume(_returning(error))
+            else:
+                return
+            queue.popleft()
+        del self._queues[key]
+
+
+def _returning(outcome: T) -> Callable[[], T]:
+    return lambda: outcome
