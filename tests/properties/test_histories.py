@@ -14,11 +14,6 @@ from harness.history_workload import FAULTS
 from harness.simulated_histories import scenario_of, simulate
 
 SEEDS = (*range(30), 37, 59, 63)
-KNOWN_FAULTS = {
-    "two holders",
-    "falling number",
-}
-"""Kinds of violation that the product still has in these seeds."""
 
 
 @cache
@@ -26,10 +21,7 @@ def violations_of(seed: int) -> list[Violation]:
     return [violation for history in simulate(scenario_of(seed)) for violation in judge(history)]
 
 
-@pytest.mark.parametrize(
-    "kind",
-    [pytest.param(kind, marks=pytest.mark.xfail(kind in KNOWN_FAULTS, reason=kind, strict=True)) for kind in KINDS],
-)
+@pytest.mark.parametrize("kind", KINDS)
 def test_no_history_has_a_violation(kind: str) -> None:
     assert [(seed, found.detail) for seed in SEEDS for found in violations_of(seed) if found.kind == kind] == []
 
