@@ -235,8 +235,12 @@ class Ownership:
         if room not in self._owned_terms:
             self._owned_terms[room] = 1
             self.census.record(room)
-            for member in self._members:
-                self._announce_rooms(member, [room])
+            self.announce(room)
+
+    def announce(self, room: str) -> None:
+        """Tell all members that this node owns a room."""
+        for member in self._members:
+            self._announce_rooms(member, [room])
 
     def closed(self, room: str, successor: NodeIncarnation | None = None) -> None:
         """Give up a room that has closed or was never opened, and notify the members that must not keep this node in their cache.

@@ -436,7 +436,7 @@ class RoomRouter:
             wire.MergeDone: self.rooms.partition_merger.confirmed,
             wire.ReplicaBatch: self.replicas.apply_batch,
             wire.ReplicaSlice: self.replicas.add_slice,
-            wire.ReplicaConflict: lambda member, message: self.replica_sender.mark_rejected(member, message.room),
+            wire.ReplicaConflict: self._handle_replica_conflict,
             wire.ReplicationAckRequest: lambda member, message: wire.send(
                 self.links, member, wire.ReplicationAck(message.number)
             ),
@@ -487,6 +487,11 @@ class RoomRouter:
         for room in self.replicas.rooms_of(member):  # the member continues these rooms, so they must not be taken over
             del self.replicas[room]
         self.links.refuse(member, "the other node runs a release before 0.3")
+
+    def _handle_replica_conflict(self, member: NodeIncarnation, message: wire.ReplicaConflict) -> None:
+        self.replica_sender.mark_rejected(member, message.room)
+        if self.ownership.owns(message.room):  # replies wait until the other owner has noticed this one
+            self.ownership.announce(message.room)
 
     def _handle_confirmation(self, member: NodeIncarnation, message: wire.ReplicationAck) -> None:
         if message.number == PROBE_NUMBER:

@@ -590,6 +590,8 @@ class ReplicaDropped(Message, frozen=True, tag="Uncopied"):
 
     route = "owner", "successor"
     room: str
+    is_backup: bool = False
+    """Whether the replica stays until the next such request, unless another owner sends one. Releases up to 0.5 delete it."""
 
 
 class ReplicaConflict(Message, frozen=True, tag="Unkept"):

@@ -81,6 +81,20 @@ def test_a_decision_waits_while_the_successor_holds_another_owners_replica() -> 
     assert consent_in(cluster) == "no"
 
 
+def test_the_backup_of_a_former_owner_yields_to_the_replica_of_a_lower_term() -> None:
+    cluster = Cluster("a", "b", "c")
+    host, owner, successor = with_host(cluster)
+    rival, replicas = (
+        cluster.nodes[cluster.others(owner, successor)[0]].member,
+        cluster.nodes[successor].router.replicas,
+    )
+    replicas.apply(rival, wire.ReplicatedRoom("room", 9, cluster.now, True, replicas["room"].room))
+    replicas.apply(rival, wire.ReplicaDropped("room", is_backup=True))
+    assert replicas["room"].owner == rival
+    cluster.advance(1.5)
+    decide(cluster, host, "no")
+
+
 def test_decisions_of_a_room_that_has_closed_on_one_side_reach_the_other() -> None:
     cluster = Cluster("a", "b", "c")
     host, owner, successor = with_host(cluster)

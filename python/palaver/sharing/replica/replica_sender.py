@@ -375,14 +375,19 @@ class ReplicaSender:
 
     def drop_replicas(self, room: str) -> None:
         """Stop replicating a room, and ask its current and former successors to delete their replicas."""
-        self.retire(room)()
+        self._send_drops(room, self._end(room))
 
     def retire(self, room: str) -> Callable[[], None]:
-        """Stop replicating a room. Return a function that asks the room's successors to delete their replicas."""
+        """Stop replicating a room, whose replicas stay as a backup. Return a function that has them deleted."""
+        holders = self._end(room)
+        self._send_drops(room, holders, is_backup=True)
+        return partial(self._drop_previous, room, holders)
+
+    def _end(self, room: str) -> frozenset[NodeIncarnation]:
         self._cancel_transfer(room)
         state = self._states.pop(room, None)
         self.confirmations.release(room)
-        return partial(self._drop_previous, room, frozenset() if state is None else state.holders)
+        return frozenset() if state is None else state.holders
 
     def _drop_previous(self, room: str, former_successors: frozenset[NodeIncarnation]) -> None:
         """Ask a room's former successors to delete their replicas, now that the new one has confirmed a complete replica."""
@@ -392,9 +397,9 @@ class ReplicaSender:
             former_successors -= {state.successor}
         self._send_drops(room, former_successors)
 
-    def _send_drops(self, room: str, members: Iterable[NodeIncarnation]) -> None:
+    def _send_drops(self, room: str, members: Iterable[NodeIncarnation], *, is_backup: bool = False) -> None:
         for member in members:
-            self._links.send(member, wire.encode(wire.ReplicaDropped(room)))
+            self._links.send(member, wire.encode(wire.ReplicaDropped(room, is_backup)))
 
     # --- transfers of large rooms ---
 

@@ -42,7 +42,7 @@ class Replica:
         self.is_outdated = False
         """Whether the owner has sent its later changes to another successor."""
         self.is_superseded = False
-        """Whether this node has requested a newer replica, which must replace this one."""
+        """Whether any new replica replaces this one: this node has requested one, or the owner has given the room up."""
         self._version_discount = 0
         """Amount by which `version` is below `seq`, after `skip_sequence_numbers`."""
         self.region = ""
@@ -277,6 +277,8 @@ class ReplicaStore(dict[str, Replica]):
                 replica.add_events(message)
             case wire.ReplicaOutdated():
                 replica.is_outdated = True
+            case wire.ReplicaDropped(is_backup=True):
+                replica.is_superseded = True
             case wire.ReplicaDropped():
                 del self[message.room]
 
