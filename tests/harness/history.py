@@ -108,7 +108,7 @@ class History:
     overruled: list[tuple[str, str, Any]] = field(default_factory=list)
     """Author, key and value of each decision that the application was told of in `decision_overruled`."""
     final: dict[str, Any] | None = None
-    """Values by key that a new client found after the repair, or None if it could not join."""
+    """Values by key that a new client found after the repair, or None if it could not join or get a lease."""
 
     def has_lost_session(self, client: str, since: float = -math.inf) -> bool:
         return any(seen.name in SESSION_LOSSES and seen.client == client and seen.at >= since for seen in self.seen)
@@ -149,7 +149,7 @@ def judge(history: History) -> list[Violation]:
 def _lost_decisions(history: History) -> Iterator[Violation]:
     """Check that each key ends with the value of a decision that no acknowledged one has followed."""
     if history.final is None:
-        yield Violation("no recovery", "nobody can join after the repair")
+        yield Violation("no recovery", "a new client cannot join, or gets no lease, after the repair")
         return
     for key, value in history.final.items():
         decisions = [decision for decision in history.decisions if decision.key == key]

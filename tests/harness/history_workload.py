@@ -298,7 +298,7 @@ class Call:
         self._repeat(self._visit, "stranger", 1.2)
 
     async def audit(self) -> None:
-        """Read the final values with a new client, because only the reply to a join shows mutes."""
+        """Read the final values with a new client, because only the reply to a join shows mutes. Claim a free lease."""
         self._history.overruled = [*map(_read_overruled, self._testbed.overruled(self._history.room))]
         for history in (self._history, self._locked):
             try:
@@ -310,6 +310,10 @@ class Call:
             history.final = {"lock": room["locked"]}
             if history is self._history:
                 history.final |= self._read_decisions(room, auditor.joined["peers"])
+                try:
+                    await auditor.call("claim", name=f"audit{next(self._numbers)}", ttlMs=1000)
+                except Failed:
+                    history.final = None
             await auditor.leave()
 
     async def leave(self) -> None:

@@ -17,7 +17,6 @@ from harness.real_histories import run_on_hosts
 pytestmark = [needs_hosts(), pytest.mark.default_timeouts]
 
 
-@pytest.mark.xfail(reason="a merge loses decisions, and leases need no majority", strict=False)
 async def test_a_freeze_and_a_partition_lose_no_decision_and_leave_one_holder_of_each_lease(tmp_path: Path) -> None:
     # The seed freezes one node for 5 s, and cuts off another one for 4 s.
     scenario = Scenario(seed=11, machines=3, partition="serve", faults=("freeze", "isolate"), calls=3)
