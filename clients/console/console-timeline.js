@@ -11,7 +11,8 @@ import { isolated } from "./isolated.js";
  *   participant?: {sid: string, identity: string, role: string, name?: string}, track?: {sid: string, source: string, type: string, name?: string},
  *   by?: {identity: string, sid?: string}, note?: string, lock?: {mode: string}, mute?: {sources: string[], identities?: string[], allExcept?: string[]},
  *   ruling?: {identity: string, room?: string, reason?: string}, message?: {topic: string, data?: any, bytes?: number},
- *   invitation?: {name?: string, guest?: string}, mix?: {state: string, error?: string}, job?: {agent?: string, error?: string}}} RoomEvent */
+ *   invitation?: {name?: string, guest?: string}, mix?: {state: string, error?: string}, job?: {agent?: string, error?: string},
+ *   decision?: {kind: string, identity?: string, key?: string}}} RoomEvent */
 
 export class Timeline {
   /** @type {RoomEvent[]} */ events = [];
