@@ -2,7 +2,7 @@ import asyncio
 import sys
 from contextlib import suppress
 
-from palaver.client import Client, RequestRefused, connect
+from palaver.client import Client, RequestRefused, SessionLost, connect
 
 
 async def take_wheel(client: Client) -> int:
@@ -21,12 +21,12 @@ async def take_wheel(client: Client) -> int:
 async def main() -> None:
     async with connect("ws://127.0.0.1:7880/v1", sys.argv[1]) as client:
         room = await client.join("garden")
-        robot = next(peer.id for peer in room.peers.values() if peer.identity == "robot")
         number = await take_wheel(client)
+        robot = next(peer.id for peer in room.peers.values() if peer.identity == "robot")
         while room.leases.holds("wheel", number):
             print("the robot is at", await client.ask(robot, "drive", {"number": number, "steps": 1}))
             await asyncio.sleep(1)
 
 
-with suppress(KeyboardInterrupt):
+with suppress(KeyboardInterrupt, SessionLost):  # a lease ends with its session
     asyncio.run(main())

@@ -5,20 +5,24 @@ from __future__ import annotations
 import asyncio
 import signal
 from collections import Counter
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
 from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
 from harness.nats import also_over_nats_for_release, nats_server, needs_nats
-from harness.operator import ask
+from harness.operator import ADMIN_TOKEN, ask
 from harness.raw_client import connected_client
 from harness.video_measurements import ROOM, joined_client
 from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.client import Event, RequestRefused, connect
 from palaver.cluster import ClusterMember
 from palaver.settings.groups import ClusterSettings
+
+ADMIN_HEADERS = {"Authorization": f"Bearer {ADMIN_TOKEN}", "Content-Type": "application/json"}
 
 
 @pytest.mark.default_timeouts
@@ -54,7 +58,7 @@ def ready(node: ClusterNode) -> bool:
 
 @pytest.mark.default_timeouts
 @also_over_nats_for_release
-async def test_join_queued_at_a_stalled_room_owner_node_is_refused_if_the_user_was_banned_meanwhile(
+async def test_requests_queued_at_a_stalled_owner_undo_neither_a_later_ban_nor_a_later_lock(
     tmp_path: Path,
     transport: tuple[str, ...],
 ) -> None:
@@ -69,10 +73,16 @@ async def test_join_queued_at_a_stalled_room_owner_node_is_refused_if_the_user_w
                 try:
                     params = {"room": ROOM, "token": owner.running.token("mallory")}
                     await mallory.socket.send_json({"jsonrpc": "2.0", "id": 1, "method": "join", "params": params})
+                    unlock = HTTPConnection(urlsplit(owner.http).netloc)
+                    unlock.request("POST", f"/v1/rooms/{ROOM}/unlock", "{}", ADMIN_HEADERS)
                     await asyncio.to_thread(others[0].post, "/v1/bans", {"identity": "mallory"})
                     await asyncio.to_thread(poll_until, lambda: any(ROOM in node.rooms() for node in others))
+                    await asyncio.to_thread(others[0].post, f"/v1/rooms/{ROOM}/lock", {"admit": ["mallory"]})
                 finally:
                     owner.process.send_signal(signal.SIGCONT)
+                with closing(unlock):
+                    assert (await asyncio.to_thread(unlock.getresponse)).status == 503
+                assert (await asyncio.to_thread(owner.get, f"/v1/rooms/{ROOM}"))["locked"]
                 reply = await mallory.socket.receive_json(timeout=TIMEOUT_SECONDS)
                 assert reply["error"]["data"]["reason"] == "banned"
 

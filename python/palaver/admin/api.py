@@ -20,6 +20,7 @@ from palaver.admin.requests import (
 )
 from palaver.admin.schemas import ListQuery, NodeItemCount, NodeRef, OpenApi, Order, RoomPage, SessionPage
 from palaver.admin.views import room_sort_key
+from palaver.protocol.errors import ProtocolError
 from palaver.version import VERSION
 
 
@@ -80,6 +81,9 @@ class RequestForwarder:
         if "room" in call.path:
             if getattr(call.query, "life", ""):  # a past incarnation may be stored at any node
                 return None
+            if await self._nodes.wait_after_stall() and operation.method != "GET":
+                # The caller may have given up long ago, and the request would undo what was decided since.
+                raise ProtocolError("unavailable", "this node has stalled, and has changed nothing; repeat the request")
             return await self._nodes.ask_owner(call.path["room"], request.encode(), is_wanted=operation.opens_room)
         if not (isinstance(call.query, ListQuery) and call.query.cluster):
             return None

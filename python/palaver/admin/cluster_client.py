@@ -38,6 +38,9 @@ class ClusterAdminClient(Protocol):
     def confirm(self, room: str, confirmed: Callable[[], None]) -> None:
         """Call `confirmed` when all changes to a room have been replicated, or at once if there is no other node."""
 
+    async def wait_after_stall(self) -> bool:
+        """Wait until this node knows which rooms it still owns. Return whether it has just stalled long enough to lose links."""
+
     async def ask_owner(self, room: str, request: bytes, is_wanted: bool = False) -> AdminResponse | None:
         """Forward an encoded request to the room's owner and return the response, or None if this node is the owner.
 

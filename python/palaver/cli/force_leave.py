@@ -32,7 +32,8 @@ def force_leave(
     node = find_node(url, admin_token, state_dir)
     targets = _find_workers(node.members(), member) or {member: member}
     results = [node.post(member_path(id, "/force-leave")) for id in targets]
-    lines = (f"{name} is {result['status']}" for name, result in zip(targets.values(), results, strict=True))
+    states = ("has left" if result["status"] == "left" else f"is {result['status']}" for result in results)
+    lines = (f"{name} {state}" for name, state in zip(targets.values(), states, strict=True))
     lost_vote = any(result.get("lostVote") for result in results)
     text = "\n".join([*lines, *([f"{member} no longer counts for the majority"] if lost_vote else [])])
     print_result(results[0] if member in targets else {"workers": results}, text, json=json)

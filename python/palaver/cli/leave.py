@@ -19,7 +19,8 @@ def leave(
 ) -> None:
     """Let a running node leave its cluster.
 
-    The node still serves its clients, and joins again after a restart. To stop a node, send SIGTERM; it then leaves by itself.
+    The node joins again after a restart. Until then it serves its clients, but grants no leases; with rooms.partition = refuse,
+    it refuses its clients. To stop a node, send SIGTERM; it then leaves by itself.
     On a machine with workers, only one worker leaves, and its clients no longer meet those of the others.
 
     Example: palaver leave

@@ -17,7 +17,7 @@ from palaver.doctor.cluster import (
     reachable_seeds,
 )
 from palaver.doctor.finding import Finding, warning
-from palaver.gossip.bootstrap import BootstrapConfig
+from palaver.gossip.bootstrap import BootstrapConfig, other_nodes
 from palaver.gossip.manager import format_address
 from palaver.settings import ClusterSettings
 from palaver.tasks import run_in_daemon_thread
@@ -66,7 +66,7 @@ async def check(target: CheckTarget) -> list[Finding]:
     findings: list[Finding] = []
     if is_alone(reachability):
         findings += check_join_problems(recent["events"])
-        findings = findings or await _check_unjoined_seeds(cluster, view["seeds"], target.timeout)
+        findings = findings or await _check_unjoined_seeds(cluster, view["seeds"], own, target.timeout)
     names = {member["nodeId"]: member["name"] or member["nodeId"] for member in members["members"]}
     findings = findings or list(check_reachability(reachability, cluster.nats, names))
     if reachability["members"] == 1 and view["admission"] == "keys":
@@ -165,12 +165,15 @@ def is_alone(reachability: dict[str, Any]) -> bool:
     return reachable == 1 and reachability["seeds"] in ("asking", "silent")
 
 
-async def _check_unjoined_seeds(cluster: ClusterSettings, names: Sequence[str], seconds: float) -> list[Finding]:
+async def _check_unjoined_seeds(
+    cluster: ClusterSettings, names: Sequence[str], own: str, seconds: float
+) -> list[Finding]:
     """Report seed nodes that accept TCP connections although this node has not joined them, as when UDP is blocked."""
     seeds = await run_in_daemon_thread(BootstrapConfig(names).get_seed_nodes)
     if misdirected := check_loopback_advertised(cluster, seeds):
         return misdirected
-    reachable = await reachable_seeds(seeds, seconds)
+    others = other_nodes(seeds, own, own)
+    reachable = await reachable_seeds(others, seconds)
     if not reachable:
         return []
     return [

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from palaver.admin import AdminResponse, NodeRef, RoomLocation
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.links.tcp import LINKABLE_STATUSES
-from palaver.node.cluster_rooms import RoomRouterDriver, resolve_future
+from palaver.node.cluster_rooms import POLL_SECONDS, RoomRouterDriver, resolve_future
 from palaver.node.membership import Membership
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.room import Room
@@ -54,6 +54,13 @@ class LinkedClusterAdminClient:
         if local_room is not None:
             local_room.log.stir()  # marks the room as changed, so that it is replicated again
         self._rooms.forwarding.confirm(room, confirmed)
+
+    async def wait_after_stall(self) -> bool:
+        if self._rooms.forwarding.may_read():
+            return False
+        while not self._rooms.forwarding.may_read():  # noqa: ASYNC110
+            await asyncio.sleep(POLL_SECONDS)
+        return self._rooms.router.has_stall_ended_links
 
     async def ask_owner(self, room: str, request: bytes, is_wanted: bool = False) -> AdminResponse | None:
         if not self._rooms.has_started or (

@@ -104,12 +104,9 @@ class GossipClusterAdmin:
 
     async def leave(self) -> LeaveView:
         try:
-            view = LeaveView(await self._member.leave())
+            return LeaveView(await self._member.leave())
         except CoreError as error:
             raise ProtocolError("unavailable", str(error)) from None
-        if (majority := self._majority()) is not None:
-            majority.secede()
-        return view
 
     async def force_leave(self, node_id: str) -> ForceLeaveView:
         self._require_membership()
@@ -220,6 +217,7 @@ class NatsClusterAdmin:
 
 def _raise_unsupported() -> NoReturn:
     message = "this command needs gossip, but the nodes communicate over NATS (cluster.nats): stop the node instead"
+    message += "; if it has ended and a majority is missing, palaver doctor says what to do"
     raise ProtocolError("wrong_state", message)
 
 

@@ -49,7 +49,7 @@ ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "banned": HealthIssuePolicy(),
     "alone": HealthIssuePolicy(),
     "parted": HealthIssuePolicy(refuses_clients=True),
-    "majority": HealthIssuePolicy(log_after_seconds=10),
+    "majority": HealthIssuePolicy(report_after_seconds=2, log_after_seconds=10),
     "name": HealthIssuePolicy(report_after_seconds=30),
     "release": HealthIssuePolicy(log_after_seconds=0),
     "links": HealthIssuePolicy(report_after_seconds=60),

@@ -153,10 +153,12 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
         yield HealthIssue("banned", why_alone or "banned from its cluster", advice)
         return
     if why_alone is not None:
-        advice = "check that other nodes run and are reachable from this one (palaver reachability)"
+        advice = "check that other nodes run and are reachable from this one (palaver reachability); leases need them"
         yield HealthIssue("alone", why_alone, advice)
     if rooms.has_started and rooms.router.majority.is_minority:
-        yield _majority_issue(rooms, is_over_nats=bool(node.live.tree.cluster.nats))
+        issue = _majority_issue(rooms, is_over_nats=bool(node.live.tree.cluster.nats))
+        if why_alone is None or issue.kind == "parted" or rooms.router.majority.voter_names:
+            yield issue
     if rooms.has_started and (skew := rooms.router.clock_skew):
         summary = (
             f"the clock of this node is {abs(skew):.0f} s {'ahead of' if skew > 0 else 'behind'} those of other nodes"
@@ -192,13 +194,19 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
 
 
 def _majority_issue(rooms: RoomRouterDriver, *, is_over_nats: bool) -> HealthIssue:
+    majority = rooms.router.majority
     removal = "run palaver force-leave for each of them"
     if is_over_nats:
         removal = f"stop all nodes, delete the file {VOTERS_FILE} in their state directories, and start them again"
     advice = (
-        f"{rooms.router.majority.why_no_majority()}; repair the network between the nodes, or start the missing ones; "
+        f"{majority.why_no_majority()}; repair the network between the nodes, or start the missing ones; "
         f"only if those have ended for good, {removal}"
     )
+    if not majority.voter_names:
+        cure = (
+            "restart it to join again" if majority.voter.has_left() else "start the other nodes, or repair the network"
+        )
+        advice = f"{majority.why_no_majority()}; {cure}"
     if rooms.router.ownership.is_cut_off:
         summary = "the node reaches no majority of its cluster, and refuses clients because rooms.partition is refuse"
         return HealthIssue("parted", summary, advice)

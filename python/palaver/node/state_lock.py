@@ -50,6 +50,8 @@ class StateLock:
         self._directory = directory
         self._file: int | None = None
         self._node: object = None
+        self.has_served = os.path.exists(directory / LOCK_FILE)
+        """Whether a node may have run with this directory before. A starting node must set this."""
 
     @classmethod
     def of(cls, directory: Path) -> StateLock:

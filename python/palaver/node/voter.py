@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from palaver.cluster import ClusterMember
 from palaver.node.membership import Membership
 from palaver.settings import Settings
 from palaver.settings.workers import Worker, machine_directory
@@ -29,7 +30,11 @@ MACHINE_FILE: Final = "machine-id"
 
 def load_voter(settings: Settings, worker: Worker | None, cluster: Membership) -> Voter:
     """Return a node's voter. Without a usable state directory, the node learns the electorate from the others at each start."""
-    voter = Voter(name=cluster.name, is_seeking=lambda: cluster.why_alone() is not None)
+    voter = Voter(
+        name=cluster.name,
+        is_seeking=lambda: cluster.why_alone() is not None,
+        has_left=lambda: not cluster.is_member if isinstance(cluster, ClusterMember) else cluster.is_banned,
+    )
     if worker is not None:
         machine = f"{socket.gethostname()}/{os.getppid()}"
         voter = replace(voter, machine=machine, name=cluster.name.removesuffix(f"-{worker.number}"))

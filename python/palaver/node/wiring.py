@@ -45,7 +45,7 @@ from palaver.node.page_config import page_config
 from palaver.node.parts import NodeParts
 from palaver.node.reload import SettingsReloader
 from palaver.node.report import node_vitals
-from palaver.node.state_lock import LOCK_FILE, StateLock
+from palaver.node.state_lock import StateLock
 from palaver.node.turn import TurnDriver
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
@@ -206,10 +206,11 @@ class NodeComponents(NodeParts):
 
         # Persistent state, and the delivery of events.
         state_dir = settings.node.state_dir
-        is_restart = bool(state_dir) and (Path(state_dir) / LOCK_FILE).exists()
         self.lock = StateLock.of(Path(state_dir)) if state_dir else None
+        is_restart = False
         if self.lock is not None:
             self.lock.acquire()
+            is_restart, self.lock.has_served = self.lock.has_served, True
         self._adopted_journals = (
             abandoned_journals(settings, worker) if has_event_readers(settings, application) else []
         )

@@ -116,7 +116,8 @@ class LeaseReservations:
 
     def _reserve(self, request: LeaseRequest, now: float) -> None:
         leases, key = self._leases, (request.room, request.name)
-        lease = leases[key] = leases.pop(key, None) or _LeaseState()
+        lease = leases.setdefault(key, _LeaseState())
+        leases.move_to_end(key)
         if request.number not in lease.by_number:  # the highest earlier number stays, because this one may be withdrawn
             highest = max(lease.by_number, default=0)
             lease.by_number = {n: each for n, each in lease.by_number.items() if n == highest or each.until > now}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -26,6 +27,9 @@ log = logging.getLogger(__name__)
 
 REMOVAL_SECONDS: Final = 10.0
 """Time without a link after which the majority removes a machine from the electorate, in seconds. Longer than most stalls."""
+DEPARTURE_SECONDS: Final = 0.25
+"""Time after a voter's stop or kill in which no new list is proposed, in seconds. A cluster whose nodes all end together thus
+keeps its list, and any majority of them can start it again."""
 RETRY_SECONDS: Final = 0.1
 """Delay before a failed confirmation by the majority is repeated, in seconds."""
 MAX_NAMED: Final = 5
@@ -47,6 +51,8 @@ class Voter(Struct, frozen=True):
     """Function that blocks until the electorate is on disk."""
     is_seeking: Callable[[], bool] = lambda: False
     """Function that returns whether the node has been told of a cluster that it has not reached since its start."""
+    has_left: Callable[[], bool] = lambda: False
+    """Function that returns whether the node has left its cluster or was banned, and runs on."""
 
 
 class _Vote(Struct):
@@ -96,6 +102,7 @@ class Majority:
         """Machines all of whose processes are known to have ended."""
         self._missing_since: dict[str, float] = {}
         """Times since which voters have had no link, by machine."""
+        self._departed_at = -math.inf
         self._votes: dict[int, _Vote] = {}
         self._numbers = count(1)
         self._unconfirmed: list[Callable[[], None]] = []
@@ -112,6 +119,8 @@ class Majority:
         self._linked.discard(member)
         if (status := self._statuses.pop(member, None)) is not None:
             self._lost[member.node] = status.machine, has_ended
+            if has_ended and not status.is_leaving:
+                self._departed_at = self.clock()
         for number, vote in self._votes.items():
             vote.unanswered.discard(member)
             vote.replies.pop(member, None)
@@ -119,7 +128,9 @@ class Majority:
 
     def handle_status(self, member: NodeIncarnation, status: wire.VoterStatus) -> None:
         self.reservations.merge(status.highest_number, status.reservations)
-        self._statuses[member] = replace(status, reservations=[])
+        before, self._statuses[member] = self._statuses.get(member), replace(status, reservations=[])
+        if status.is_leaving and not (before and before.is_leaving):
+            self._departed_at = self.clock()
         self._met.add(status.machine)
         self.electorate = self.electorate.merge(status.electorate)
         self._update()
@@ -132,7 +143,7 @@ class Majority:
 
     def leave(self) -> None:
         """Ask to be removed from the electorate, because this process is about to stop."""
-        self.is_leaving = True
+        self.is_leaving, self._departed_at = True, self.clock()
         self._update()
 
     @property
@@ -146,18 +157,12 @@ class Majority:
         """Remove an unreachable node's machine without a majority, on the operator's word. Return whether it was removed."""
         missing, machine_name = self._missing_names(), name.rpartition("-")[0]  # a worker's name ends in its number
         gone = missing.keys() & {node} or {machine for machine in missing if missing[machine] == machine_name}
-        if not (self.is_minority and gone):
+        if not (self._is_in_force and self.is_minority and gone):
             return False
         names = {machine: name for machine, name in self.electorate.names.items() if machine not in gone}
         self.electorate = self.electorate.propose(names | {self.machine: self.voter.name}, self.wall()).agree()
         self._update()
         return True
-
-    def secede(self) -> None:
-        """Become a cluster of one, after this node has left its cluster. A restarted node returns to the stored electorate."""
-        self.voter = replace(self.voter, store=lambda electorate: None)
-        self.electorate = Electorate().propose({self.machine: self.voter.name}, 0.0)
-        self._update()
 
     @property
     def voter_names(self) -> list[str]:
@@ -165,17 +170,30 @@ class Majority:
         return [name for _, name in self.electorate.lists[0].voters] if self._is_in_force else []
 
     def why_no_majority(self) -> str:
-        """Return why this node grants no leases, or an empty string if it does."""
-        if not self.electorate.lists and self.voter.is_seeking():
-            return "this node has not reached its cluster yet"
+        """Return why this node reaches no majority, or an empty string if it does."""
         if not self.is_minority:
             return ""
+        if self.voter.has_left():
+            return "this node has left its cluster"
+        if self._is_seeking():
+            return "this node has not reached its cluster yet"
         if not self._is_in_force:
             return "this node reaches fewer than half of its cluster"
-        total, missing = len(self.electorate.names), sorted(self._missing_names().values())
-        names = ", ".join(missing[:MAX_NAMED]) + (", …" if len(missing) > MAX_NAMED else "")
-        reached = total - len(missing)
-        return f"this node reaches {reached} of its cluster's {total} machines, which is no majority (missing: {names})"
+        missing, present = self._missing_names(), {status.name for status in self._statuses.values()}
+        # During a change, the list in which the largest share is missing is the one that lacks a majority.
+        lists = [dict(each.voters) for each in self.electorate.lists]
+        voters = max(lists, key=lambda voters: len(voters.keys() & missing) / len(voters))
+        names = sorted(
+            f"an earlier {name} with the id {machine}" if name in present else name
+            for machine, name in voters.items()
+            if machine in missing
+        )
+        shown = ", ".join(names[:MAX_NAMED]) + (", …" if len(names) > MAX_NAMED else "")
+        share = f"{len(names)} of {len(voters)}"
+        return f"this node reaches no majority of the machines that the cluster last ran on ({share} missing: {shown})"
+
+    def _is_seeking(self) -> bool:
+        return not self.electorate.lists and self.voter.is_seeking()
 
     def _missing_names(self) -> dict[str, str]:
         present = {status.machine for status in self._statuses.values()}
@@ -200,10 +218,13 @@ class Majority:
         running = {machine for machine, has_ended in self._lost.values() if not has_ended}
         self._ended = {machine for machine, _ in self._lost.values() if machine in self._missing_since} - running
         self._announce()
-        if not has_earlier_release:
+        is_outside = self.voter.has_left() or self._is_seeking()
+        if not (has_earlier_release or is_outside):
             self._advance(now)
-        self._is_in_force = bool(self.electorate.lists) and not has_earlier_release
-        self.is_minority = not self._is_majority(self._statuses) if self._is_in_force else roster.is_minority
+        self._is_in_force = bool(self.electorate.lists) and not (has_earlier_release or is_outside)
+        self.is_minority = is_outside or (
+            not self._is_majority(self._statuses) if self._is_in_force else roster.is_minority
+        )
         known = {*self.electorate.names, *(status.machine for status in self._statuses.values())}
         self._met &= known
         self._lost = {node: entry for node, entry in self._lost.items() if entry[0] in known}
@@ -219,7 +240,7 @@ class Majority:
                     return
                 self.electorate = self.electorate.agree()
             elif self._me == min(statuses) and self._may_propose() and (wanted := self._next_voters(now)):
-                if self._proposals.admit(now):
+                if now < self._departed_at + DEPARTURE_SECONDS or self._proposals.admit(now):
                     self._is_postponed = True
                     return
                 self.electorate = self.electorate.propose(wanted, self.wall())
@@ -230,7 +251,7 @@ class Majority:
     def _may_propose(self) -> bool:
         if self.electorate.lists:
             return self._is_majority(self._statuses)
-        return self.roster.reaches_all and self._linked <= self._statuses.keys() and not self.voter.is_seeking()
+        return self.roster.reaches_all and self._linked <= self._statuses.keys()
 
     def _next_voters(self, now: float) -> dict[str, str]:
         """Return the names of the machines that should vote, by id, or nothing if no change is due.

@@ -116,6 +116,8 @@ class RoomRouter:
         """Equivalent of `may_read` that runs Python code only after a stall."""
         self._buffered: list[tuple[NodeIncarnation, wire.Message]] | None = None
         """Messages about clients received since a stall. None while this node knows which rooms it owns."""
+        self.has_stall_ended_links = False
+        """Whether a link has ended during this node's latest stall, or before the node had recovered from it."""
         self._blocked_since: float | None = None
         """Time since which `may_write` has returned False because of replication, or None."""
         self._pieces: dict[NodeIncarnation, bytearray] = {}
@@ -251,6 +253,7 @@ class RoomRouter:
         """Start to buffer all messages about clients after a stall, because other nodes may own this node's rooms now."""
         if self.roster.recover():
             self.remote_clients.close_fast_paths()
+            self.has_stall_ended_links &= self._buffered is not None
             self._buffered = self._buffered or []
 
     def _membership_changed(
@@ -356,6 +359,7 @@ class RoomRouter:
     def unlinked(self, member: NodeIncarnation, is_complete: bool) -> None:
         self.check_stall()
         self._pieces.pop(member, None)
+        self.has_stall_ended_links |= self._buffered is not None
         if self._buffered:  # The member sends its requests to the new owners again.
             self._buffered = [entry for entry in self._buffered if entry[0] != member]
         self.remote_clients.home_lost(member, SOCKET_LOST if is_complete else SOCKET_NODE_LOST)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
+from msgspec.structs import replace
 
 from harness.nodes import Cluster, DelayedCluster, WaitingClient
 from harness.plane import Refusal
@@ -12,7 +13,8 @@ from harness.settings import node_settings
 from harness.suites import seeds
 from palaver.rooms.reservations import MAX_HOLD_SECONDS
 from palaver.sharing import wire
-from palaver.sharing.majority import REMOVAL_SECONDS
+from palaver.sharing.electorate import Electorate
+from palaver.sharing.majority import DEPARTURE_SECONDS, REMOVAL_SECONDS
 
 NOTICE_SECONDS = 2.5
 """Time in which all nodes notice a partition or its end, in seconds."""
@@ -82,6 +84,8 @@ def test_killed_processes_block_nobody_and_do_not_win_a_tie_after_their_restart(
     for name in killed:
         cluster.kill(name)
         cluster.advance(0.01)
+        assert last in majority(cluster)
+        cluster.advance(DEPARTURE_SECONDS + 0.1)
     assert majority(cluster) == {last}
     split(cluster, last)
     for name in killed:
@@ -95,12 +99,37 @@ def test_stopping_nodes_leave_the_others_a_majority() -> None:
     *stopping, last = by_id(cluster)
     for name in stopping:
         cluster.nodes[name].router.majority.leave()
-    cluster.advance(0.01)
+    cluster.advance(DEPARTURE_SECONDS + 0.1)
     for name in stopping:
         assert not cluster.nodes[name].router.majority.awaits_removal
         cluster.kill(name, with_machine=True)
     cluster.advance(NOTICE_SECONDS)
     assert majority(cluster) == {last}
+
+
+@pytest.mark.parametrize("is_orderly", [False, True])
+def test_any_majority_can_start_a_cluster_whose_nodes_have_ended_together(is_orderly: bool) -> None:
+    cluster = Cluster(*"abc")
+    for name in "abc":
+        cluster.nodes[name].router.majority.leave() if is_orderly else cluster.kill(name)
+        cluster.advance(0.02)
+    for name in cluster.others():
+        cluster.kill(name)
+        cluster.advance(0.3)
+    for name in "ab":
+        cluster.start(name)
+    cluster.advance(NOTICE_SECONDS)
+    assert majority(cluster) == {"a", "b"}
+
+
+@pytest.mark.parametrize("state", ["has_left", "is_seeking"])
+def test_a_node_outside_its_cluster_is_no_majority(state: str) -> None:
+    cluster = Cluster("a", settings=REFUSE)
+    own = cluster.nodes["a"].router.majority
+    own.voter, own.electorate = replace(own.voter, **{state: lambda: True}), Electorate()
+    cluster.advance(0.1)
+    with pytest.raises(Refusal, match="no majority"):
+        cluster.enter_at("a", "alice")
 
 
 def test_workers_of_one_machine_count_once() -> None:
@@ -129,7 +158,7 @@ def test_the_operator_can_remove_lost_machines_only_where_the_majority_is_missin
         cluster.kill(name, with_machine=True)
     cluster.advance(REMOVAL_SECONDS + NOTICE_SECONDS)
     alice = cluster.enter_at("a", "alice")
-    with pytest.raises(Refusal, match=r"reaches 1 of its cluster's 3 machines.*missing: b, c.*start the missing"):
+    with pytest.raises(Refusal, match=r"no majority.*2 of 3 missing: b, c.*start the missing"):
         alice.call("claim", name="wheel")
     assert own.remove_by_force(nodes["b"].member.node, "b")
     own.remove_by_force(nodes["c"].member.node, "c")
@@ -160,7 +189,7 @@ def test_two_sides_never_both_have_the_majority(seed: int) -> None:
                 cluster.start_on_side(f"new-{len(cluster.nodes)}", name)
             else:
                 split(cluster, *chance.sample([*cluster.nodes], chance.randrange(len(cluster.nodes))), seconds=0)
-            cluster.advance(chance.choice([0, 0.012, 0.025, 0.035, 0.3]))
+            cluster.advance(chance.choice([0, 0.025, 0.28, 0.3, 0.32, 0.34]))
         cluster.advance(chance.choice([NOTICE_SECONDS, REMOVAL_SECONDS + 1.52]))
         members = {name for name in majority(cluster) if voters(cluster, name)}
         assert sum(not members.isdisjoint(side) for side in cluster._sides) <= 1

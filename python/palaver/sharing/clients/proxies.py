@@ -300,14 +300,16 @@ class ClientProxies:
 
     def _reject_requests(self, connection: Connection, messages: list[bytes]) -> None:
         """Reject requests whose room is unreachable. If this node is isolated, the error advises clients to try another node."""
-        reject_requests(connection, messages, "elsewhere" if self.ownership.is_cut_off else "same")
+        if self.ownership.is_cut_off:
+            cause = "this node reaches no majority of its cluster, and rooms.partition is refuse"
+            reject_requests(connection, messages, "elsewhere", cause)
+        else:
+            reject_requests(connection, messages, "same", "the node that owns the room is unreachable right now")
 
 
-def reject_requests(connection: Connection, messages: list[bytes], retry: Retry) -> None:
+def reject_requests(connection: Connection, messages: list[bytes], retry: Retry, cause: str) -> None:
     codec = MSGPACK if connection.binary else JSON
-    error = ProtocolError(
-        "unavailable", "the node that owns the room is unreachable right now", after_ms=RETRY_MS, retry=retry
-    )
+    error = ProtocolError("unavailable", cause, after_ms=RETRY_MS, retry=retry)
     for message in messages:
         requests, is_batch = codec.requests(message)
         replies = [codec.failure(request.id, error) for request in requests if request.id is not UNSET]
