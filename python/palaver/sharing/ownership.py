@@ -462,6 +462,8 @@ class Ownership:
         """Send the latest replica of a room to the member that takes over the room."""
         replica = self.replicas.discard(room, is_sent=True)
         if replica is not None:
+            if replica.is_superseded or replica.owner in self._members:  # only the claimant may have lost the owner
+                self.replicas.fork(replica)
             for participants in replica.slices(room):
                 wire.send(self.links, member, participants)
             wire.send_change(self.links, member, [*replica.transfer_messages(room, self.clock())])
@@ -621,6 +623,9 @@ class Ownership:
             self._send(holder, wire.ReplicaRequest(room))
             return
         del self._claims[room]
+        # A requested replica names its former holder as the owner, and has a gap if it needs one.
+        if replica is not None and (replica.is_superseded or (replica.owner in self._members and not claim.is_won)):
+            self.replicas.fork(replica)
         if replica is None and not self._is_wanted(room):
             self._notify_callbacks(room, NO_OWNER)
         else:

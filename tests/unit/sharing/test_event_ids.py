@@ -15,6 +15,8 @@ from palaver.rooms.event_ids import SLOTS, EventIdAllocator
 from palaver.rooms.observer import Observer
 from palaver.rooms.room import Room
 from palaver.rooms.term_history import TAKEOVER_SEQ_GAP
+from palaver.sharing import wire
+from palaver.sharing.ownership import MAX_PASSES
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord
 
 
@@ -131,6 +133,36 @@ def test_event_ids_are_unique_when_a_former_successor_takes_over_from_a_killed_o
     cluster.advance(3.0)
     assert cluster.room_at(former).log.after(listener.seq) is None, "the listener's last event is unknown here"
     assert cluster.room_at(former).log.seq > listener.seq + TAKEOVER_SEQ_GAP // 2
+
+
+def test_claimant_that_alone_has_lost_the_owner_continues_the_successors_replica_after_a_gap() -> None:
+    cluster = Witnessed("a", "b", "c")
+    cluster.talk("a")
+    owner, successor = cluster.nodes[cluster.owner()], cluster.nodes[cluster.successor()]
+    claimant = cluster.nodes[cluster.others(owner.name, successor.name)[0]]
+    room = cluster.room_at(owner.name)
+    cluster.network.cut(owner.member, claimant.member)
+    claimant.router.ownership.census.record("room")  # so that the claim asks all members
+    claimant.router.ownership.handle_query(successor.member, wire.OwnerQuery("room", True, True, "", MAX_PASSES))
+    cluster.advance(1.0)
+    cluster.stop(owner.name)  # no indirect link opens, and the successor notices a second after the claimant
+    cluster.advance(1.0)
+    assert owner.member in successor.router.roster.members
+    copy = cluster.room_at(claimant.name)
+    assert copy.log.epoch == room.log.epoch
+    assert copy.log.seq > room.log.seq + TAKEOVER_SEQ_GAP
+
+
+def test_backup_of_a_suspended_room_continues_after_a_gap() -> None:
+    cluster = Witnessed("a", "b", "c")
+    cluster.talk("a")
+    owner, successor = cluster.owner(), cluster.successor()
+    seq = cluster.room_at(owner).log.seq
+    cluster.nodes[owner].router.rooms._suspend("room")  # the owner may now pass its own copy to another node
+    cluster.pump()
+    cluster.kill(owner)
+    cluster.advance(3.0)
+    assert cluster.room_at(successor).log.seq > seq + TAKEOVER_SEQ_GAP
 
 
 def test_linked_nodes_with_the_same_slot_choose_different_ones() -> None:

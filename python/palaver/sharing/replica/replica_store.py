@@ -243,6 +243,11 @@ class ReplicaStore(dict[str, Replica]):
             if not has_ended or self[room].is_outdated:
                 self[room].skip_sequence_numbers(self._links.me, self._ids)
 
+    def fork(self, replica: Replica) -> None:
+        """Leave a gap in a replica that is about to be continued although another copy of the room may continue, too."""
+        if not replica.is_owner_unreachable:
+            replica.skip_sequence_numbers(self._links.me, self._ids)
+
     def apply_batch(self, owner: NodeIncarnation, batch: wire.ReplicaBatch) -> None:
         for update in batch.updates:
             self.apply(owner, update)
