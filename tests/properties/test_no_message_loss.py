@@ -111,7 +111,7 @@ def check_faults(world: NumberedSenders, chance: random.Random, faults: Iterable
         fault(world, chance)
         world.finish()
         for each, home in zip(world.people, homes, strict=True):
-            # A client that changes sides in a partition into three or more may get a message twice (rooms-across-nodes.md).
+            # A client that changes sides in a partition may get a message twice (rooms-across-nodes.md).
             if fault is cut_twice and each.socket.node.name != home:
                 each.repeated.clear()
         assert world.cluster.owner()

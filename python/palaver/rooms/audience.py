@@ -42,6 +42,8 @@ class DeliveryContext:
     """Number of unlisted participants who get a batch in one turn of the event loop."""
     has_broadcast: bool = False
     """Whether an event has gone to many sessions since the frames for other nodes were last sent. The sender resets the flag."""
+    keeps_acknowledged: bool = False
+    """Whether event logs keep acknowledged events, because clients on the other side of a partition may lack their messages."""
 
 
 class Audience:

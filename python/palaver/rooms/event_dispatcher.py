@@ -347,6 +347,8 @@ class EventDispatcher:
 
     def trim_log(self) -> None:
         """Drop the entries of the event log that all participants have acknowledged."""
+        if self._context.keeps_acknowledged:
+            return
         heap = self._ack_heap
         for _ in range(MAX_TRIM_STEPS):
             if not heap:

@@ -215,7 +215,10 @@ class _RoomMerger(Struct, frozen=True):
             room.decisions.pop(("role", record.identity, ""), None)
         remote, local = record.session, existing.session
         remote_connected_at = remote.connected_at + self.restorer.clock_offset
-        is_newer = (local.state == "joined", local.connected_at) >= (remote.state == "joined", remote_connected_at)
+        is_newer = local.connected_at >= remote_connected_at
+        # A copy that was cut off may still count a client as joined that has long had another ticket.
+        if local.ticket == remote.ticket and local.state != remote.state:
+            is_newer = local.state == "joined"
         # Both owners serve an encoder or player, which cannot make the new media connection that an adopted session needs.
         if is_newer or (existing.media_session and existing.peer == record.peer):
             if existing.peer == record.peer:  # the client may repeat requests that the other side has handled
@@ -256,9 +259,12 @@ class _RoomMerger(Struct, frozen=True):
         return participant
 
     def _update_participant(self, participant: Participant, record: ParticipantRecord) -> None:
-        """Update a locally suspended participant from the remote copy, where the client reconnected during the partition."""
+        """Update a participant from the remote copy, where the client reconnected during the partition."""
         remote = self._read_participant(record)
         session = participant.session
+        old_sink, session.sink = session.sink, None
+        if old_sink is not None:
+            old_sink.close(CloseCode.STATE_GAP, "resumed on another socket")
         for name in ("claims", "decision", "ticket", "previous_ticket", "renews_at", "connected_at"):
             setattr(session, name, getattr(remote.session, name))
         self.room.set_grants(participant, record.grants)

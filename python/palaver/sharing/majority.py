@@ -169,6 +169,11 @@ class Majority:
         """Names of the agreed voters, beginning with the one that wins a tie. Empty if no electorate applies."""
         return [name for _, name in self.electorate.lists[0].voters] if self._is_in_force else []
 
+    @property
+    def has_unreachable_voter(self) -> bool:
+        """Whether a voter that may still run has no link with this node."""
+        return self._is_in_force and not self._missing_since.keys() <= self._ended
+
     def why_no_majority(self) -> str:
         """Return why this node reaches no majority, or an empty string if it does."""
         if not self.is_minority:

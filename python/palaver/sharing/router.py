@@ -51,6 +51,8 @@ from palaver.signaling.ports import SOCKET_LOST, SOCKET_NODE_LOST, Connection, F
 
 log = logging.getLogger(__name__)
 
+MERGE_SECONDS: Final = 5.0
+"""Time that the owners of a room get to find each other and merge after a partition, in seconds."""
 MAX_BLOCKED_SECONDS: Final = 0.1
 """Time for which writes to clients may wait for replication before the rooms stop making further changes, in seconds."""
 RELIEVING_WORKERS: Final = 3
@@ -118,6 +120,8 @@ class RoomRouter:
         """Messages about clients received since a stall. None while this node knows which rooms it owns."""
         self.has_stall_ended_links = False
         """Whether a link has ended during this node's latest stall, or before the node had recovered from it."""
+        self._merged_by = float("-inf")
+        """Time until which event logs keep acknowledged events for a merge."""
         self._blocked_since: float | None = None
         """Time since which `may_write` has returned False because of replication, or None."""
         self._pieces: dict[NodeIncarnation, bytearray] = {}
@@ -221,10 +225,21 @@ class RoomRouter:
             self.roster.set_status(**engine_status(hosted_media.engine))
         self.rooms.announce_space()
 
+    def _keep_logs_for_merge(self) -> None:
+        """Keep acknowledged events while rooms may be open on two sides, and until these have merged.
+
+        A node that has started during the partition has lost no member, and knows of the other side only from the electorate.
+        """
+        now = self._clock()
+        if not self.rooms.needs_majority and (self.has_recent_loss or self.majority.has_unreachable_voter):
+            self._merged_by = now + MERGE_SECONDS
+        self._plane.sessions.delivery.keeps_acknowledged = now < self._merged_by
+
     def tick(self) -> None:
         self.check_stall()
         self.roster.settle_if_complete()
         self.majority.tick()
+        self._keep_logs_for_merge()
         if self.majority.is_minority and self.roster.is_settled:
             self.rooms.give_up_leases()
         self.proxies.update_slow_clients()

@@ -506,3 +506,49 @@ def test_partition_merge_keeps_the_webinar_decisions_of_either_side(side: str, h
     assert (snapshot["room"]["chat"], snapshot.get("messages"), len(snapshot["deletions"])) == ("moderators", None, 1)
     assert len(people["owner here"].take("messagesDeleted")) == 1
     assert heckler not in parted.roster()
+
+
+@pytest.mark.parametrize("has_started_late", [False, True], ids=["at a cut-off node", "at a new node"])
+def test_partition_merge_delivers_messages_that_a_reopened_room_has_seen_acknowledged(has_started_late: bool) -> None:
+    cluster = Cluster("a", "b", "c")
+    cluster.enter_at("a", "first")
+    sides = cluster.owner(), cluster.successor()
+    listener = cluster.enter_at(sides[0], "listener")
+    (alone,) = cluster.others(*sides)
+    cluster.partition(sides, [alone])
+    cluster.advance(CUT_SECONDS)
+    if has_started_late:
+        cluster.start_on_side("d", alone)
+        cluster.advance(6.0)
+        cluster.kill(alone)
+        alone = "d"
+        cluster.advance(CUT_SECONDS)
+    speaker = cluster.enter_at(alone, "speaker")
+    speaker.call("sendMessage", id="m", topic="chat", data="hello")
+    speaker.call("heartbeat", t=0, seqSeen=speaker.seq)
+    cluster.heal_partition()
+    cluster.advance(CUT_SECONDS)
+    if listener.closed is None:
+        messages = listener.take("message")
+    else:
+        messages = cluster.connect_at(sides[0], bearer=cluster.token("listener")).resume(listener)["messages"]
+    assert [message["id"] for message in messages] == ["m"]
+
+
+@pytest.mark.parametrize("stale_side", ["here", "there"])
+def test_partition_merge_keeps_the_ticket_of_an_offline_client_that_has_changed_sides(stale_side: str) -> None:
+    parted = Parted("owner here", "bob there", f"carol {stale_side}")
+    cluster, identity = parted.cluster, f"carol {stale_side}"
+    ticket = parted.people[identity].ticket
+    parted.part()
+    (new_side,) = parted.sides.keys() - {stale_side}
+    stale = parted.people.pop(identity)  # its node does not notice that the client has gone
+    moved = cluster.connect_at(parted.sides[new_side][1], bearer=cluster.token(identity))
+    cluster.advance(0.1)
+    stale.ticket = ticket  # the only one that the other side knows
+    moved.resume(stale)
+    moved.lose()
+    cluster.advance(0.1)
+    parted.mend()
+    assert stale.closed is not None
+    assert cluster.connect_at("a", bearer=cluster.token(identity)).resume(moved)["you"]["peer"] == stale.peer
