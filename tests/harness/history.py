@@ -30,7 +30,7 @@ LOCK_SPREAD_SECONDS: Final = 1.0
 REPLICATION_SECONDS: Final = 3.0
 """Time after a crash in which a room may still lack a new replica: the link timeout, the takeover and the transfer."""
 UNCONFIRMED_SECONDS: Final = 2.0
-"""Time before a power loss in which a message may be acknowledged, but not replicated."""
+"""Time before a power loss, or after the start of a partition, in which a message may be acknowledged, but not replicated."""
 SESSION_LOSSES: Final = ("rejoined", "closed")
 """Names of `Seen` for a client that has lost its session."""
 DEFAULTS: Final = {"lock": False, "role": "participant", "mute": False, "chat": "participants"}
@@ -281,7 +281,10 @@ def _message_faults(history: History) -> Iterator[Violation]:
 
 
 def _may_be_lost(history: History, message: Request) -> bool:
+    """Return whether a message, whose reply waits for no other node, may have died with the only node that had it."""
     return _died_with_its_copies(history, message) or any(
-        crash.is_power_loss and message.sent <= crash.at <= message.ended + UNCONFIRMED_SECONDS
+        (crash.is_power_loss and crash.at <= message.ended + UNCONFIRMED_SECONDS)
+        or (crash.is_last and message.home in crash.side and 0 <= message.ended - crash.split_at <= UNCONFIRMED_SECONDS)
         for crash in history.crashes
+        if message.sent <= crash.at
     )

@@ -115,3 +115,11 @@ def test_a_client_that_keeps_its_session_gets_each_acknowledged_message_once() -
     assert kinds(history) == kinds(history, crashes=[Crash(5.2, "a")]) == ["lost message"]
     assert kinds(history, crashes=[Crash(5.2, "a", is_power_loss=True)]) == []
     assert kinds(history, seen=REJOINED) == kinds(history, messages=[replace(message, error="timeout")]) == []
+
+
+def test_with_refuse_a_message_may_die_only_with_a_node_that_had_not_noticed_its_isolation() -> None:
+    history = History("room", "refuse", messages=[acknowledged("ada", "m1", None, 5.0)], listeners=["host"], final={})
+    alone = Crash(9.0, "a", is_last=True, side=frozenset("a"), split_at=4.0)
+    assert kinds(history, crashes=[alone]) == []
+    for crash in (alone._replace(split_at=2.0), alone._replace(split_at=6.0), alone._replace(side=frozenset("b"))):
+        assert kinds(history, crashes=[crash]) == ["lost message"]
