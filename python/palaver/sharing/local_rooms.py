@@ -295,8 +295,11 @@ class LocalRooms:
         return self.plane.sessions.settings.rooms.partition == "refuse"
 
     def give_up_leases(self) -> None:
-        """End all leases of this node's rooms, because a majority that this node cannot reach may grant them again."""
+        """End the leases of this node's rooms and orphaned replicas, because an unreachable majority may grant them again."""
         sessions = self.plane.sessions
+        for replica in self.replicas.values():
+            if replica.owner not in self.roster.members:
+                replica.expire_leases()
         for room in [room for room in sessions.rooms.values() if room.leases.held]:
             for name in [*room.leases.held]:
                 room.end_lease(name, "expired", is_final=False)

@@ -385,6 +385,7 @@ class SignalingPlane:
             self.streams.evacuate(room, node, notify=False)
         yield from self.streams.take_control_in_steps(room)
         yield from in_steps([*room.participants.values()], start_timers)
+        self.sessions.room_timers.expire_leases(room)
         self.prepared.apply_to_open_room(room)
         if len(self.rulings):  # deferred, because the room may close, and the caller still needs the room
             self.sessions.timers.call_at(self.sessions.now(), partial(self.administration.enforce_in, room.id))

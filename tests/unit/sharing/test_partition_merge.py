@@ -552,3 +552,23 @@ def test_partition_merge_keeps_the_ticket_of_an_offline_client_that_has_changed_
     parted.mend()
     assert stale.closed is not None
     assert cluster.connect_at("a", bearer=cluster.token(identity)).resume(moved)["you"]["peer"] == stale.peer
+
+
+@pytest.mark.parametrize("loser_owns_room", [False, True], ids=["replica", "suspended room"])
+def test_copy_without_a_majority_revives_no_lease_after_the_majority_has_restarted(loser_owns_room: bool) -> None:
+    cluster = Cluster("a", "b", settings=node_settings(rooms={"partition": "refuse"}))
+    winner, loser = sorted("ab", key=lambda name: cluster.nodes[name].member)
+    owner = cluster.nodes[loser if loser_owns_room else winner]
+    room = next(name for name in map(str, range(99)) if owner.router.ownership.is_first(name))
+    holder = cluster.enter_at(loser, "holder", room)
+    holder.call("claim", name="floor")
+    assert room in owner.plane.sessions.rooms
+    cluster.partition([winner], [loser])
+    cluster.advance(CUT_SECONDS)
+    cluster.kill(winner, with_machine=True)  # with all memory of what it has granted meanwhile
+    cluster.heal_partition()
+    cluster.start(winner)
+    cluster.advance(0.6)  # less than a disconnected holder keeps its leases
+    (reopened,) = (node.plane.sessions.rooms[room] for node in cluster.nodes.values() if node.plane.sessions.rooms)
+    assert holder.peer in reopened.participants
+    assert reopened.leases.held == {}

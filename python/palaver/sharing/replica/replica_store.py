@@ -43,6 +43,7 @@ class Replica:
         """Whether the owner has sent its later changes to another successor."""
         self.is_superseded = False
         """Whether any new replica replaces this one: this node has requested one, or the owner has given the room up."""
+        self._has_expired_leases = False
         self._version_discount = 0
         """Amount by which `version` is below `seq`, after `skip_sequence_numbers`."""
         self.region = ""
@@ -127,6 +128,14 @@ class Replica:
             self.log.keep(event, len(event))
         self.old += self.seq - last_seq
         self._version_discount += self.seq - last_seq + 1
+
+    def expire_leases(self) -> None:
+        """Let all leases end when the room continues. The replica must get no more changes."""
+        if not self._has_expired_leases:
+            self._has_expired_leases = True
+            room = msgspec.msgpack.decode(self.room, type=RoomRecord)
+            room.leases.ends.update(dict.fromkeys(room.leases.held, float("-inf")))
+            self.room = wire.encode(room)
 
     def slices(self, room: str) -> Iterator[wire.ReplicaSlice]:
         """Yield the participants in slices, which cost far less than a message for each participant."""
