@@ -189,3 +189,15 @@ def test_only_a_successor_that_can_decode_it_gets_an_undelivered_decision_overru
     cluster.nodes[owner].plane.sessions.rooms["room"].undelivered_events.add(1, body)
     cluster.advance(0.2)
     assert cluster.nodes[successor].router.replicas["room"].undelivered_events == ({1: body} if is_current else {})
+
+
+def test_successor_that_has_given_its_replica_away_confirms_nothing_until_it_has_a_new_one() -> None:
+    cluster = Cluster("a", "b", "c")
+    host, owner, successor = with_host(cluster)
+    (claimant,) = cluster.others(owner, successor)
+    cluster.nodes[successor].router.ownership.send_replica(cluster.nodes[claimant].member, "room")
+    request = host.request("updateRoom", attributes={"consent": "no"})
+    assert request not in host.replies
+    cluster.advance(1.5)
+    assert "room" in cluster.nodes[successor].router.replicas
+    host.result(request)
