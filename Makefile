@@ -93,8 +93,8 @@ test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests,
 	@$(if $(NAMED_TESTS),$(BIN)/pytest $(ARGS),$(MAKE) --no-print-directory --jobs 2 --keep-going .test-python .test-rust)
 
 .PHONY: .test-python .test-rust .test-simulations
-.test-python:
-	@$(PYTEST_SUITE) quick --numprocesses 3 --dist loadfile -p no:benchmark --ignore=tests/browser
+.test-python: # simulated histories repeat exactly only with the same order of sets
+	@PYTHONHASHSEED=0 $(PYTEST_SUITE) quick --numprocesses 3 --dist loadfile -p no:benchmark --ignore=tests/browser
 .test-simulations: RUST_TESTS := --test simulations
 .test-rust .test-simulations: # the output goes to a file, so that it does not mix with that of pytest
 	@PYO3_NO_PYTHON=1 cargo test -q --workspace --features pyo3/extension-module $(RUST_TESTS) >$(RUST_LOG) 2>&1 || { cat $(RUST_LOG); exit 1; }
