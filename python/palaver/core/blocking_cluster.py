@@ -256,11 +256,16 @@ class _MemberThread(threading.Thread):
 
     def call(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the loop and return its result. Cancel the coroutine if a signal handler raises an exception."""
-        result = self._submit(coroutine)
+        result = None
         try:
+            result = self._submit(coroutine)
             return result.result()
         except BaseException:
-            result.cancel()
+            if result is not None:
+                result.cancel()
+            else:  # the signal may have come after the coroutine was scheduled
+                with suppress(RuntimeError):  # the loop is closed
+                    self._loop.call_soon_threadsafe(_cancel_task_of, coroutine)
             raise
 
     def _submit(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
@@ -350,6 +355,12 @@ class _MemberThread(threading.Thread):
     async def answer(self, origin: str, payload: bytes) -> Payload:
         assert self._on_request is not None
         return await asyncio.wrap_future(await self._request_threads.submit(self._on_request, origin, payload))
+
+
+def _cancel_task_of(coroutine: Coroutine[Any, Any, Any]) -> None:
+    for task in asyncio.all_tasks():
+        if task.get_coro() is coroutine:
+            task.cancel()
 
 
 def _call_on_event(on_event: EventCallback, event: Event) -> None:

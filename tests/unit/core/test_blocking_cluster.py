@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import secrets
 import threading
@@ -185,3 +186,23 @@ def test_blocking_cluster_refuses_invalid_arguments_before_its_first_use() -> No
     for argument in ("on_event", "on_request"):
         with pytest.raises(TypeError, match=f"`{argument}` must be a plain function"):
             BlockingCluster(**{argument: coroutine_function})
+
+
+def test_a_request_that_is_interrupted_while_it_is_submitted_is_cancelled(
+    join: Join, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    is_handled, may_end, submit = threading.Event(), threading.Event(), asyncio.run_coroutine_threadsafe
+    member = join(on_request=lambda *_: (is_handled.set(), may_end.wait(), b"")[-1])
+
+    def interrupted(*arguments: Any) -> None:
+        submit(*arguments)
+        assert is_handled.wait(TIMEOUT_SECONDS)
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):  # noqa: PT012
+        patch.setattr(asyncio, "run_coroutine_threadsafe", interrupted)
+        member.request(member.node_id, b"", timeout=None)
+    try:
+        assert member.leave(5.0)
+    finally:
+        may_end.set()
