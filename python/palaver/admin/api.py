@@ -81,7 +81,7 @@ class RequestForwarder:
         if "room" in call.path:
             if getattr(call.query, "life", ""):  # a past incarnation may be stored at any node
                 return None
-            if await self._nodes.wait_after_stall() and operation.method != "GET":
+            if operation.method != "GET" and await self._nodes.wait_after_stall():
                 # The caller may have given up long ago, and the request would undo what was decided since.
                 raise ProtocolError("unavailable", "this node has stalled, and has changed nothing; repeat the request")
             return await self._nodes.ask_owner(call.path["room"], request.encode(), is_wanted=operation.opens_room)

@@ -462,7 +462,7 @@ class Ownership:
         """Send the latest replica of a room to the member that takes over the room."""
         replica = self.replicas.discard(room, is_sent=True)
         if replica is not None:
-            if replica.owner in self._members:  # only the claimant has lost the owner, which must not count on this copy
+            if replica.owner in self._members:  # the owner must not count on this copy any more
                 self._send(replica.owner, wire.ReplicaConflict(room))
             if replica.is_superseded or replica.owner in self._members:  # only the claimant may have lost the owner
                 self.replicas.fork(replica)

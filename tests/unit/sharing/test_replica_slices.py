@@ -172,8 +172,9 @@ def test_room_handed_over_during_a_replica_transfer_keeps_all_participants(room:
 def test_new_room_owner_fetches_the_replica_from_another_node_in_slices(room: LargeRoom) -> None:
     answer = room.people[0].call("sendMessage", topic="chat", data="hello", id="m1")
     holder, home = room.cluster.nodes[room.successor], room.cluster.nodes["home"]
-    expected = holder.router.replicas["room"].snapshot()
+    replica = holder.router.replicas["room"]
     holder.router.ownership.send_replica(home.member, "room")
+    expected = replica.snapshot()  # with the gap that a living owner makes necessary
     room.cluster.pump()
     assert home.router.replicas["room"].snapshot() == expected
     assert expected.participants[0].sent_messages == {"m1": answer["at"]}
