@@ -14,6 +14,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="settings"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="keys"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="name"}', values: "0x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="well", kind="majority"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="media"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="connectivity"}', values: "0x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="well", setting="gateway.tls_certificate"}', values: "2592000x90"}
@@ -53,6 +54,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="settings"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="keys"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="name"}', values: "1x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="majority"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="joins"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="media"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="connectivity"}', values: "1x90"}
@@ -114,6 +116,7 @@ tests:
           - {labels: '{alertname="PalaverMediaFail"}', value: 1}
           - {labels: '{alertname="PalaverBlind"}', value: 1}
           - {labels: '{alertname="PalaverParted"}', value: 1}
+          - {labels: '{alertname="PalaverNoMajority"}', value: 1}
           - {labels: '{alertname="PalaverAlone"}', value: 1}
           - {labels: '{alertname="PalaverClockWrong"}', value: 1}
           - {labels: '{alertname="PalaverSameName"}', value: 1}
