@@ -380,7 +380,9 @@ export class PeerToPeerCall extends Call {
     const { sdp, generation } = offer;
     // Glare: both sides sent an offer. The offer of the larger peer id wins.
     if (generation <= connection.deliveredGeneration && (this.client.you?.peer ?? "") > peer) return;
-    if (connection.isReplacedBy(sdp)) connection = this.#reconnect(peer, false);
+    // After the rollback of a connection's first offer, Chromium sometimes gathers no candidates for the answer.
+    const isFirstGlare = !connection.isAnswered && connection.pc.getTransceivers().length > 0;
+    if (isFirstGlare || connection.isReplacedBy(sdp)) connection = this.#reconnect(peer, false);
     connection.hold();
     connection.updateIceServers();
     await connection.accept({ type: "offer", sdp }); // implicitly rolls back a pending local offer

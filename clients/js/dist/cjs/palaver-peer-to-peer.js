@@ -348,7 +348,8 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         const { sdp, generation } = offer;
         if (generation <= connection.deliveredGeneration && (this.client.you?.peer ?? "") > peer)
             return;
-        if (connection.isReplacedBy(sdp))
+        const isFirstGlare = !connection.isAnswered && connection.pc.getTransceivers().length > 0;
+        if (isFirstGlare || connection.isReplacedBy(sdp))
             connection = this.#reconnect(peer, false);
         connection.hold();
         connection.updateIceServers();
