@@ -41,7 +41,7 @@ DEFAULTS: Final = {"lock": False, "role": "participant", "mute": False, "chat": 
 class Request:
     client: str
     key: str
-    """What the request decides, or the id of a message."""
+    """Subject of the decision, or the id of a message."""
     value: Any
     sent: float
     ended: float = math.inf

@@ -24,7 +24,7 @@ from palaver.rooms.turns import NO_ROOM
 from palaver.signaling.ports import Connection, Span, Tracer
 
 Outcome: TypeAlias = "Struct | Exception | Wait | Forward | Coroutine[Any, Any, Outcome]"
-"""What a handler returns: a result, an error (which it may also raise), a wait, a forward, or a coroutine that returns one."""
+"""Return value of a handler: a result, an error (which it may also raise), a wait, a forward, or a coroutine that returns one."""
 Step: TypeAlias = Callable[[], Outcome]
 """Rest of a handler, which runs after a wait. The room and the session may have changed meanwhile."""
 Resume: TypeAlias = Callable[[Step | None], None]
