@@ -1,4 +1,4 @@
-"""What clients see during faults of simulated nodes keeps the promises about decisions, leases, locks, events and messages.
+"""Tests of the promises about decisions, leases, locks, events and messages, as clients see them during simulated faults.
 
 `python tests/soak/histories.py --seed N` prints the history of a seed, and `make soak-histories` checks ten thousand.
 """

@@ -103,7 +103,7 @@ CASES: dict[str, tuple[Callable[[Side, Any, Principal], object], Callable[[Side]
         lambda side: side.ben.name, "Ben", "Benjamin",
     ),
 }
-"""By kind: how to decide, how to read, and two values, of which the first is the stricter."""
+"""Functions that make and read each kind of decision, with two values of which the first is the stricter."""
 # fmt: on
 
 
