@@ -1,7 +1,4 @@
-"""Native gossip core, usable on its own: ``from palaver.core import MembershipTable``. The manual is ``_native.pyi``.
-
-Parts of a node's message path are also exported, but only for programs of earlier releases (docs/building-on.md).
-"""
+"""Native gossip core, usable on its own: ``from palaver.core import MembershipTable``. The manual is ``_native.pyi``."""
 # ruff: noqa: F403, F405 - __all__ has the names
 
 try:
@@ -16,7 +13,6 @@ except ModuleNotFoundError as error:
     ) from None
 
 from palaver.core import pickling  # noqa: F401 - registers the refusals
-from palaver.core.aliases import *
 from palaver.core.async_cluster import AsyncCluster
 from palaver.core.blocking_cluster import BlockingCluster
 from palaver.core.errors import *
@@ -32,8 +28,7 @@ __all__ = [
     "Merged", "MessageCache", "Node", "NodeMetadata", "NodeRecord", "Opened", "PairwiseLinks", "PartitionEnded",
     "PartitionSuspected", "Paused", "Priority", "ProductionNode", "Reachability", "Refused", "ReplayGuard", "Row",
     "SignatureError", "State", "StateStore", "Status", "Stopped", "StoppedError", "Suspected", "Unblocked",
-    "ViewChanged", "WriteAheadLog", "node_id_of", "rendezvous", "sign_ban", "sign_ticket", "simulate",
-    "simulation_scenarios",
+    "ViewChanged", "WriteAheadLog", "node_id_of", "rendezvous", "sign_ban", "sign_ticket",
 ]  # fmt: skip
 
 __all__ += [
@@ -45,7 +40,12 @@ __all__ += ["BlockingCluster", "PalaverError"]
 
 __all__ += ["Flushed", "JoinProblem", "StreamInterrupted", "StreamStart", "Subscribed"]
 
-# New code imports the message path from palaver.native.
+# The package palaver-core omits the rest of this file.
+from palaver.core.aliases import *  # noqa: E402
+
+__all__ += ["simulate", "simulation_scenarios"]
+
+# The message path of a node is exported only for programs of earlier releases. New code imports it from palaver.native.
 __all__ += [
     "ClientLink", "ClientProxy", "Desk", "Dialogue", "FastPath", "FastPaths", "Ferry", "FrameError", "FrameParser",
     "HeartbeatCache", "HeartbeatCaches", "Histogram", "LinkPipe", "Listener", "LoadRun", "LogTail", "MediaKind",

@@ -53,26 +53,14 @@ __all__ = [
     "IS_DEBUG_BUILD",
     "Beat",
     "BroadcastBuffer",
-    "ClientProxy",
-    "ClientTrafficLink",
     "ClusterDriver",
-    "EncryptedLinkPipe",
-    "EventLogTail",
     "FailureDetector",
     "FanoutStrategy",
-    "FastPath",
-    "FastPathContext",
-    "FrameParser",
     "GossipBackoff",
     "GossipEnvelope",
     "GossipMessage",
     "GossipStrategy",
-    "HeartbeatReplyCache",
-    "HeartbeatReplyContext",
-    "Histogram",
-    "InputCounters",
     "KeyManager",
-    "LoadRun",
     "MembershipTable",
     "Merged",
     "MessageCache",
@@ -80,46 +68,20 @@ __all__ = [
     "NodeMetadata",
     "NodeRecord",
     "NodeTable",
-    "OfferAnswer",
     "Opened",
-    "Outbox",
-    "Outboxes",
     "PairwiseLinks",
-    "ProcessStallDetector",
     "ProductionNode",
-    "RateLimit",
-    "RelayReplicationQueue",
     "ReplayGuard",
-    "RequestTracker",
-    "RoomEventListener",
-    "SocketReader",
     "State",
     "StateStore",
-    "TlsServerConfig",
-    "TlsStream",
-    "TurnServer",
     "WriteAheadLog",
-    "broadcast_event",
-    "first_bad_sdp_line",
-    "hs256",
-    "json_shape",
-    "media_of_sdp",
-    "narrow_sdp",
     "node_id_of",
     "rendezvous",
-    "replace_lone_surrogates",
     "sign_ban",
     "sign_ticket",
-    "simulate",
-    "simulation_scenarios",
-    "split_sdp",
-    "take_messages",
-    "token_parts",
-    "upgrade_request",
 ]
 
 _T = TypeVar("_T")
-_L = TypeVar("_L", bound="RoomEventListener")
 
 IS_DEBUG_BUILD: Final[bool]
 """Whether this library was built for the tests: with assertions, and with few optimizations."""
@@ -166,52 +128,6 @@ class Node:
     metadata: Final[NodeMetadata]
     def heartbeat(self, now: float | None = None) -> float:
         """Record a heartbeat and return the time of the last one. Earlier times are ignored."""
-
-@final
-class LoadRun:
-    """Load generator that executes a plan on a native thread, so that the benchmark does not measure Python.
-
-    ``plan`` has the attributes of ``palaver.bench.plan.Plan``. The thread ends by itself, because every phase has a deadline,
-    except for the waiting phase of a plan in rounds.
-
-    Deleting the object ends the run immediately, without graceful disconnects. Raise ArgumentError for an invalid plan.
-    """
-
-    def __new__(cls, plan: Any) -> LoadRun: ...
-    def progress(self) -> dict[str, Any]:
-        """Return the phase of the run and counters since its start.
-
-        ``phase`` is connecting, settling, waiting, warming, measuring, draining, closing or done. The counters are
-        ``ready, failed, sent, arrived, replies, cycles, others, errors, closed, bytes_in, bytes_out`` and ``cpu``, the
-        thread's CPU time in nanoseconds.
-        """
-
-    def go(self) -> None:
-        """Start the next round (warm-up, measuring, draining) of a plan that has several rounds.
-
-        Discard the previous report if it was not taken.
-        """
-
-    def take_round(self) -> dict[str, Any] | None:
-        """Return the report of the finished round, or None if it is still running or its report was already taken.
-
-        The stages in the report cover this round only.
-        """
-
-    def stop(self) -> None:
-        """End the load test early and disconnect its clients gracefully. A second call does not wait for the disconnects.
-
-        The report covers the time until the first call.
-        """
-
-    def is_finished(self) -> bool:
-        """Return whether ``finish`` would return immediately."""
-
-    def finish(self) -> dict[str, Any]:
-        """Wait for the end and return the report (see ``palaver.bench.load_test.Report``).
-
-        Raise OSError if the kernel refuses an operation, and ArgumentError if called again.
-        """
 
 @final
 class MembershipTable:
@@ -786,75 +702,6 @@ class PairwiseLinks:
     def __contains__(self, peer_id: str | bytes, /) -> bool: ...
 
 @final
-class EncryptedLinkPipe:
-    """Encrypted, batched message stream to and from one node, over two sockets.
-
-    One socket is for outgoing and one for incoming messages. Both belong to the caller, must be non-blocking, and are closed by
-    the caller after ``end``. Packets are encrypted by ``pairwise``, which must have a link with the node, and numbered, so that
-    none can be omitted, repeated, or inserted from another connection.
-    """
-
-    def __new__(
-        cls,
-        pairwise: PairwiseLinks,
-        node: str | bytes,
-        out: tuple[int, int],
-        into: tuple[int, int],
-        max_message: int,
-        wake: Callable[[], object],
-    ) -> EncryptedLinkPipe:
-        """Create the pipe of a link whose handshake is complete.
-
-        ``out`` and ``into`` are descriptors, each with the number of its first packet. ``wake`` is called when the
-        first message is queued after a write, and must schedule the next ``write``.
-        """
-    bytes_in: Final[int]
-    bytes_out: Final[int]
-    messages_in: Final[int]
-    messages_out: Final[int]
-    """Number of messages that have been queued for sending."""
-    client_link: ClientTrafficLink | None
-    """Native handler that sees each received message first. ``read`` returns only the messages that are left for Python."""
-    ferry: ClientTrafficLink | None
-    """Alias of ``client_link`` (the native handler of received messages) for programs of earlier releases."""
-    @property
-    def waiting(self) -> int:
-        """Number of queued bytes that have not been written to the socket yet."""
-    def put(self, message: bytes, /) -> None:
-        """Queue a message, or drop it after ``end``. A full packet is sent immediately."""
-    def write_to_ring(self, memory: mmap, bell: int, /) -> None:
-        """Write all further bytes to the shared memory that the other process has passed to ``read_from_ring``.
-
-        ``bell`` is an eventfd, which the pipe duplicates. It becomes readable after ``put`` and ``write``, but for heartbeats
-        and the messages of a ``RelayReplicationQueue`` only once 128 KiB are unread. Raise OSError.
-        """
-    def read_from_ring(self, memory: mmap, bell: int, /) -> None:
-        """Continue to read in zeroed shared memory once the other process has called ``write_to_ring``. Raise OSError.
-
-        The caller must reset the eventfd ``bell`` and ``read`` whenever it is readable, and also regularly if ``has_unread``.
-        """
-    @property
-    def has_unread(self) -> bool:
-        """Whether ``read`` would take bytes from the ring."""
-    def beat(self) -> None:
-        """Queue a heartbeat if the queue is empty."""
-    def write(self) -> bool:
-        """Write without blocking.
-
-        Return whether the queue is empty. Raise OSError for a broken socket, or what ``PairwiseLinks.seal`` raises.
-        """
-    def read(self) -> list[bytes] | None:
-        """Read up to 256 KiB from the socket, and return the complete messages that Python must handle.
-
-        ``client_link`` handles messages natively up to the first that it cannot; all from there on are returned. Return None if
-        the other side has closed the connection.
-
-        Raise OSError for a broken socket, and CoreError for invalid data, after which nothing more can be read.
-        """
-    def end(self) -> None:
-        """Drop all queued messages, and ignore further ones."""
-
-@final
 class Opened:
     """Decrypted packet from ``sender_id``, unmodified and received for the first time."""
 
@@ -1371,6 +1218,156 @@ class State:
     """Sequence number of the last WriteAheadLog change that the snapshot includes."""
     is_previous: Final[bool]
     """Whether the second newest snapshot was loaded, because the newest is damaged or was being replaced."""
+
+def rendezvous(key: bytes | str, weights: dict[str, int], count: int = 1) -> list[str]:
+    """Return the owner of ``key`` among the nodes of ``weights``, and its successors: at most ``count`` node ids.
+
+    Weighted rendezvous hashing: every node computes the same order from the same members, without communication. A node
+    is first with a probability proportional to its weight (0 to 2**32 - 1, 0 never). A node that joins or leaves moves
+    only the keys that it gains or loses. Takes O(n), so cache the result until the members change. Raise ArgumentError
+    for an invalid id, weight or count.
+    """
+
+def node_id_of(public_key: bytes) -> str:
+    """Return the node id of a public key as 32 hex digits. Raise ArgumentError unless the key has 32 bytes."""
+
+def sign_ticket(authority: KeyManager, cluster: str, public_key: bytes, not_after: int) -> bytes:
+    """Return a ticket of 72 bytes that admits the node with ``public_key`` to a cluster until ``not_after``, in Unix seconds.
+
+    A ticket consists of this time (8 bytes, little-endian) and the signature of ``authority``. Every record of the node contains
+    the ticket, not only the join, so the node is refused once the ticket has expired. Raise ArgumentError for a key of another
+    size and a time outside 0 to 2**64 - 1.
+    """
+
+def sign_ban(authority: KeyManager, cluster: str, node_id: str | bytes) -> bytes:
+    """Return a permanent ban of 120 bytes, with which an authority excludes a node from a cluster, whatever tickets it has."""
+
+# The package palaver-core omits the rest of this file.
+__all__ += [
+    "ClientProxy", "ClientTrafficLink", "EncryptedLinkPipe", "EventLogTail", "FastPath", "FastPathContext",
+    "FrameParser", "HeartbeatReplyCache", "HeartbeatReplyContext", "Histogram", "InputCounters", "LoadRun",
+    "OfferAnswer", "Outbox", "Outboxes", "ProcessStallDetector", "RateLimit", "RelayReplicationQueue", "RequestTracker",
+    "RoomEventListener", "SocketReader", "TlsServerConfig", "TlsStream", "TurnServer", "broadcast_event",
+    "first_bad_sdp_line", "hs256", "json_shape", "media_of_sdp", "narrow_sdp", "replace_lone_surrogates", "simulate",
+    "simulation_scenarios", "split_sdp", "take_messages", "token_parts", "upgrade_request",
+]  # fmt: skip
+
+_L = TypeVar("_L", bound="RoomEventListener")
+
+@final
+class LoadRun:
+    """Load generator that executes a plan on a native thread, so that the benchmark does not measure Python.
+
+    ``plan`` has the attributes of ``palaver.bench.plan.Plan``. The thread ends by itself, because every phase has a deadline,
+    except for the waiting phase of a plan in rounds.
+
+    Deleting the object ends the run immediately, without graceful disconnects. Raise ArgumentError for an invalid plan.
+    """
+
+    def __new__(cls, plan: Any) -> LoadRun: ...
+    def progress(self) -> dict[str, Any]:
+        """Return the phase of the run and counters since its start.
+
+        ``phase`` is connecting, settling, waiting, warming, measuring, draining, closing or done. The counters are
+        ``ready, failed, sent, arrived, replies, cycles, others, errors, closed, bytes_in, bytes_out`` and ``cpu``, the
+        thread's CPU time in nanoseconds.
+        """
+
+    def go(self) -> None:
+        """Start the next round (warm-up, measuring, draining) of a plan that has several rounds.
+
+        Discard the previous report if it was not taken.
+        """
+
+    def take_round(self) -> dict[str, Any] | None:
+        """Return the report of the finished round, or None if it is still running or its report was already taken.
+
+        The stages in the report cover this round only.
+        """
+
+    def stop(self) -> None:
+        """End the load test early and disconnect its clients gracefully. A second call does not wait for the disconnects.
+
+        The report covers the time until the first call.
+        """
+
+    def is_finished(self) -> bool:
+        """Return whether ``finish`` would return immediately."""
+
+    def finish(self) -> dict[str, Any]:
+        """Wait for the end and return the report (see ``palaver.bench.load_test.Report``).
+
+        Raise OSError if the kernel refuses an operation, and ArgumentError if called again.
+        """
+
+@final
+class EncryptedLinkPipe:
+    """Encrypted, batched message stream to and from one node, over two sockets.
+
+    One socket is for outgoing and one for incoming messages. Both belong to the caller, must be non-blocking, and are closed by
+    the caller after ``end``. Packets are encrypted by ``pairwise``, which must have a link with the node, and numbered, so that
+    none can be omitted, repeated, or inserted from another connection.
+    """
+
+    def __new__(
+        cls,
+        pairwise: PairwiseLinks,
+        node: str | bytes,
+        out: tuple[int, int],
+        into: tuple[int, int],
+        max_message: int,
+        wake: Callable[[], object],
+    ) -> EncryptedLinkPipe:
+        """Create the pipe of a link whose handshake is complete.
+
+        ``out`` and ``into`` are descriptors, each with the number of its first packet. ``wake`` is called when the
+        first message is queued after a write, and must schedule the next ``write``.
+        """
+    bytes_in: Final[int]
+    bytes_out: Final[int]
+    messages_in: Final[int]
+    messages_out: Final[int]
+    """Number of messages that have been queued for sending."""
+    client_link: ClientTrafficLink | None
+    """Native handler that sees each received message first. ``read`` returns only the messages that are left for Python."""
+    ferry: ClientTrafficLink | None
+    """Alias of ``client_link`` (the native handler of received messages) for programs of earlier releases."""
+    @property
+    def waiting(self) -> int:
+        """Number of queued bytes that have not been written to the socket yet."""
+    def put(self, message: bytes, /) -> None:
+        """Queue a message, or drop it after ``end``. A full packet is sent immediately."""
+    def write_to_ring(self, memory: mmap, bell: int, /) -> None:
+        """Write all further bytes to the shared memory that the other process has passed to ``read_from_ring``.
+
+        ``bell`` is an eventfd, which the pipe duplicates. It becomes readable after ``put`` and ``write``, but for heartbeats
+        and the messages of a ``RelayReplicationQueue`` only once 128 KiB are unread. Raise OSError.
+        """
+    def read_from_ring(self, memory: mmap, bell: int, /) -> None:
+        """Continue to read in zeroed shared memory once the other process has called ``write_to_ring``. Raise OSError.
+
+        The caller must reset the eventfd ``bell`` and ``read`` whenever it is readable, and also regularly if ``has_unread``.
+        """
+    @property
+    def has_unread(self) -> bool:
+        """Whether ``read`` would take bytes from the ring."""
+    def beat(self) -> None:
+        """Queue a heartbeat if the queue is empty."""
+    def write(self) -> bool:
+        """Write without blocking.
+
+        Return whether the queue is empty. Raise OSError for a broken socket, or what ``PairwiseLinks.seal`` raises.
+        """
+    def read(self) -> list[bytes] | None:
+        """Read up to 256 KiB from the socket, and return the complete messages that Python must handle.
+
+        ``client_link`` handles messages natively up to the first that it cannot; all from there on are returned. Return None if
+        the other side has closed the connection.
+
+        Raise OSError for a broken socket, and CoreError for invalid data, after which nothing more can be read.
+        """
+    def end(self) -> None:
+        """Drop all queued messages, and ignore further ones."""
 
 def first_bad_sdp_line(sdp: str, /) -> int | None:
     """Return the number, from 1, of the first SDP line that is not ``<type>=<value>`` (RFC 8866 § 5), or None if all are valid.
@@ -2099,15 +2096,6 @@ class RequestTracker:
         Return False if the frame is not JSON in the usual form, so that Python must decode it.
         """
 
-def rendezvous(key: bytes | str, weights: dict[str, int], count: int = 1) -> list[str]:
-    """Return the owner of ``key`` among the nodes of ``weights``, and its successors: at most ``count`` node ids.
-
-    Weighted rendezvous hashing: every node computes the same order from the same members, without communication. A node
-    is first with a probability proportional to its weight (0 to 2**32 - 1, 0 never). A node that joins or leaves moves
-    only the keys that it gains or loses. Takes O(n), so cache the result until the members change. Raise ArgumentError
-    for an invalid id, weight or count.
-    """
-
 @disjoint_base
 class Outbox:
     """Base class for the queue of outgoing WebSocket frames of one client, which are joined into few writes.
@@ -2232,20 +2220,6 @@ def take_messages(
     above ``max_payload`` or 64 KiB, text with non-ASCII characters, incomplete or invalid frames. Takes 0.3 µs for 1 KB, 0.7 µs
     for ten messages of 200 bytes. Raise ValueError if ``buffer`` is too short.
     """
-
-def node_id_of(public_key: bytes) -> str:
-    """Return the node id of a public key as 32 hex digits. Raise ArgumentError unless the key has 32 bytes."""
-
-def sign_ticket(authority: KeyManager, cluster: str, public_key: bytes, not_after: int) -> bytes:
-    """Return a ticket of 72 bytes that admits the node with ``public_key`` to a cluster until ``not_after``, in Unix seconds.
-
-    A ticket consists of this time (8 bytes, little-endian) and the signature of ``authority``. Every record of the node contains
-    the ticket, not only the join, so the node is refused once the ticket has expired. Raise ArgumentError for a key of another
-    size and a time outside 0 to 2**64 - 1.
-    """
-
-def sign_ban(authority: KeyManager, cluster: str, node_id: str | bytes) -> bytes:
-    """Return a permanent ban of 120 bytes, with which an authority excludes a node from a cluster, whatever tickets it has."""
 
 def simulate(
     scenario: str,

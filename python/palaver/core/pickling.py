@@ -12,16 +12,10 @@ from palaver.core.blocking_cluster import BlockingCluster
 REASONS: Final[dict[type, str]] = {
     _native.KeyManager: "a copy would spread the private key; pass get_private_key() to KeyManager() if you need one",
     **dict.fromkeys(
-        (
-            _native.PairwiseLinks, _native.EncryptedLinkPipe, _native.ProductionNode, _native.NodeTable,
-            _native.TlsServerConfig, _native.TlsStream,
-        ),
+        (_native.PairwiseLinks, _native.ProductionNode, _native.NodeTable),
         "a copy would spread secret keys and repeat nonces",
     ),
-    **dict.fromkeys(
-        (AsyncCluster, BlockingCluster, _native.ClusterDriver, _native.LoadRun, _native.TurnServer),
-        "it owns a thread and sockets",
-    ),
+    **dict.fromkeys((AsyncCluster, BlockingCluster, _native.ClusterDriver), "it owns a thread and sockets"),
     **dict.fromkeys((_native.StateStore, _native.WriteAheadLog), "it owns locked files; pass the path instead"),
     **dict.fromkeys((_native.MessageCache, _native.ReplayGuard), "each copy would accept the same message once more"),
     **dict.fromkeys((_native.FanoutStrategy, _native.GossipStrategy), "a copy would repeat the same random choices"),
@@ -29,6 +23,21 @@ REASONS: Final[dict[type, str]] = {
         (_native.BroadcastBuffer, _native.FailureDetector, _native.GossipBackoff),
         "it tracks the traffic of one running node; create a new one",
     ),
+}
+
+
+def refuse(instance: object) -> NoReturn:
+    """Raise TypeError with the reason why `instance` cannot be copied."""
+    raise TypeError(f"cannot pickle or copy a {type(instance).__name__}: {REASONS[type(instance)]}")
+
+
+for _class in REASONS:
+    copyreg.pickle(_class, refuse)
+
+# The package palaver-core omits the rest of this file.
+_NODE_REASONS: Final[dict[type, str]] = {
+    **dict.fromkeys((_native.EncryptedLinkPipe, _native.TlsServerConfig, _native.TlsStream), REASONS[_native.PairwiseLinks]),
+    **dict.fromkeys((_native.LoadRun, _native.TurnServer), REASONS[_native.ClusterDriver]),
     **dict.fromkeys(
         (
             _native.ClientProxy, _native.ClientTrafficLink, _native.EventLogTail, _native.FastPath,
@@ -40,12 +49,6 @@ REASONS: Final[dict[type, str]] = {
         "it belongs to the message path of a running node",
     ),
 }  # fmt: skip
-
-
-def refuse(instance: object) -> NoReturn:
-    """Raise TypeError with the reason why `instance` cannot be copied."""
-    raise TypeError(f"cannot pickle or copy a {type(instance).__name__}: {REASONS[type(instance)]}")
-
-
-for _class in REASONS:
+REASONS.update(_NODE_REASONS)
+for _class in _NODE_REASONS:
     copyreg.pickle(_class, refuse)

@@ -6,12 +6,15 @@ use palaver_gossip::Error;
 use pyo3::exceptions::PyOSError;
 use pyo3::prelude::*;
 
-pyo3::import_exception!(palaver.core.errors, ArgumentError);
-pyo3::import_exception!(palaver.core.errors, CapacityError);
-pyo3::import_exception!(palaver.core.errors, CoreError);
-pyo3::import_exception!(palaver.core.errors, DecodeError);
-pyo3::import_exception!(palaver.core.errors, SignatureError);
-pyo3::import_exception!(palaver.core.errors, StoppedError);
+macro_rules! import_exceptions {
+    ($($name:ident),*) => {$(
+        #[cfg(not(feature = "standalone"))]
+        pyo3::import_exception!(palaver.core.errors, $name);
+        #[cfg(feature = "standalone")]
+        pyo3::import_exception!(palaver_core.errors, $name);
+    )*};
+}
+import_exceptions!(ArgumentError, CapacityError, CoreError, DecodeError, SignatureError, StoppedError);
 
 /// Result of a binding. The operator `?` accepts both Python exceptions and core errors.
 pub(crate) type CoreResult<T> = Result<T, CoreException>;

@@ -1,7 +1,11 @@
 //! Python module `palaver.core._native`. Each class converts its arguments, makes one call into another crate, and converts the result.
 //!
 //! The folders are named after the crates. The files next to this one contain shared conversions. `python/palaver/core/_native.pyi`
-//! documents the module, and must be updated with every signature.
+//! documents the module, and must be updated with every signature. With the feature `standalone`, rust/core compiles
+//! these sources as `palaver_core._native`, without the parts of a node.
+
+#[macro_use]
+mod package;
 
 mod arguments;
 mod convert;
@@ -16,11 +20,15 @@ mod media;
 mod names;
 mod payload;
 mod pickling;
+#[cfg(not(feature = "standalone"))]
 mod signaling;
+#[cfg(not(feature = "standalone"))]
 mod tls;
 mod toolkit;
+#[cfg(not(feature = "standalone"))]
 #[cfg_attr(not(feature = "tools"), path = "without_tools.rs")]
 mod tools;
+#[cfg(not(feature = "standalone"))]
 #[cfg_attr(not(feature = "turn"), path = "without_turn.rs")]
 mod turn;
 
@@ -35,7 +43,6 @@ mod _native {
         cluster_driver::ClusterDriver,
         envelope::GossipEnvelope,
         keys::KeyManager,
-        link_pipe::EncryptedLinkPipe,
         links::{Opened, PairwiseLinks},
         membership::{MembershipTable, Merged},
         metadata::NodeMetadata,
@@ -46,6 +53,7 @@ mod _native {
         state_store::{State, StateStore},
         wal::WriteAheadLog,
     };
+    #[cfg(not(feature = "standalone"))]
     #[pymodule_export]
     use crate::signaling::{
         client_frames::take_messages,
@@ -69,8 +77,6 @@ mod _native {
         stall_detector::ProcessStallDetector,
     };
     #[pymodule_export]
-    use crate::tls::stream::{TlsServerConfig, TlsStream};
-    #[pymodule_export]
     use crate::toolkit::{
         backoff::GossipBackoff,
         failure_detector::FailureDetector,
@@ -80,10 +86,14 @@ mod _native {
         production_node::ProductionNode,
         strategy::{FanoutStrategy, GossipStrategy},
     };
+    #[cfg(not(feature = "standalone"))]
     #[pymodule_export]
-    use crate::tools::{LoadRun, simulate, simulation_scenarios};
-    #[pymodule_export]
-    use crate::turn::TurnServer;
+    use crate::{
+        gossip::link_pipe::EncryptedLinkPipe,
+        tls::stream::{TlsServerConfig, TlsStream},
+        tools::{LoadRun, simulate, simulation_scenarios},
+        turn::TurnServer,
+    };
 
     #[pymodule_export]
     const IS_DEBUG_BUILD: bool = cfg!(debug_assertions);
@@ -92,6 +102,8 @@ mod _native {
     fn init(_module: &pyo3::Bound<'_, pyo3::types::PyModule>) -> pyo3::PyResult<()> {
         #[cfg(feature = "media")]
         crate::media::register(_module.py())?;
+        #[cfg(feature = "standalone")]
+        crate::package::rename_classes(_module)?;
         Ok(())
     }
 }

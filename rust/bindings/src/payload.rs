@@ -49,5 +49,5 @@ pub(crate) fn decode(data: Bound<'_, PyBytes>) -> PyResult<Bound<'_, PyAny>> {
 /// Call a function of payloads.py.
 #[cold]
 fn convert<'py>(function: &str, value: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-    exit::call(&value.py().import("palaver.core.payloads")?.getattr(function)?, (value,))
+    exit::call(&value.py().import(module_name!("payloads"))?.getattr(function)?, (value,))
 }

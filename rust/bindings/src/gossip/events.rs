@@ -20,7 +20,7 @@ fn new_object<'py>(
     args: impl IntoPyObject<'py, Target = PyTuple>,
 ) -> PyResult<Bound<'py, PyAny>> {
     static CLASSES: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
-    let classes = CLASSES.get_or_try_init(py, || py.import("palaver.core.events").map(Bound::unbind))?;
+    let classes = CLASSES.get_or_try_init(py, || py.import(module_name!("events")).map(Bound::unbind))?;
     exit::call(&classes.bind(py).getattr(class)?, args)
 }
 
@@ -34,7 +34,7 @@ fn broadcast_received<'py>(
     number: Option<u64>,
 ) -> PyResult<Bound<'py, PyAny>> {
     static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-    let class = CLASS.import(py, "palaver.core.events", "BroadcastReceived")?;
+    let class = CLASS.import(py, module_name!("events"), "BroadcastReceived")?;
     // SAFETY: the thread is attached, and the result is a new reference, or null with an exception.
     let event = unsafe { Bound::from_owned_ptr_or_err(py, ffi::PyType_GenericAlloc(class.as_type_ptr(), 0)) }?;
     for (name, value) in [

@@ -8,6 +8,7 @@ pub(crate) mod cluster_driver;
 pub(crate) mod envelope;
 pub(crate) mod events;
 pub(crate) mod keys;
+#[cfg(not(feature = "standalone"))]
 pub(crate) mod link_pipe;
 pub(crate) mod links;
 pub(crate) mod membership;
@@ -15,6 +16,7 @@ pub(crate) mod metadata;
 pub(crate) mod node_record;
 pub(crate) mod placement;
 pub(crate) mod replay;
+#[cfg(not(feature = "standalone"))]
 mod shared_ring;
 pub(crate) mod signed_vitals;
 pub(crate) mod state_store;

@@ -37,7 +37,7 @@ pub(crate) fn node_view<'py>(
     arguments: impl IntoPyObject<'py, Target = PyTuple>,
 ) -> PyResult<Bound<'py, PyAny>> {
     static MODULE: PyOnceLock<Py<PyModule>> = PyOnceLock::new();
-    let module = MODULE.get_or_try_init(py, || py.import("palaver.core.node_views").map(Bound::unbind))?;
+    let module = MODULE.get_or_try_init(py, || py.import(module_name!("node_views")).map(Bound::unbind))?;
     exit::call(&module.bind(py).getattr(function)?, arguments)
 }
 

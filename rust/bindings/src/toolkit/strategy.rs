@@ -117,7 +117,7 @@ fn is_at(node: &Bound<'_, PyAny>, place: &gossip::NodeMetadata) -> CoreResult<bo
     } else if let Ok(node) = node.cast::<ProductionNode>() {
         node.get().metadata.0 == *place
     } else {
-        node.is_instance(MEMBER.import(py, "palaver.core.events", "Member")?)?
+        node.is_instance(MEMBER.import(py, module_name!("events"), "Member")?)?
             && node.getattr(intern!(py, "zone"))?.eq(place.zone())?
             && node.getattr(intern!(py, "region"))?.eq(place.region())?
     })
