@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 import ssl
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -16,6 +17,7 @@ from harness.operator import ADMIN_TOKEN, ask
 from harness.process import NodeProcess, serving_process
 from harness.waiting import poll_until, wait_until
 from palaver.client import RequestRefused, connect
+from palaver.node.voter import MACHINE_FILE
 
 JOIN_PAUSE_SECONDS = 0.05
 """Time between repeated joins of one client, in seconds, which keeps the client within its rate limit."""
@@ -158,6 +160,26 @@ def open_room_at(node: ClusterNode) -> str:
         if room in node.rooms():
             return room
     raise AssertionError(f"{node.name} owns no room")
+
+
+def set_machine_id(directory: Path, machine_id: str) -> None:
+    """Choose the id of the machine with workers that `serving_process` will run in `directory`. The lowest id wins a tie."""
+    (directory / "state").mkdir(mode=0o700, parents=True)
+    (directory / "state" / MACHINE_FILE).write_text(machine_id)
+
+
+def wait_for_voters(cluster: ProcessCluster) -> None:
+    """Wait until every node counts all running ones for the majority. Earlier, a single node may be a majority."""
+    names = {node.name for node in cluster.alive}
+    poll_until(lambda: all({*node.view()["voters"]} == names for node in cluster.alive))
+
+
+def kill_together(nodes: Sequence[NodeProcess]) -> None:
+    """Kill nodes so that none can vote for the removal of another one, however long the signals are apart."""
+    for node in nodes:
+        node.process.send_signal(signal.SIGSTOP)
+    for node in nodes:
+        node.kill()
 
 
 def alive_members(node: ClusterNode) -> set[str]:

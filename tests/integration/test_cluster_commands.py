@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, process_cluster
+from harness.cluster import ClusterNode, kill_together, process_cluster, wait_for_voters
 from harness.command import clean_environ, palaver
 from harness.operator import ADMIN_TOKEN
 from harness.process import dev_node
@@ -141,15 +141,20 @@ def test_doctor_reports_several_killed_nodes_as_unreachable_in_one_finding(
 ) -> None:
     """The last of three nodes has nobody left who could confirm that the others are gone."""
     with process_cluster(tmp_path, f"a{killed}") as cluster:
-        for name in killed:
-            cluster.nodes[name].process.kill()
-        poll_until(lambda: cluster.nodes["a"].statuses() == {"a": "alive"} | dict.fromkeys(killed, "unreachable"))
-        said = json.loads(palaver("doctor", "--json", "--state-dir", str(tmp_path / "a" / "state"), code=1))
-        (wrong,) = [each["message"] for each in said["findings"] if each["wrong"]]
+        survivor, is_minority = cluster.nodes["a"], len(killed) > 1
+        wait_for_voters(cluster)
+        kill_together([cluster.nodes[name].running for name in killed])
+        if is_minority:  # a health issue, which the node reports with a delay
+            poll_until(lambda: survivor.get("/v1/node").get("attention"))
+        poll_until(lambda: survivor.statuses() == {"a": "alive"} | dict.fromkeys(killed, "unreachable"))
+        where = ("--state-dir", str(tmp_path / "a" / "state"))
+        said = json.loads(palaver("doctor", "--json", *where, code=1))
+        *issues, wrong = [each["message"] for each in said["findings"] if each["wrong"]]
+        assert ["(2 of 3 missing: b, c)" in issue for issue in issues] == [True] * is_minority, issues
         assert "see that these nodes run" in wrong
         assert wrong.endswith(f"({', '.join(killed)})")
-        where = ("--state-dir", str(tmp_path / "a" / "state"))
-        assert f"b is {after}" in palaver("force-leave", "b", *where, code=0 if after == "dead" else 1)
+        lost_vote = ["b no longer counts for the majority"] * is_minority
+        assert palaver("force-leave", "b", *where).splitlines() == [f"b is {after}", *lost_vote]
 
 
 def test_cli_commands_print_a_hint_if_no_node_runs(tmp_path: Path) -> None:

@@ -167,7 +167,7 @@ def test_node_that_leaves_the_cluster_keeps_serving(tmp_path: Path) -> None:
             node = cluster.nodes[name]
             poll_until(lambda node=node: node.statuses()["c"] == "left")
         assert leaver.view()["state"] == "left"
-        assert ready(leaver) == "ok\n"
+        poll_until(lambda: ready(leaver) == "ok: the node reaches no majority of its cluster, and grants no leases\n")
         assert leaver.post("/v1/cluster/leave") == {"acknowledged": 0}
 
 

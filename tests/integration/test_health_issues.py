@@ -23,6 +23,7 @@ from aiohttp import WSServerHandshakeError
 
 from harness import tls
 from harness.alerts import RULES, firing_alerts, needs_promtool
+from harness.cluster import kill_together
 from harness.doctor import doctor
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
@@ -335,9 +336,7 @@ async def bereaved(directory: Path, count: int, **parts: Any) -> AsyncIterator[R
                 other = serving_process(place, "", "--join", cluster.address, "--gossip-port", "0")
                 others.append(await asyncio.to_thread(stack.enter_context, other))
             await wait_until(lambda: len(node.node.rooms.majority().voter_names) > count)
-            for other in others:  # before this node's event loop can remove the first one from the voters
-                other.process.kill()
-                other.process.wait()
+            kill_together(others)
         yield node
 
 

@@ -132,6 +132,7 @@ async def test_all_nodes_refuse_clients_during_a_nats_outage_if_set_to_refuse_in
         async with AsyncExitStack() as stack:
             nodes = [await stack.enter_async_context(node_at(server, name, partition="refuse")) for name in "abc"]
             await wait_until(lambda: linked(*nodes))
+            await wait_until(lambda: all(len(each.node.rooms.majority().voter_names) == 3 for each in nodes))
             alice = await stack.enter_async_context(joined_client(nodes[0], "alice"))
             server.stop()
             assert await alice.closed() == 4010

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster, wait_for_voters, wait_until_clients_know_all_nodes
 from harness.nats import also_over_nats_for_release, nats_server, needs_nats
 from harness.operator import ADMIN_TOKEN, ask
 from harness.raw_client import connected_client
@@ -34,6 +34,7 @@ async def test_partitioned_minority_node_refuses_joins_with_retry_elsewhere(
         tmp_path, "abc", *transport, "--set", "rooms.partition=refuse", tolerates_stalls=False
     ) as cluster:
         await wait_until_clients_know_all_nodes(cluster)
+        await asyncio.to_thread(wait_for_voters, cluster)
         alone, *others = cluster.nodes.values()
         for each in others:
             each.process.send_signal(signal.SIGSTOP)

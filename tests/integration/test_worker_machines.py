@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import wait_for_node_list
+from harness.cluster import set_machine_id, wait_for_node_list
 from harness.nats import needs_nats
 from harness.operator import ADMIN_SETTINGS, ask, metrics
 from harness.process import NodeProcess, serving_process
@@ -43,10 +43,12 @@ async def test_rooms_survive_the_drain_of_one_machine_and_the_loss_of_the_other(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:
     authority = Authority.create(tmp_path / "authority", "palaver")
+    # By gossip, the survivor of a kill has a majority even as the last voter. Over NATS, only the first voter has one.
+    voters = ["a", "b"] if transport else ["b", "a"]
     async with AsyncExitStack() as stack:
 
         def start(name: str, *flags: str) -> NodeProcess:
-            (tmp_path / name).mkdir()
+            set_machine_id(tmp_path / name, str(voters.index(name)))
             token = authority.invite(name=name, ttl_seconds=3_600, workers=2).token()
             settings = f"{ADMIN_SETTINGS}[cluster]\nenabled = true\nport = 0\ninvitation = '{token}'\n"
             return stack.enter_context(serving_process(tmp_path / name, settings, "--workers", "2", *transport, *flags))
@@ -68,6 +70,7 @@ async def test_rooms_survive_the_drain_of_one_machine_and_the_loss_of_the_other(
         b = start("b", "--set", "gateway.worker_replicas=false", *seeds)
         await wait_until(lambda: total(a, "palaver_links_open") == total(b, "palaver_links_open") == 6, pause=0.05)
         await wait_for_node_list(a, {a.url, b.url})
+        await wait_until(lambda: ask(a.http, "/v1/cluster").json["voters"] == voters, pause=0.05)
         hosts = [await join(a, f"host-{number}", f"room-{number}") for number in range(ROOM_COUNT)]
         peers = [host.room.you.id for host in hosts]
         await wait_for_placements("ab", "ba")
