@@ -62,17 +62,17 @@ NATIVE: Final = {
 ROUTING: Final = Diagram(
     [
         {
-            "SessionHandler": "join, leave; disconnect; heartbeat; roomInfo",
-            "ProducerHandler": "createProducer, closeProducer; pauseProducer, resumeProducer; replaceTrack; changeEncoding",
-            "ConsumerHandler": "createConsumer, closeConsumer; pauseConsumer; resumeConsumer; preferredLayers",
-            "TransportHandler": "sdpOffer, sdpAnswer; iceCandidate; iceRestart; connectTransport",
+            "SessionHandler": "join, leave; disconnect; heartbeat; room_info",
+            "ProducerHandler": "create_producer, close_producer; pause_producer, resume_producer; replace_track; change_encoding",
+            "ConsumerHandler": "create_consumer, close_consumer; pause_consumer; resume_consumer; preferred_layers",
+            "TransportHandler": "sdp_offer, sdp_answer; ice_candidate; ice_restart; connect_transport",
         },
         {"SignalingRouter": "route(message)"},
         {
-            "MediaControlHandler": "mute, unmute; networkQuality, mediaError; videoStats, audioStats",
-            "RoomAdminHandler": "lockRoom, unlockRoom; kickUser; setRole",
-            "DiagnosticsHandler": "debugPing; traceEvent; chaosInject",
-            "AuthHandler": "auth; validateToken; refreshToken",
+            "MediaControlHandler": "mute, unmute; network_quality, media_error; video_stats, audio_stats",
+            "RoomAdminHandler": "lock_room, unlock_room; kick_user; set_role",
+            "DiagnosticsHandler": "debug_ping; trace_event; chaos_inject",
+            "AuthHandler": "auth; validate_token; refresh_token",
         },
     ],
     {

@@ -342,7 +342,8 @@ sharing.wire: routing.wire Answer=ClaimReply Arrived=ClientAttached Change=Repli
     SentOn=ClientRedirected Standing=NodeStatus Taken=MergeDone There=OwnerReply Told=FramesToClient
     Uncopied=ReplicaDropped Unkept=ReplicaConflict Where=OwnerQuery Yours=Handover
 signaling.administration: signaling.muting Administration=ModerationService PRIVATE=OWNER_ENABLED_SOURCES
-    mute_by=mute_as unmute_by=unmute_as
+    mute_by=mute_as unmute_by=unmute_as mute=palaver.signaling.handlers.media_control.MediaControlHandler.mute
+    unmute=palaver.signaling.handlers.media_control.MediaControlHandler.unmute
 signaling.admission: signaling.attributes signaling.refusals CLASSES=RATE_CLASSES NEEDS=REQUIRED_GRANTS
     Refusals=ClientErrorLimiter STATES=ALLOWED_STATES Shed=LoadSheddingError TOLD=BROADCAST_METHODS
     changed=changed_attributes check=check_attributes require=require_grant size=attributes_size
@@ -457,8 +458,10 @@ def _resolver(module: ModuleType, otherwise: Callable[[str], object] | None) -> 
 
     def answer(name: str) -> object:
         if name in renamed:
+            from pkgutil import resolve_name
+
             where, _, today = renamed[name].rpartition(".")
-            return getattr(importlib.import_module(where) if where else module, today)
+            return getattr(resolve_name(where) if where else module, today)
         if otherwise is not None:
             return otherwise(name)
         raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")

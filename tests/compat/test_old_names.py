@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Callable, Iterable
+from pkgutil import resolve_name
 
 from palaver import core
 from palaver.moved import MOVED, RENAMED
@@ -58,6 +59,6 @@ def test_renamed_objects_are_importable_under_their_old_names() -> None:
     def check(path: str) -> None:
         module, _, old = path.rpartition(".")
         home, _, new = RENAMED[module][old].rpartition(".")
-        assert getattr(importlib.import_module(module), old) is getattr(importlib.import_module(home or module), new)
+        assert getattr(importlib.import_module(module), old) is getattr(resolve_name(home or module), new)
 
     check_all(check, (f"{module}.{old}" for module, names in RENAMED.items() for old in names))

@@ -25,7 +25,7 @@ from palaver.protocol.methods.conversation import (
     UpdateRoom,
 )
 from palaver.protocol.methods.invitation import CreateInvitation, Invitation
-from palaver.protocol.methods.media_control import Mute, MuteResult, MuteTarget
+from palaver.protocol.methods.media_control import MuteResult, MuteTarget
 from palaver.protocol.methods.room_admin import (
     KickUser,
     KickUserResult,
@@ -743,27 +743,6 @@ class _MuteScope(Struct, frozen=True):
     producers: list[Producer]
     sources: tuple[Source, ...] = ()
     """Track sources to record as muted or unmuted for this participant; empty if the mute is recorded for the whole room."""
-
-
-def mute(message: Message, params: Mute) -> MuteResult:
-    """Mute the caller's own producers or, as a moderator, those of others, which also applies to their later producers."""
-    return _change_mutes(mute_as, message, params)
-
-
-def unmute(message: Message, params: Mute) -> MuteResult:
-    """Unmute producers. Microphones and cameras of others stay paused; their owners are asked to unmute."""
-    return _change_mutes(unmute_as, message, params)
-
-
-def _change_mutes(change: Callable[..., MuteResult], message: Message, params: Mute) -> MuteResult:
-    room, participant = message.room_and_participant
-    actor = participant_as_principal(participant)
-    if isinstance(params.target, MuteTarget) and params.target.all_except is not None and actor.is_moderator:
-        message.work = room.dispatcher.count_outside_audience + len(room.media.producers)
-    count = room.decision_count
-    result = change(room, actor, params.target)
-    message.is_decision = room.decision_count != count
-    return result
 
 
 def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, is_lasting: bool = True) -> MuteResult:

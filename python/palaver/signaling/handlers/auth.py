@@ -92,7 +92,7 @@ class AuthHandler:
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
-        return {"auth": self.auth, "validateToken": self.validate, "refreshToken": self.refresh}
+        return {"auth": self.auth, "validateToken": self.validate_token, "refreshToken": self.refresh_token}
 
     def known_claims(self, token: str) -> Claims | None:
         """Return the claims of a recently valid token or invitation code, even if it has expired since; otherwise None."""
@@ -241,7 +241,7 @@ class AuthHandler:
             limits=self._client_limits(),
         )
 
-    def validate(self, message: Message, params: ValidateToken) -> Outcome:
+    def validate_token(self, message: Message, params: ValidateToken) -> Outcome:
         """Check a token and return its claims and whether it permits an action. Only moderators may check tokens of others."""
         own = message.session.claims
         assert own is not None, "the method requires an authenticated session"
@@ -307,7 +307,7 @@ class AuthHandler:
             return participant.role
         return Forward(room) if room and not self.is_here(room) else self.sessions.role_at(room, claims)
 
-    def refresh(self, message: Message, params: RefreshToken) -> RefreshTokenResult | Wait:
+    def refresh_token(self, message: Message, params: RefreshToken) -> RefreshTokenResult | Wait:
         """Accept a newer token from the client, or issue one if this node has the signing secret."""
         session = message.session
         renewed = None

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, Final
 
 from palaver.protocol.errors import ExceededLimit, ProtocolError
@@ -44,14 +43,14 @@ class ConsumerHandler:
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {
-            "createConsumer": self.create,
-            "closeConsumer": self.close,
-            "pauseConsumer": partial(self._set_paused, paused=True),
-            "resumeConsumer": partial(self._set_paused, paused=False),
-            "preferredLayers": self.prefer_layers,
+            "createConsumer": self.create_consumer,
+            "closeConsumer": self.close_consumer,
+            "pauseConsumer": self.pause_consumer,
+            "resumeConsumer": self.resume_consumer,
+            "preferredLayers": self.preferred_layers,
         }
 
-    def create(self, message: Message, params: CreateConsumer) -> CreateConsumerResult | CreateConsumersResult:
+    def create_consumer(self, message: Message, params: CreateConsumer) -> CreateConsumerResult | CreateConsumersResult:
         room, participant = message.room_and_participant
         if params.items is not None:
             message.work = len(params.items)
@@ -113,7 +112,7 @@ class ConsumerHandler:
         )
         return consumer.first_result
 
-    def close(self, message: Message, params: ConsumerIdsParams) -> ChangedFlagResult:
+    def close_consumer(self, message: Message, params: ConsumerIdsParams) -> ChangedFlagResult:
         room, participant = message.room_and_participant
         message.work = len(params.ids or ())
         consumers = self._named_consumers(participant, params)
@@ -121,7 +120,13 @@ class ConsumerHandler:
             room.media.close_consumer(participant, consumer)
         return ChangedFlagResult(bool(consumers))
 
-    def prefer_layers(self, message: Message, params: PreferredLayers) -> PreferredLayersResult:
+    def pause_consumer(self, message: Message, params: ConsumerIdsParams) -> ChangedFlagResult:
+        return self._set_paused(message, params, paused=True)
+
+    def resume_consumer(self, message: Message, params: ConsumerIdsParams) -> ChangedFlagResult:
+        return self._set_paused(message, params, paused=False)
+
+    def preferred_layers(self, message: Message, params: PreferredLayers) -> PreferredLayersResult:
         """Set the preferred simulcast layers. Return the effective ones, limited to what the producer offers."""
         room, participant = message.room_and_participant
         consumer = participant.consumers.get(params.id)

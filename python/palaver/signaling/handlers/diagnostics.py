@@ -45,9 +45,9 @@ class DiagnosticsHandler:
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
-        return {"debugPing": self.ping, "traceEvent": self.trace, "chaosInject": self.inject}
+        return {"debugPing": self.debug_ping, "traceEvent": self.trace_event, "chaosInject": self.chaos_inject}
 
-    def ping(self, message: Message, params: DebugPing) -> DebugPingResult:
+    def debug_ping(self, message: Message, params: DebugPing) -> DebugPingResult:
         """Return the node's load and the room's owner. With the grant `diag`, include the time spent at each node, in µs."""
         session, room = message.session, message.session.room
         owner, epoch = (None, None) if room is None else (self.directory.owner(room.id)[0], room.log.epoch)
@@ -60,7 +60,7 @@ class DiagnosticsHandler:
         load = {"rooms": len(self.sessions.rooms), "sessions": len(self.sessions.sessions)}
         return DebugPingResult(int(self.wall() * 1000), owner, epoch, load, path)
 
-    def trace(self, message: Message, params: TraceEvent) -> Empty:
+    def trace_event(self, message: Message, params: TraceEvent) -> Empty:
         """Publish a trace event in the room or, with the grant `diag`, subscribe to such events."""
         room, participant = message.room_and_participant
         if params.subscribe is not None:
@@ -85,7 +85,7 @@ class DiagnosticsHandler:
             room.notify(event, to=subscribers)
         return EMPTY
 
-    def inject(self, message: Message, params: ChaosInject) -> ChaosInjectResult:
+    def chaos_inject(self, message: Message, params: ChaosInject) -> ChaosInjectResult:
         """Inject a fault for tests, if settings and token allow that. Faults are logged and end automatically."""
         room, participant = message.room_and_participant
         if not self.settings.diagnostics.chaos:

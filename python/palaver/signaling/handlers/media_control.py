@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from functools import partial
 from typing import Final, Literal
 
 from palaver.observe.connection_outcomes import PEER_REPORT_SECONDS, Attempt, ConnectionOutcomes
@@ -15,6 +14,9 @@ from palaver.protocol.methods.media_control import (
     AudioLevel,
     MediaErrorReport,
     MediaErrorResult,
+    Mute,
+    MuteResult,
+    MuteTarget,
     NetworkQualityParams,
     NetworkQualityResult,
     StatsParams,
@@ -26,7 +28,7 @@ from palaver.rooms.rights import token_identity
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.signaling.administration import mute, unmute
+from palaver.signaling.administration import mute_as, participant_as_principal, unmute_as
 from palaver.signaling.admission import require_publishing
 from palaver.signaling.media import StreamRouter, client_address
 from palaver.signaling.message import Message
@@ -66,18 +68,28 @@ class MediaControlHandler:
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {
-            "mute": mute,
-            "unmute": unmute,
-            "networkQuality": self.report_quality,
-            "audioLevel": self.report_audio_level,
-            "videoStats": partial(self.report_stats, "video"),
-            "audioStats": partial(self.report_stats, "audio"),
-            "mediaError": self.report_error,
+            "mute": self.mute,
+            "unmute": self.unmute,
+            "networkQuality": self.network_quality,
+            "audioLevel": self.audio_level,
+            "videoStats": self.video_stats,
+            "audioStats": self.audio_stats,
+            "mediaError": self.media_error,
         }
+
+    @staticmethod
+    def mute(message: Message, params: Mute) -> MuteResult:
+        """Mute the caller's own producers or, as a moderator, those of others, which also applies to their later producers."""
+        return _change_mutes(mute_as, message, params)
+
+    @staticmethod
+    def unmute(message: Message, params: Mute) -> MuteResult:
+        """Unmute producers. Microphones and cameras of others stay paused; their owners are asked to unmute."""
+        return _change_mutes(unmute_as, message, params)
 
     # --- quality and statistics ---
 
-    def report_quality(self, message: Message, params: NetworkQualityParams) -> NetworkQualityResult:
+    def network_quality(self, message: Message, params: NetworkQualityParams) -> NetworkQualityResult:
         """Record the caller's connection quality, or (with `peer`) return that of another participant.
 
         `connection` is the outcome of the caller's peer-to-peer connection with that participant.
@@ -105,7 +117,7 @@ class MediaControlHandler:
             room.announce_quality(participant)
         return NetworkQualityResult(quality.score, quality.trend)
 
-    def report_audio_level(self, message: Message, params: AudioLevel) -> Empty:
+    def audio_level(self, message: Message, params: AudioLevel) -> Empty:
         """Update the active speakers from a client's audio level. Muted participants are ignored."""
         room, participant = message.room_and_participant
         require_publishing(participant.grants, participant.role, "microphone")
@@ -116,7 +128,13 @@ class MediaControlHandler:
             message.work = len(room.speakers.levels)
         return EMPTY
 
-    def report_stats(self, kind: str, message: Message, params: StatsParams) -> Empty | StatsResult:
+    def video_stats(self, message: Message, params: StatsParams) -> Empty | StatsResult:
+        return self._store_or_read_stats("video", message, params)
+
+    def audio_stats(self, message: Message, params: StatsParams) -> Empty | StatsResult:
+        return self._store_or_read_stats("audio", message, params)
+
+    def _store_or_read_stats(self, kind: str, message: Message, params: StatsParams) -> Empty | StatsResult:
         """Store WebRTC statistics of a producer or consumer. Without samples, return the stored ones of the last 5 minutes."""
         room, participant = message.room_and_participant
         if (params.producer is None) == (params.consumer is None):
@@ -147,7 +165,7 @@ class MediaControlHandler:
             raise ProtocolError("not_found", "you have no such producer", path="$.producer")
         return room.participants[producer.peer], producer
 
-    def report_error(self, message: Message, params: MediaErrorReport) -> MediaErrorResult:
+    def media_error(self, message: Message, params: MediaErrorReport) -> MediaErrorResult:
         """Log a client's media error and return what the client should try. Repeated errors lead to stronger measures."""
         _, participant = message.room_and_participant
         reference = self.sessions.new_id("e")
@@ -189,3 +207,14 @@ class MediaControlHandler:
             ("ice_restart", "turn_tls", "rejoin") if has_turn else ("ice_restart", "rejoin")
         )
         return escalation[min(len(failures), len(escalation)) - 1]
+
+
+def _change_mutes(change: Callable[..., MuteResult], message: Message, params: Mute) -> MuteResult:
+    room, participant = message.room_and_participant
+    actor = participant_as_principal(participant)
+    if isinstance(params.target, MuteTarget) and params.target.all_except is not None and actor.is_moderator:
+        message.work = room.dispatcher.count_outside_audience + len(room.media.producers)
+    count = room.decision_count
+    result = change(room, actor, params.target)
+    message.is_decision = room.decision_count != count
+    return result

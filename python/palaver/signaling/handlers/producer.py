@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import partial
 
 from msgspec import UNSET
 
@@ -34,20 +33,20 @@ class ProducerHandler:
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {
-            "createProducer": self.create,
-            "closeProducer": self.close,
-            "pauseProducer": partial(self._set_paused, paused=True),
-            "resumeProducer": partial(self._set_paused, paused=False),
+            "createProducer": self.create_producer,
+            "closeProducer": self.close_producer,
+            "pauseProducer": self.pause_producer,
+            "resumeProducer": self.resume_producer,
             "replaceTrack": self.replace_track,
-            "updateProducer": self.update,
+            "updateProducer": self.update_producer,
             "changeEncoding": self.change_encoding,
         }
 
-    def create(self, message: Message, params: CreateProducer) -> CreateProducerResult:
+    def create_producer(self, message: Message, params: CreateProducer) -> CreateProducerResult:
         message.work = len(params.allow or ())
         return self._publishing.create(*message.room_and_participant, params)
 
-    def close(self, message: Message, params: CloseProducer) -> ChangedFlagResult:
+    def close_producer(self, message: Message, params: CloseProducer) -> ChangedFlagResult:
         room, participant = message.room_and_participant
         if room.media.find_moderated(participant, params.id) is None and self._was_closed(room, participant, params.id):
             return ChangedFlagResult(False)
@@ -56,6 +55,12 @@ class ProducerHandler:
             raise ProtocolError("forbidden", "only its owner or a moderator can close a producer", need="roomAdmin")
         room.media.close_producer(producer, by=participant.peer, reason=params.reason or "closed")
         return ChangedFlagResult(True)
+
+    def pause_producer(self, message: Message, params: ProducerIdParams) -> PauseProducerResult:
+        return self._set_paused(message, params, paused=True)
+
+    def resume_producer(self, message: Message, params: ProducerIdParams) -> PauseProducerResult:
+        return self._set_paused(message, params, paused=False)
 
     def replace_track(self, message: Message, params: ReplaceTrack) -> ChangedFlagResult:
         """Replace the track of a producer. Its consumers stay."""
@@ -71,7 +76,7 @@ class ProducerHandler:
         room.media.replace_track(producer, params.generation, source, params.label, params.mid)
         return ChangedFlagResult(True)
 
-    def update(self, message: Message, params: UpdateProducer) -> ChangedFlagResult:
+    def update_producer(self, message: Message, params: UpdateProducer) -> ChangedFlagResult:
         room, participant = message.room_and_participant
         producer = self._find_own(room, participant, params.id)
         before = producer.backup_mid, producer.metadata

@@ -28,16 +28,21 @@ class RoomAdminHandler:
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
-        return {"lockRoom": self.lock, "unlockRoom": self.unlock, "kickUser": self.kick, "setRole": self.set_role}
+        return {
+            "lockRoom": self.lock_room,
+            "unlockRoom": self.unlock_room,
+            "kickUser": self.kick_user,
+            "setRole": self.set_role,
+        }
 
-    def lock(self, message: Message, params: LockRoom) -> RoomVersionResult:
+    def lock_room(self, message: Message, params: LockRoom) -> RoomVersionResult:
         message.work = len(params.admit)
         return self._set_lock(message, params, lambda room: new_lock(params, room.lock))
 
-    def unlock(self, message: Message, params: UnlockRoom) -> RoomVersionResult:
+    def unlock_room(self, message: Message, params: UnlockRoom) -> RoomVersionResult:
         return self._set_lock(message, params, lambda room: None)
 
-    def kick(self, message: Message, params: KickUser) -> Deferred[KickUserResult]:
+    def kick_user(self, message: Message, params: KickUser) -> Deferred[KickUserResult]:
         room, actor = caller_as_moderator(message)
         return self._administration.writes.run(partial(self._kick, room, room.participants[actor.peer], actor, params))
 

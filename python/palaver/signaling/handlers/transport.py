@@ -69,17 +69,17 @@ class TransportHandler:
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
         return {
-            "sdpOffer": self.offer,
+            "sdpOffer": self.sdp_offer,
             "requestOffer": self.request_offer,
-            "sdpAnswer": self.answer,
-            "iceCandidate": self.add_candidates,
-            "iceRestart": self.restart_ice,
-            "connectTransport": self.connect,
+            "sdpAnswer": self.sdp_answer,
+            "iceCandidate": self.ice_candidate,
+            "iceRestart": self.ice_restart,
+            "connectTransport": self.connect_transport,
         }
 
     # --- offers and answers ---
 
-    def offer(
+    def sdp_offer(
         self, message: Message, params: SdpOffer
     ) -> RelayDeliveryResult | SdpOfferResult | Coroutine[Any, Any, SdpOfferResult]:
         room, participant = message.room_and_participant
@@ -222,7 +222,7 @@ class TransportHandler:
 
         return await retry_at_media_nodes(choose_node, attempt, is_current=is_current)
 
-    def answer(self, message: Message, params: SdpAnswer) -> Empty | Coroutine[Any, Any, Empty]:
+    def sdp_answer(self, message: Message, params: SdpAnswer) -> Empty | Coroutine[Any, Any, Empty]:
         room, participant = message.room_and_participant
         self.negotiation.check(params.sdp, for_peer=params.to is not None, transport=params.transport)
         if params.to is None:
@@ -254,7 +254,7 @@ class TransportHandler:
 
     # --- ICE candidates ---
 
-    def add_candidates(self, message: Message, params: IceCandidate) -> Empty:
+    def ice_candidate(self, message: Message, params: IceCandidate) -> Empty:
         room, participant = message.room_and_participant
         if params.to is not None:
             other = self._target_peer(room, participant, params.to)
@@ -279,7 +279,7 @@ class TransportHandler:
             )
         return EMPTY
 
-    def restart_ice(self, message: Message, params: IceRestart) -> IceRestartResult:
+    def ice_restart(self, message: Message, params: IceRestart) -> IceRestartResult:
         """Return new TURN credentials and the generation for the offer that restarts ICE (RFC 8445 § 2.4)."""
         room, participant = message.room_and_participant
         if params.to is not None:
@@ -308,7 +308,7 @@ class TransportHandler:
 
     # --- DTLS ---
 
-    def connect(self, message: Message, params: ConnectTransport) -> ConnectTransportResult:
+    def connect_transport(self, message: Message, params: ConnectTransport) -> ConnectTransportResult:
         room, participant = message.room_and_participant
         transport = self.publishing.transport(room, participant, params.transport)
         fingerprints = frozenset(
