@@ -65,6 +65,14 @@ def call(request):
     return lambda method, **arguments: method(*arguments.values())
 
 
+@pytest.fixture(params=["dict", "Message"])
+def make(request, stage):
+    """Return a function that makes a program's request, in one of the two forms."""
+    if request.param == "Message":
+        return stage.plane.messages.make_message
+    return lambda sender, method, params=None: {"sender": sender, "method": method, "params": params}
+
+
 @pytest.fixture
 def entered(monkeypatch) -> list[str]:
     """Return the names of the entry points that are called, of message handlers that are created afterwards."""
@@ -121,6 +129,14 @@ def test_documented_members_exist_with_their_documented_arguments():
                 inspect.signature(found).bind(None, **dict.fromkeys(re.findall(r"(?:^|, )(\w+)", arguments)))
 
 
+def test_members_in_the_diagram_of_the_sessions_are_documented_as_stable():
+    page = (ROOT / "docs/building-on.md").read_text("utf-8")
+    for row in runpy.run_path(str(ROOT / "docs/diagrams.py"))["SESSIONS"].rows:
+        for name in row.keys() - {"handlers"}:
+            (documented,) = re.findall(rf"^\| `{name}` \| .+ \| (.+) \|$", page, re.M)
+            assert set(re.findall(r"\w+", re.sub(r"\(.*?\)", "", row[name]))) <= set(re.findall(r"`(\w+)", documented))
+
+
 def test_each_request_is_routed_to_its_handler(monkeypatch):
     routed = {}
 
@@ -140,9 +156,9 @@ def test_each_request_is_routed_to_its_handler(monkeypatch):
 # --- calls by a program ---
 
 
-def test_route_returns_the_result_to_the_program_and_sends_the_events(stage, call):
+def test_route_returns_the_result_to_the_program_and_sends_the_events(stage, call, make):
     alice, bob = stage.enter("alice", role="owner"), stage.enter("bob")
-    message = stage.plane.messages.make_message(session_of(stage, "alice"), "updateRoom", {"attributes": {"a": "b"}})
+    message = make(session_of(stage, "alice").session_id, "updateRoom", {"attributes": {"a": "b"}})
     assert call(stage.plane.router.route, message=message).version
     assert bob.take()[-1]["attributes"] == {"a": "b"}
     assert alice.replies == {}
@@ -152,10 +168,10 @@ def test_route_returns_the_result_to_the_program_and_sends_the_events(stage, cal
     ("method", "params", "reason"),
     [("lockRoom", None, "forbidden"), ("kickUser", {"peer": 1}, "invalid_params"), ("fly", {}, "method_not_found")],
 )
-def test_request_of_a_program_is_checked_like_that_of_its_client(stage, method, params, reason):
+def test_request_of_a_program_is_checked_like_that_of_its_client(stage, make, method, params, reason):
     bob = stage.enter("bob")
     with pytest.raises(ProtocolError) as refusal:
-        stage.plane.router.route(stage.plane.messages.make_message(bob, method, params))
+        stage.plane.router.route(make(bob, method, params))
     assert refusal.value.reason == reason
 
 
@@ -166,13 +182,13 @@ def test_no_message_can_be_made_for_a_client_without_a_socket(stage):
 
 
 @pytest.mark.parametrize("name", ["handle_join", "create_or_join"])
-def test_join_seats_the_client_who_then_gets_events(stage, call, name):
+def test_join_seats_the_client_who_then_gets_events(stage, call, make, name):
     plane, alice, bob = stage.plane, stage.enter("alice"), stage.connect()
     join = plane.messages.handle_join if name == "handle_join" else plane.sessions.create_or_join
     with pytest.raises(ProtocolError) as refusal:
-        call(join, message=plane.messages.make_message(bob, "join", {"room": "room", "token": "forged"}))
+        call(join, message=make(bob, "join", {"room": "room", "token": "forged"}))
     assert refusal.value.reason == "token_invalid"
-    result = call(join, message=plane.messages.make_message(bob, "join", {"room": "room", "token": stage.token("bob")}))
+    result = call(join, message=make(bob, "join", {"room": "room", "token": stage.token("bob")}))
     sessions = plane.sessions.get_active_sessions()
     assert [(session.client_id, session.room_id) for session in sessions] == [("alice", "room"), ("bob", "room")]
     assert sessions[1].session_id == result.session.id
@@ -181,18 +197,16 @@ def test_join_seats_the_client_who_then_gets_events(stage, call, name):
     assert [event["data"] for event in bob.take()] == ["hello"]
 
 
-def test_offer_answer_and_candidates_reach_the_peer(stage, call):
+def test_offer_answer_and_candidates_reach_the_peer(stage, call, make):
     messages, alice, bob = stage.plane.messages, stage.enter("alice"), stage.enter("bob")
     alice.take()
     offer = {**LINK, "to": bob.peer, "direction": "p2p", "sdp": SDP}
-    call(messages.handle_offer, message=messages.make_message(alice, "sdpOffer", offer))
+    call(messages.handle_offer, message=make(alice, "sdpOffer", offer))
     assert [(event["event"], event["sdp"]) for event in bob.take()] == [("transportOffer", SDP)]
-    call(
-        messages.handle_answer, message=messages.make_message(bob, "sdpAnswer", {**LINK, "to": alice.peer, "sdp": SDP})
-    )
+    call(messages.handle_answer, message=make(bob, "sdpAnswer", {**LINK, "to": alice.peer, "sdp": SDP}))
     assert [(event["event"], event["sdp"]) for event in alice.take()] == [("transportAnswer", SDP)]
     candidates = {**LINK, "to": bob.peer, "candidates": [CANDIDATE]}
-    call(messages.handle_ice, message=messages.make_message(alice, "iceCandidate", candidates))
+    call(messages.handle_ice, message=make(alice, "iceCandidate", candidates))
     assert [event["candidates"] for event in bob.take()] == [[CANDIDATE]]
     assert alice.fast_path is None, "a program that reads the socket itself would miss messages"
 
@@ -202,8 +216,10 @@ def test_entry_point_refuses_anything_but_a_message_of_its_method(stage, name):
     messages = stage.plane.messages
     with pytest.raises(ValueError, match="not of leave"):
         getattr(messages, name)(messages.make_message(stage.enter("bob"), "leave"))
-    with pytest.raises(TypeError, match="make_message"):
-        getattr(messages, name)({"method": "join"})
+    with pytest.raises(ValueError, match="not of leave"):
+        getattr(messages, name)({"sender": stage.enter("ann"), "method": "leave"})
+    with pytest.raises(TypeError, match="a dict or a message from make_message, not str"):
+        getattr(messages, name)("join")
 
 
 async def test_join_that_waits_for_the_media_node_is_finished_when_awaited(stage):
@@ -234,26 +250,49 @@ def test_requests_of_a_program_are_replicated_and_need_the_rooms_owner():
     assert session_of(cluster.nodes[cluster.owner()], "bob").participant.attributes == {"hand": "raised"}
 
 
-def test_validate_refuses_requests_by_state_and_rate_without_handling_them(stage, call):
-    make_message, validate = stage.plane.messages.make_message, stage.plane.admission.validate
+def test_validate_refuses_requests_by_state_and_rate_without_handling_them(stage, call, make):
+    validate = stage.plane.admission.validate
     with pytest.raises(ProtocolError) as refusal:
-        call(validate, message=make_message(stage.connect(), "leave"))
+        call(validate, message=make(stage.connect(), "leave"))
     assert refusal.value.reason == "unauthenticated"
-    message = make_message(stage.enter("bob"), "leave")
+    message = make(stage.enter("bob"), "leave")
     for _ in range(int(stage.settings.limits.request_burst) - 1):
-        call(validate, message=message)
+        assert call(validate, message=message) is True
     with pytest.raises(ProtocolError) as refusal:
         call(validate, message=message)
     assert (refusal.value.reason, session_of(stage, "bob").room_id) == ("rate_limited", "room")
 
 
+@pytest.mark.parametrize("name", ["route", "validate", "create_or_join", "handle_join"])
+def test_error_about_a_dict_names_its_cause(stage, name):
+    plane, bob, closed = stage.plane, stage.connect(), stage.connect()
+    closed.lose()
+    parts = (plane.router, plane.admission, plane.sessions, plane.messages)
+    (method,) = (getattr(part, name) for part in parts if name in dir(type(part)))
+    for request, reason, cause in (
+        ({}, "invalid_request", 'no "sender"'),
+        ({"sender": "bob", "method": "join"}, "not_found", "unknown sender: .* session_id 'bob'"),
+        ({"sender": closed, "method": "join"}, "wrong_state", "sender is not connected"),
+        ({"sender": bob, "method": "join", "room": "room"}, "invalid_request", r"\['room'\].* go into \"params\""),
+        ({"sender": bob, "method": 1}, "invalid_request", 'needs a "method"'),
+        ({"sender": bob, "method": "fly"}, "method_not_found", "'fly'"),
+    ):
+        with pytest.raises(ProtocolError, match=cause) as refusal:
+            method(request)
+        assert refusal.value.reason == reason
+    with pytest.raises(TypeError, match=r"the sender must be a session.* not builtins\.int"):
+        method({"sender": 1, "method": "join"})
+    if name != "validate":
+        with pytest.raises(ProtocolError, match=r"got `int` at \$\.room") as refusal:
+            method({"sender": bob, "method": "join", "params": {"room": 1}})
+        assert refusal.value.reason == "invalid_params"
+
+
 def test_argument_of_the_wrong_kind_raises_an_error_that_names_the_right_one(stage):
     plane = stage.plane
     for method in (plane.router.route, plane.admission.validate, plane.sessions.create_or_join):
-        with pytest.raises(TypeError, match="from make_message, not dict"):
-            method({"method": "join"})
-    with pytest.raises(TypeError, match=r"a session of get_active_sessions.* not 'ada'"):
-        plane.messages.make_message("ada", "leave")
+        with pytest.raises(TypeError, match="from make_message, not bytes"):
+            method(b'{"method": "join"}')
     with pytest.raises(TypeError, match=r"settings\.gateway, not Settings"):
         ClientGateway(Settings())
     with pytest.raises(KeyError, match=r"no active session .* 'nope'"):
@@ -294,11 +333,13 @@ def test_session_refuses_arguments_that_would_make_a_malformed_event(stage):
     assert bob.take() == []
 
 
-@pytest.mark.parametrize("form", ["name", "admin API", "roomInfo", "roomInfo as JSON"])
+@pytest.mark.parametrize("form", ["name", "room_id", "room", "admin API", "roomInfo", "roomInfo as JSON"])
 def test_assign_node_gives_the_participants_of_a_room_a_media_node(stage, call, form):
     bob = stage.enter("bob")
     room_info = {
         "name": "room",
+        "room_id": {"room_id": "room"},
+        "room": {"room": "room"},
         "admin API": {"id": "room", "participants": 1},
         "roomInfo": stage.plane.router.route(stage.plane.messages.make_message(bob, "roomInfo")),
         "roomInfo as JSON": bob.call("roomInfo"),
@@ -339,16 +380,28 @@ async def test_gateway_exchanges_messages_with_a_client_and_closes_its_socket(ca
         websocket = await server.accept()
         await client.send_str("from the client")
         assert await websocket.receive() == b"from the client"
-        for message in ("text", b"bytes"):
+        for message in ("text", b"bytes", {"a": 1}):
             call(server.handle_message, websocket=websocket, message=message)
             call(websocket.send, message=message)
-        assert [await websocket.receive(), await websocket.receive()] == [b"text", b"bytes"]
-        assert [await client.receive_str(), await client.receive_str()] == ["text", "bytes"]
-        with pytest.raises(TypeError, match="bytes or a string, not dict"):
-            websocket.send({"a": 1})
+        assert [await websocket.receive() for _ in range(3)] == [b"text", b"bytes", b'{"a":1}']
+        assert [await client.receive_str() for _ in range(3)] == ["text", "bytes", '{"a":1}']
+        with pytest.raises(TypeError, match="bytes, a string or a dict, not int"):
+            websocket.send(1)
+        with pytest.raises(TypeError, match=r"a ClientGateway has accepted, not aiohttp\..*WebSocketResponse"):
+            server.handle_message(client, "text")
         websocket.close()
         assert (await client.receive()).data == 1000
         assert await websocket.receive() is None
+
+
+async def test_dict_reaches_a_binary_client_as_messagepack(call):
+    server = ClientGateway()
+    async with running(server, call) as client:
+        websocket = await server.accept()
+        await client.send_bytes(b"\x80")
+        await websocket.receive()
+        websocket.send({"a": 1})
+        assert msgspec.msgpack.decode(await client.receive_bytes()) == {"a": 1}
 
 
 async def test_client_of_the_programs_own_gateway_meets_a_client_of_the_node(call):
@@ -369,10 +422,11 @@ async def test_client_of_the_programs_own_gateway_meets_a_client_of_the_node(cal
         handler.handle_join(message)
         assert "bob" in await alice.receive_str()
         first, second = node.sessions.get_active_sessions()
-        node.router.route(handler.make_message(first, "sendMessage", {"topic": "chat", "data": "hello"}))
+        request = {"jsonrpc": "2.0", "id": 2, "method": "sendMessage", "params": {"topic": "chat", "data": "hello"}}
+        node.router.route({**request, "sender": first})
         assert (await bob.receive_json())["params"]["data"] == "hello"
         assert node.streams.get_transport_for_session(second.session_id) == []
-        node.gateway.handle_message(websocket, json.dumps({"jsonrpc": "2.0", "id": 1, "method": "leave"}))
+        node.gateway.handle_message(websocket, {"jsonrpc": "2.0", "id": 1, "method": "leave"})
         assert "result" in await bob.receive_json()
         handler.disconnected(websocket, 1000)
         assert node.sessions.get_active_sessions() == [first]
@@ -380,9 +434,9 @@ async def test_client_of_the_programs_own_gateway_meets_a_client_of_the_node(cal
         node.sessions.get_active_sessions()
 
 
-def test_example_of_the_manual_changes_a_participant_through_the_router(capsys):
+def test_example_of_the_manual_joins_and_locks_a_room(capsys):
     runpy.run_path(str(ROOT / "examples/signaling/route.py"))
-    assert capsys.readouterr().out == "{'hand': 'raised'}\n"
+    assert capsys.readouterr().out == "ada is in garden\n{'locked': True}\n"
 
 
 def test_call_forms_of_earlier_releases_work(stage, call):

@@ -7,13 +7,13 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 from msgspec.structs import replace
 
 from palaver.core import CoreError
 from palaver.errors import StartError
-from palaver.gateway.connection import WebSocketConnection
+from palaver.gateway.connection import WebSocketConnection, encode_dict
 from palaver.gateway.connection_table import ConnectionTable, RefusalReporter, Socket, log
 from palaver.gateway.counters import GatewayCounters
 from palaver.gateway.frames import MAX_REASON_BYTES
@@ -32,7 +32,7 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.settings import GatewaySettings
 from palaver.settings.addresses import LOOPBACK
 from palaver.settings.tls import read_certificate
-from palaver.signaling.ports import Connection
+from palaver.signaling.ports import Connection, check_connection
 
 MIN_STEP_SECONDS: Final = 0.05
 """Minimum interval between two batches of disconnects during a drain, in seconds."""
@@ -128,7 +128,7 @@ class ClientGateway:
 
     def __init__(
         self,
-        settings: GatewaySettings,
+        settings: GatewaySettings | None = None,
         handler: MessageHandler | None = None,
         clock: Callable[[], float] = time.monotonic,
         *,
@@ -147,6 +147,7 @@ class ClientGateway:
         queued frames are written at the end of a loop turn. If it returns False, the caller must call `table.flush`
         later.
         """
+        settings = GatewaySettings() if settings is None else settings
         if not isinstance(settings, GatewaySettings):
             raise TypeError(f"expected GatewaySettings, such as settings.gateway, not {type(settings).__name__}")
         self.settings = settings
@@ -446,12 +447,16 @@ class ClientGateway:
         peer = transport.get_extra_info("peername")[0]
         PendingUpgrade(self.table, self._policy, self._connected, peer).handle_request(transport, head)
 
-    def handle_message(self, websocket: Connection, message: Message | str | list[Message]) -> None:
+    def handle_message(self, websocket: Connection, message: Message | str | dict[str, Any] | list[Message]) -> None:
         """Pass a client's message, or the list of all messages of one read, to the handler.
 
-        If the handler raises, log the error and close the connection with code 1011.
+        If the handler raises, log the error and close the connection with code 1011. Raise TypeError for the WebSocket of
+        another library.
         """
         if not isinstance(message, list):
+            check_connection(websocket, "the websocket must be")
+            if not isinstance(message, str | bytes | bytearray | memoryview):
+                message = encode_dict(websocket, message)
             message = [message.encode() if isinstance(message, str) else message]
         try:
             self._receive(websocket, message)

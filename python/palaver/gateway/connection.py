@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
-from typing import Final, Self
+from typing import Any, Final, Self
 
 import msgspec
 
@@ -35,7 +35,7 @@ from palaver.protocol.close_codes import RESET_METHOD, CloseCode
 from palaver.protocol.codec import BINARY, JSON, MSGPACK, TEXT, data_frame
 from palaver.protocol.request import Envelope
 from palaver.signaling.message import RateLimiter
-from palaver.signaling.ports import FastPathHandler
+from palaver.signaling.ports import Connection, FastPathHandler
 
 MAX_CLOSE_FRAME_BYTES: Final = 127
 """Size of the longest CLOSE frame of a server, in bytes (RFC 6455 § 5.5)."""
@@ -361,10 +361,11 @@ class WebSocketConnection(Outbox):
 
     # --- what the message handler calls ---
 
-    def send(self, message: bytes | str, droppable: bool = False) -> bool:
+    def send(self, message: bytes | str | dict[str, Any], droppable: bool = False) -> bool:
         """Queue one message and return whether it was accepted. All messages of a loop turn are sent together.
 
-        A string is sent as text. Bytes are sent as text, too, unless the client's first message was binary.
+        A string is sent as text. Bytes are sent as text, too, unless the client's first message was binary. A dict is sent
+        as JSON, or to such a client as MessagePack.
 
         Limits for slow readers: above `outbox_shed_bytes`, `droppable` messages are discarded and reading from the client stops,
         so that it cannot request more. Above `outbox_close_bytes`, the connection is closed with code 4002.
@@ -372,9 +373,9 @@ class WebSocketConnection(Outbox):
         if isinstance(message, str):
             return self.send_frame(data_frame(TEXT, message.encode()), droppable)
         try:
-            frame = data_frame(BINARY if self.binary else TEXT, message)
+            frame = data_frame(BINARY if self.binary else TEXT, message)  # type: ignore[arg-type]
         except TypeError:
-            raise TypeError(f"a message is bytes or a string, not {type(message).__name__}: encode it first") from None
+            return self.send(encode_dict(self, message), droppable)
         return self.send_frame(frame, droppable)
 
     def close(self, code: int = CloseCode.NORMAL, reason: str = "") -> None:
@@ -697,3 +698,10 @@ class WebSocketConnection(Outbox):
         self._reader.awaits_pong = True
         self._table.counters.pings_out += 1
         self.push_frame(control_frame(PING))
+
+
+def encode_dict(connection: Connection, message: object) -> bytes:
+    """Return a dict in the encoding of a connection, JSON or MessagePack. Raise TypeError for anything else."""
+    if not isinstance(message, dict):
+        raise TypeError(f"a message is bytes, a string or a dict, not {type(message).__name__}")
+    return msgspec.msgpack.encode(message) if connection.binary else msgspec.json.encode(message)

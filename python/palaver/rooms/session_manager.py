@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 from bisect import bisect_left, bisect_right, insort
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from itertools import chain, islice
 from typing import Any, Final, Generic, Literal, Protocol, TypeVar, overload
@@ -452,14 +452,14 @@ class SessionManager:
     def create_or_join(self, message: JoinRequest, *, is_checked: bool = False) -> Participant: ...
 
     @overload
-    def create_or_join(self, message: JoinMessage) -> Any: ...
+    def create_or_join(self, message: JoinMessage | Mapping[str, Any]) -> Any: ...
 
     @overload
     def create_or_join(self, *, request: JoinRequest) -> Participant: ...
 
     def create_or_join(
         self,
-        message: JoinRequest | JoinMessage | None = None,
+        message: JoinRequest | JoinMessage | Mapping[str, Any] | None = None,
         *,
         request: JoinRequest | None = None,
         is_checked: bool = False,
@@ -469,7 +469,7 @@ class SessionManager:
         An earlier session of the same identity is replaced. Raises the errors of `check_join`, and then changes nothing.
         `is_checked` means that the request has just passed `check_join`.
 
-        A JoinMessage first passes admission and the checks of its token, and the result is that of
+        A JoinMessage or a dict first passes admission and the checks of its token, and the result is that of
         `SignalingMessageHandler.handle_join`. `request` is the keyword of earlier releases.
         """
         if isinstance(message, JoinRequest):

@@ -27,10 +27,10 @@ from palaver.signaling.join_queue import JoinKind, JoinQueue
 from palaver.signaling.message import (
     ClientConnectionState,
     Message,
+    MessageOrDict,
     RateLimitState,
     RateLimitTable,
     Wait,
-    not_a_message,
 )
 from palaver.signaling.ports import Connection
 
@@ -179,6 +179,9 @@ class AdmissionController:
     the event loop's lag to `update_overload`, and the waiting work to `update_pressure`.
     """
 
+    from_dict: Callable[[object], Message]
+    """Function that turns a program's dict into a Message. Set by the message handler, which knows the senders."""
+
     def __init__(self, settings: LiveSettings) -> None:
         self.refused: Counter[tuple[str, str]] = Counter()
         """Number of rate-limited requests by (rate class, exceeded limit), for metrics. The limit is "connection", "address",
@@ -286,12 +289,11 @@ class AdmissionController:
         is_exempt = not needs_media and self.overload == ("media_threads",)
         return None if is_exempt else self.joins.admit(message, room, "open_room" if is_open else "new_room")
 
-    def validate(self, message: Message) -> None:
-        """Check whether a request is admitted. Raise ProtocolError rate_limited, unauthenticated, wrong_state or forbidden."""
-        try:
-            caller = message.caller
-        except AttributeError:
-            raise not_a_message(message) from None
+    def validate(self, message: MessageOrDict) -> Literal[True]:
+        """Return True if a request is admitted. Raise ProtocolError rate_limited, unauthenticated, wrong_state or forbidden."""
+        if type(message) is not Message:
+            message = self.from_dict(message)
+        caller = message.caller
         rule = self._rules[message.method]
         state = caller.session.state
         if state == "new":
@@ -312,6 +314,7 @@ class AdmissionController:
             require_grant(message.session.claims, rule.need)
         if rule.is_broadcast and caller.identity is not None:
             self._charge_bytes(caller.identity.times, message.size, message.now)
+        return True
 
     def admits_large(self, caller: ClientConnectionState, size: int, now: float) -> bool:
         """Charge the size of a message above LARGE_BYTES to the byte rate limit of the sender's identity.

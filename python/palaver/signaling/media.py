@@ -225,8 +225,8 @@ class StreamRouter:
 
         Without a participant, assign a media node to everybody in the room, and return the node with the most participants.
 
-        `room_info` is a room, its name, the result of `roomInfo`, or a room of the admin API. Raise ProtocolError not_found
-        unless the room is open at this node. `room` is the keyword of earlier releases.
+        `room_info` is a room, its name, the result of `roomInfo`, or a dict with the name as `id`, `room_id` or `room`. Raise
+        ProtocolError not_found unless the room is open at this node. `room` is the keyword of earlier releases.
         """
         room = room_info if isinstance(room_info, Room) else room or self._find_room(room_info)
         if participant is None:
@@ -243,14 +243,15 @@ class StreamRouter:
             case (
                 str(name)
                 | {"id": str(name)}
-                | {"room": {"id": str(name)}}
+                | {"room_id": str(name)}
+                | {"room": str(name) | {"id": str(name)}}
                 | RoomInfoResult(room=RoomProperties(id=name))
             ):
                 if (room := self.sessions.find_room(name)) is None:
                     raise ProtocolError("not_found", f"the room {name!r} is not open at this node")
                 return room
         raise TypeError(
-            f"room_info must be a room's name, a result of roomInfo or a room of the admin API, not {room_info!r}"
+            f"room_info must be a room's name, a result of roomInfo or a dict with a room_id, not {room_info!r}"
         )
 
     def find_node(self, room: Room, participant: Participant) -> MediaNode | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Container, Coroutine, Sequence
+from collections.abc import Callable, Container, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeAlias
 from weakref import WeakValueDictionary
@@ -280,6 +280,10 @@ class Message(Struct, eq=False, gc=False):
         return session.room, session.participant
 
 
+MessageOrDict: TypeAlias = Message | Mapping[str, Any]
+"""Request as a program passes it. A dict has the arguments of `SignalingMessageHandler.make_message` as its keys."""
+
+
 @dataclass(eq=False, repr=False, slots=True)
 class QueuedReply:
     """Reply that keeps a place among its session's events: that of one request, or of a whole batch (JSON-RPC 2.0 § 6)."""
@@ -347,8 +351,3 @@ def apply_idempotently(
 
 def ask_again() -> ProtocolError:
     return ProtocolError("unavailable", "ask again", after_ms=100)
-
-
-def not_a_message(value: object) -> TypeError:
-    """Return the error for a program that has passed something else in place of a Message."""
-    return TypeError(f"expected a message from make_message, not {type(value).__name__}")

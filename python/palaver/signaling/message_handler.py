@@ -39,6 +39,7 @@ from palaver.signaling.message import (
     ClientConnectionState,
     Forward,
     Message,
+    MessageOrDict,
     Outcome,
     QueuedReply,
     Resume,
@@ -47,7 +48,6 @@ from palaver.signaling.message import (
     answer_heartbeat,
     as_heartbeat,
     ask_again,
-    not_a_message,
 )
 from palaver.signaling.ports import (
     GOING_AWAY,
@@ -60,6 +60,7 @@ from palaver.signaling.ports import (
     RoomDirectory,
     RoomOwnedByOtherNode,
     Tracer,
+    check_connection,
     is_pausable,
 )
 from palaver.signaling.router import FastPathFactory, SignalingRouter, query_owner
@@ -80,8 +81,11 @@ _KEEPALIVE: Final = {"jsonrpc": "2.0", "method": KEEPALIVE_METHOD, "params": {}}
 _KEEPALIVE_JSON: Final = msgspec.json.encode(_KEEPALIVE)
 _KEEPALIVE_MSGPACK: Final = msgspec.msgpack.encode(_KEEPALIVE)
 _WAITING_OUTCOMES: Final = frozenset({Wait, Forward, CoroutineType})
+_NOT_CONNECTED: Final = "its socket has closed, was not passed to connected(), or belongs to a room of another node"
+_DICT_KEYS: Final = ("sender", "method", "params", "jsonrpc", "id")
+"""Keys of a program's request. The last two let a program pass on a client's decoded request, which the program then answers."""
 
-_MessageOrCaller = Message | ClientConnectionState | None
+_MessageOrCaller = MessageOrDict | ClientConnectionState | None
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -133,6 +137,7 @@ class SignalingMessageHandler:
             "iceCandidate": self.handle_ice,
         }
         self.sessions.handle_join = self.handle_join
+        self.admission.from_dict = self._from_dict
         self.fast_paths = FastPathFactory(
             admission=self.admission,
             sessions=self.sessions,
@@ -179,7 +184,7 @@ class SignalingMessageHandler:
         """Handle messages that were received together, in order, until the connection closes."""
         caller = self._callers.get(connection.id)
         if caller is None:
-            assert self.forwarding is not None, "a connection without a caller was forwarded to another node"
+            assert self.forwarding is not None, "the connection was not passed to connected(), or has ended"
             self.forwarding.received_together(connection, messages)
             return
         turns = self._turns
@@ -235,7 +240,7 @@ class SignalingMessageHandler:
         """Handle a closed socket. The participant stays in the room for the grace period."""
         caller = self._callers.get(connection.id)
         if caller is None:
-            assert self.forwarding is not None, "a connection without a caller was forwarded to another node"
+            assert self.forwarding is not None, "the connection was not passed to connected(), or has ended"
             self.forwarding.disconnected(connection, code)
         elif caller.backlog is not None:
             caller.backlog.close_code = code
@@ -411,7 +416,7 @@ class SignalingMessageHandler:
     ) -> Outcome:
         """Handle a `join`: let the sender enter a room, or resume its session."""
         if type(message) is not Message or message.method != "join":
-            message = self._from_caller("join", message or caller, join)
+            message = self._to_message("join", caller or message, join)
         return self.router.route(message)
 
     def handle_offer(
@@ -419,7 +424,7 @@ class SignalingMessageHandler:
     ) -> Outcome:
         """Handle an `sdpOffer`: pass it to a peer, or get the media node's answer."""
         if type(message) is not Message or message.method != "sdpOffer":
-            message = self._from_caller("sdpOffer", message or caller, offer)
+            message = self._to_message("sdpOffer", caller or message, offer)
         return self.router.route(message)
 
     def handle_answer(
@@ -427,7 +432,7 @@ class SignalingMessageHandler:
     ) -> Outcome:
         """Handle an `sdpAnswer`: pass it to the peer or media node that has made the offer."""
         if type(message) is not Message or message.method != "sdpAnswer":
-            message = self._from_caller("sdpAnswer", message or caller, answer)
+            message = self._to_message("sdpAnswer", caller or message, answer)
         return self.router.route(message)
 
     def handle_ice(
@@ -439,36 +444,54 @@ class SignalingMessageHandler:
     ) -> Outcome:
         """Handle an `iceCandidate`: pass the candidates to a peer or the media node."""
         if type(message) is not Message or message.method != "iceCandidate":
-            message = self._from_caller("iceCandidate", message or caller, candidates)
+            message = self._to_message("iceCandidate", caller or message, candidates)
         return self.router.route(message)
 
-    def _from_caller(self, method: str, caller: _MessageOrCaller, params: Params | None) -> Message:
-        """Return the message for a caller and params. Raise ValueError for a message of another method, or TypeError."""
-        if isinstance(caller, Message):
-            raise ValueError(f"expected a message of the method {method}, not of {caller.method}")
-        if not isinstance(caller, ClientConnectionState) or params is None:
-            raise not_a_message(caller)
-        return Message(caller, JSON, method, UNSET, self.clock(), 0, params, finish=self._finish_for_program)
+    def _to_message(self, method: str, source: _MessageOrCaller, params: Params | None) -> Message:
+        """Return the message for a dict, or for a caller and params. Raise ValueError for a message of another method."""
+        if isinstance(source, ClientConnectionState) and params is not None:
+            return Message(source, JSON, method, UNSET, self.clock(), 0, params, finish=self._finish_for_program)
+        message = source if isinstance(source, Message) else self._from_dict(source, method)
+        if message.method != method:
+            raise ValueError(f"expected a message of the method {method}, not of {message.method}")
+        return message
 
     # --- requests that a program makes for a client ---
 
+    def _from_dict(self, request: object, default_method: str | None = None) -> Message:
+        """Return the message for a program's dict. Raise TypeError, ProtocolError invalid_request, or as `make_message`."""
+        if not isinstance(request, Mapping):
+            raise TypeError(f"expected a dict or a message from make_message, not {type(request).__name__}")
+        if request.get("sender") is None:
+            raise ProtocolError("invalid_request", 'the message has no "sender": a session, its id or a connection')
+        if unknown := [key for key in request if key not in _DICT_KEYS]:
+            raise ProtocolError("invalid_request", f'unknown keys {unknown}: the fields of a request go into "params"')
+        if not isinstance(method := request.get("method", default_method), str):
+            raise ProtocolError("invalid_request", 'the message needs a "method", such as "join"')
+        return self.make_message(request["sender"], method, request.get("params"))
+
     def make_message(
-        self, sender: SignalingSession | Connection, method: str, params: Mapping[str, Any] | None = None
+        self, sender: SignalingSession | str | Connection, method: str, params: Mapping[str, Any] | None = None
     ) -> Message:
         """Return a request of a connected client, for `SignalingRouter.route` and the `handle_` methods.
 
         The request has the rights and rate limits of the client. The program gets its result or error, and the client only the
-        resulting events. Raise ProtocolError method_not_found, or wrong_state if the client is not connected to this handler.
+        resulting events. A string as `sender` is a `session_id`. Raise ProtocolError method_not_found, not_found for an unknown
+        id, or wrong_state if the client is not connected to this handler.
         """
-        if not isinstance(sender, SignalingSession) and not hasattr(sender, "send"):
-            raise TypeError(f"the sender is a session of get_active_sessions() or a connection, not {sender!r}")
+        if isinstance(sender, str):
+            if sender not in self.sessions.sessions:
+                raise ProtocolError("not_found", f"unknown sender: no active session has the session_id {sender!r}")
+            sender = self.sessions.sessions[sender]
+        elif not isinstance(sender, SignalingSession):
+            check_connection(sender, "the sender must be a session, its session_id or")
         if method not in self._methods:
             raise ProtocolError("method_not_found", f"there is no method {method!r}")
         if isinstance(sender, SignalingSession) and sender.room is not None:
             self._turns.finish_operation(sender.room.id)
         caller = self._caller_of(sender) if isinstance(sender, SignalingSession) else self._callers.get(sender.id)
         if caller is None:
-            raise ProtocolError("wrong_state", "the client is not connected, or its room is at another node")
+            raise ProtocolError("wrong_state", f"the sender is not connected: {_NOT_CONNECTED}")
         raw = msgspec.json.encode(params)  # encoded, so that the limits of all fields apply
         return Message(
             caller, JSON, method, UNSET, self.clock(), len(raw), raw=Raw(raw), finish=self._finish_for_program

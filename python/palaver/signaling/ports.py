@@ -113,6 +113,13 @@ class PausableConnection(Connection, Protocol):
     def resume_reading(self) -> None: ...
 
 
+def check_connection(value: object, rule: str) -> None:
+    """Raise TypeError if a program has passed something else for a Connection, such as the WebSocket of another library."""
+    if not hasattr(value, "is_open"):
+        kind = f"{type(value).__module__}.{type(value).__name__}"
+        raise TypeError(f"{rule} a WebSocketConnection that a ClientGateway has accepted, not {kind}")
+
+
 def is_pausable(connection: Connection) -> TypeGuard[PausableConnection]:
     return hasattr(connection, "pause_reading")
 

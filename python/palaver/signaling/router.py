@@ -23,7 +23,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, WORK_PER_REQUEST, AdmissionController
 from palaver.signaling.app_methods import DEFAULT_SECONDS, AppCallRunner, AppHandler, AppMethod, run_without_limits
-from palaver.signaling.message import ClientConnectionState, Forward, Message, Outcome, Resume, Wait, not_a_message
+from palaver.signaling.message import ClientConnectionState, Forward, Message, MessageOrDict, Outcome, Resume, Wait
 from palaver.signaling.ports import ClientForwarder, Connection, FastPathHandler, RoomDirectory
 
 HandlerMethod = Callable[[Message, Any], Outcome]
@@ -81,22 +81,27 @@ class SignalingRouter:
         self._handlers[name] = partial(method.handle, self._run_app)
         self.methods[name], self.calls[name], self.seconds[name] = _APP_METHOD, 0, Histogram(REQUEST_SECONDS)
 
-    def route(self, message: Message) -> Outcome:
+    def route(self, message: MessageOrDict) -> Outcome:
         """Admit a request, decode its params and call its handler. Raise ProtocolError, with nothing changed.
 
-        A program gets the result, or a coroutine that must be awaited if the handler waits, for example for a media node.
+        A program passes `{"sender": …, "method": …, "params": …}`. The program gets the result, or a coroutine that must be
+        awaited if the handler waits, for example for a media node.
         """
-        try:
-            method = message.method
-        except AttributeError:
-            raise not_a_message(message) from None
+        if type(message) is not Message:
+            message = self._admission.from_dict(message)
+        method = message.method
         if method not in self._handlers:
             raise ProtocolError("method_not_found", f"there is no method {method!r}")
         if not message.is_admitted:
             self.calls[method] += 1
             self._admission.validate(message)
         if message.params is None:
-            message.params = message.codec.decode_params(message.raw, self.methods[method].params)
+            try:
+                message.params = message.codec.decode_params(message.raw, self.methods[method].params)
+            except ProtocolError as error:
+                if message.finish is not None and "path" in error.extra:  # a program's traceback shows only the text
+                    error.args = (f"{error} at {error.extra['path']}",)
+                raise
         room = message.caller.session.room
         before = 0 if room is None else room.dispatcher.work
         if room is not None and room.dispatcher.audience is not None and message.session.participant is not None:
