@@ -62,9 +62,13 @@ $(VENV)/.wheel: pyproject.toml # only the packages that build a wheel
 	@touch $@
 
 # With its option --sdist, maturin would compile all dependencies again in a temporary folder.
-wheel: $(VENV)/.wheel ## build a wheel and an sdist in dist/
+wheel: export MATURIN_NO_MISSING_BUILD_BACKEND_WARNING := 1
+wheel: $(VENV)/.wheel ## build wheels and sdists of palaver-rtc and palaver-core in dist/
 	$(BIN)/maturin sdist --out dist
 	$(BIN)/maturin build --release --out dist
+	$(BIN)/python rust/core/build_backend.py
+	$(BIN)/maturin sdist --manifest-path rust/core/Cargo.toml --out dist
+	$(BIN)/maturin build --manifest-path rust/core/Cargo.toml --profile release --out dist
 
 $(VENV)/.dist: $(PACKAGE_LISTS) | $(VENV)/.tools
 	@$(INSTALL) --packages dist
@@ -137,13 +141,13 @@ notices: ## update THIRD-PARTY-NOTICES.txt, the licences of the linked crates, a
 lint: $(VENV)/.tools ## run the linters, type checkers and format checks
 	@$(MAKE) --no-print-directory --jobs 2 --keep-going --output-sync .lint-python .lint-rust
 
-# Clippy checks the features of the wheel and those of the first `make run`. The tests are built with the default ones.
+# Clippy checks the features of both wheels and those of the first `make run`. The tests are built with the default ones.
 CLIPPY := PYO3_NO_PYTHON=1 cargo clippy -q --features pyo3/extension-module
 
 .PHONY: .lint-python .lint-rust
 .lint-python:
-	$(BIN)/ruff check python tests tools benches docs deploy examples
-	$(BIN)/ruff format --check python tests tools benches docs deploy examples
+	$(BIN)/ruff check python rust/core tests tools benches docs deploy examples
+	$(BIN)/ruff format --check python rust/core tests tools benches docs deploy examples
 	$(BIN)/mypy
 	$(BIN)/mypy examples/clinic
 	$(BIN)/lint-imports
@@ -324,8 +328,8 @@ site: $(VENV)/.tools ## build the documentation as a web site in site/
 	@$(BIN)/python docs/site.py site
 
 format: $(VENV)/.tools ## format the code, and apply ruff's fixes
-	$(BIN)/ruff check -q --fix python tests tools benches docs deploy examples
-	$(BIN)/ruff format -q python tests tools benches docs deploy examples
+	$(BIN)/ruff check -q --fix python rust/core tests tools benches docs deploy examples
+	$(BIN)/ruff format -q python rust/core tests tools benches docs deploy examples
 	cargo fmt --all
 
 clean: ## remove the virtual environment and target/

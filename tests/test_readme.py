@@ -6,8 +6,6 @@ integration/test_readme_commands.py runs the README's commands, and browser/test
 from __future__ import annotations
 
 import re
-import subprocess
-import sys
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -24,15 +22,9 @@ README = (ROOT / "README.md").read_text()
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md")), ROOT / "examples/README.md"]
 
 
-def test_readme_example_of_the_gossip_core_prints_its_broadcast_message() -> None:
-    (block,) = code_blocks("README.md", "python", "Import the native core")
-    run = subprocess.run([sys.executable, "-c", block], capture_output=True, text=True, check=True)
-    assert (run.stdout, run.stderr) == ("b'hello'\n", "")
-
-
 def test_each_code_block_of_the_readme_has_a_test() -> None:
     """A new block needs a test in one of the three files, and is then counted here."""
-    assert Counter(re.findall(r"^```(\w+)$", README, re.MULTILINE)) == {"sh": 4, "html": 1, "python": 1}
+    assert Counter(re.findall(r"^```(\w+)$", README, re.MULTILINE)) == {"sh": 5, "html": 1, "python": 1}
     assert not re.search(r"\n\n {4}", prose(ROOT / "README.md")), "an indented block would escape this test"
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 import sysconfig
@@ -28,6 +27,7 @@ from harness.media_room import wait_for_producer
 from harness.process import NodeProcess, serving_process
 from harness.service import ONE_SERVER_UNIT
 from harness.waiting import TIMEOUT_SECONDS
+from harness.wheels import node_wheel
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture
 
@@ -35,43 +35,6 @@ ROOT = Path(__file__).parent.parent
 needs_real_wheel = pytest.mark.skipif(
     "PALAVER_PYTHON" not in os.environ, reason="the core of a source tree is without the engine"
 )
-CARGO = """#!{python}
-import json, os, subprocess, sys
-cargo = {cargo!r}
-if "rustc" not in sys.argv:
-    os.execv(cargo, [cargo, *sys.argv[1:]])
-assert "media" in str(sys.argv), "packages have the media engine"
-about = json.loads(subprocess.check_output([cargo, "metadata", "--format-version=1", "--no-deps"]))
-(crate,) = (each for each in about["packages"] if each["name"] == "palaver-bindings")
-(target,) = (each for each in crate["targets"] if "cdylib" in each["kind"])
-profile = dict(opt_level="0", debuginfo=0, debug_assertions=False, overflow_checks=False, test=False)
-print(json.dumps(dict(
-    reason="compiler-artifact", package_id=crate["id"], manifest_path=crate["manifest_path"], target=target, profile=profile,
-    features=[], filenames=[{core!r}], executable=None, fresh=True,
-)))
-print(json.dumps(dict(reason="build-finished", success=True)))
-"""
-
-
-def made_wheel(directory: Path) -> Path:
-    """As maturin makes it, from the core that is there: a script stands for the part of cargo that takes minutes."""
-    core = Path(palaver.__file__).parent / "core/_native.abi3.so"
-    built = shutil.copy(core, directory / "lib_native.so")
-    cargo = directory / "bin/cargo"
-    cargo.parent.mkdir()
-    cargo.write_text(CARGO.format(python=sys.executable, cargo=shutil.which("cargo"), core=str(built)))
-    cargo.chmod(0o755)
-    path = os.pathsep.join([str(cargo.parent), os.environ["PATH"]])
-    maturin = Path(sys.executable).with_name("maturin")
-    build = ["build", "--quiet", "--compatibility", "linux", "--compression-method", "stored"]
-    subprocess.run(
-        [maturin, *build, "--out", directory, "--target-dir", directory / "target"],
-        cwd=ROOT,
-        env=os.environ | {"PATH": path, "CARGO": str(cargo)},
-        check=True,
-    )
-    (wheel,) = directory.glob("*.whl")
-    return wheel
 
 
 @pytest.fixture(scope="module")
@@ -80,7 +43,7 @@ def python(tmp_path_factory: pytest.TempPathFactory) -> Path:
     if given := os.environ.get("PALAVER_PYTHON"):
         return Path(given)
     directory = tmp_path_factory.mktemp("wheel")
-    wheel = made_wheel(directory)
+    wheel = node_wheel(directory)
     venv.create(directory / "venv", with_pip=False, symlinks=True)
     python = directory / "venv/bin/python"
     pip = (sys.executable, "-m", "pip", "--python", python)

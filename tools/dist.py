@@ -1,9 +1,9 @@
-"""Build of the packages of a release in dist/: source package, wheels, npm package, software bills of materials and checksums.
+"""Build of the packages of a release in dist/: source packages, wheels, npm package, software bills of materials and checksums.
 
     python tools/dist.py dist x86_64 aarch64
 
-Wheels are built with zig for an old C library, as manylinux requires, and support every Python from 3.11 on. The wheel for this
-machine is tested before the bills of materials are written: a node has to run in an otherwise empty environment.
+Wheels are built with zig for an old C library, as manylinux requires, and support every Python from 3.11 on. The wheels for
+this machine are tested before the bills of materials are written: each has to work in an otherwise empty environment.
 """
 
 from __future__ import annotations
@@ -26,10 +26,16 @@ from tempfile import TemporaryDirectory
 ROOT = Path(__file__).resolve().parent.parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 STEM = f"{PROJECT['name']}-{PROJECT['version']}"
+PROJECTS = {"palaver_rtc": ROOT, "palaver_core": ROOT / "rust/core"}
+"""Folder of each Python project, by the name that its files begin with."""
 BIN = Path(sys.executable).parent
-BUILD = ["build", "--release", "--zig", "--compatibility", "manylinux_2_17"]
+BUILD = ["build", "--profile", "release", "--zig", "--compatibility", "manylinux_2_17"]
+MATURIN_VARIABLES = {
+    "CARGO_ZIGBUILD_PYTHON_PATH": sys.executable,  # this Python has the package ziglang
+    "MATURIN_NO_MISSING_BUILD_BACKEND_WARNING": "1",  # the backend of palaver-core calls maturin
+}
 WORK = ROOT / "target/dist"
-"""Folder with the unpacked source package and cargo's files, which later builds reuse."""
+"""Folder with the unpacked source packages and cargo's files, which later builds reuse."""
 PACKAGE_LIST = ["environment", "--pyproject", "pyproject.toml", "--output-reproducible", "--output-file"]
 
 
@@ -71,17 +77,18 @@ def unpack(package: Path, folder: Path) -> None:
 
 
 def build(out: Path, triples: Sequence[str]) -> None:
-    """Build the source package and the wheels.
+    """Build the source packages and the wheels.
 
-    The wheels are built from the source package, which proves that it is complete.
+    The wheels are built from the source packages, which proves that these are complete.
     """
-    run(BIN / "maturin", "sdist", "--out", out)
-    (package,) = out.glob("*.tar.gz")
-    unpack(package, WORK / "source")
-    for triple in triples:
-        options = ("--target", triple, "--target-dir", WORK / "build", "--out", out)
-        # This Python has the package ziglang.
-        run(BIN / "maturin", *BUILD, *options, folder=WORK / "source", CARGO_ZIGBUILD_PYTHON_PATH=sys.executable)
+    run(sys.executable, PROJECTS["palaver_core"] / "build_backend.py")
+    for name, project in PROJECTS.items():
+        run(BIN / "maturin", "sdist", "--out", out, folder=project, **MATURIN_VARIABLES)
+        (package,) = out.glob(f"{name}-*.tar.gz")
+        unpack(package, WORK / name)
+        for triple in triples:
+            options = ("--target", triple, "--target-dir", WORK / "build", "--out", out)
+            run(BIN / "maturin", *BUILD, *options, folder=WORK / name, **MATURIN_VARIABLES)
 
 
 def test_wheel_install(wheel: Path, out: Path) -> None:
@@ -126,7 +133,8 @@ def main() -> None:
     for old in (*out.glob("palaver*-*"), *out.glob("SHA256SUMS")):
         old.unlink()
     build(out, triples)
-    (wheel,) = out.glob(f"*_{own}.whl")
+    (wheel,), (core_wheel,) = (out.glob(f"{name}-*_{own}.whl") for name in PROJECTS)
+    run(BIN / "pytest", "tests/test_core_package.py", "-m", "not release", PALAVER_CORE_WHEEL=str(core_wheel))
     test_wheel_install(wheel, out)
     list_crates(wheel, out)
     pack_client(out)

@@ -1,4 +1,4 @@
-"""Checks before a release: the wheel that users install, upgrades from the last release, benchmarks, long tests and coverage.
+"""Checks before a release: the wheels that users install, upgrades from the last release, benchmarks, long tests and coverage.
 
     make release-check                                # all steps
     make release-check ARGS="wheel newest-python"     # these steps
@@ -131,14 +131,14 @@ def build_wheel() -> str:
     return built_wheel().name
 
 
-def built_wheel() -> Path:
-    if wheel := next(PACKAGES.glob("*.whl"), None):
+def built_wheel(name: str = "palaver_rtc") -> Path:
+    if wheel := next(PACKAGES.glob(f"{name}-*.whl"), None):
         return wheel
     raise StepFailed("needs the step `wheel`")
 
 
 def check_installation(version: str, resolution: str) -> str:
-    """Install the wheel outside the source tree, and run tests/test_wheel.py. `resolution` is uv's rule for choosing versions."""
+    """Install both wheels outside the source tree, and run their tests. `resolution` is uv's rule for choosing versions."""
     wheel, base = built_wheel(), find_python(version)
     with TemporaryDirectory(prefix="palaver-wheel-") as folder:
         python = Path(folder, "bin/python")
@@ -147,6 +147,8 @@ def check_installation(version: str, resolution: str) -> str:
         direct = ("--requirements", "pyproject.toml", "--extra", "nats", "--extra", "otel", "--extra", "s3")
         run(BIN / "uv", "pip", "install", "--python", python, "--resolution", resolution, *direct, wheel)
         run(BIN / "pytest", "tests/test_wheel.py", PALAVER_PYTHON=str(python))
+        core = {"PALAVER_PYTHON": str(python), "PALAVER_CORE_WHEEL": str(built_wheel("palaver_core"))}
+        run(BIN / "pytest", "tests/test_core_package.py", "-m", "not release", **core)
         return f"{run(python, '--version').strip()}, dependencies: {resolution}"
 
 

@@ -1,6 +1,6 @@
 import asyncio
 
-from palaver.core import AsyncCluster, BroadcastReceived
+from palaver_core import AsyncCluster, BroadcastReceived
 
 
 async def main():

@@ -40,7 +40,7 @@ NODES = {"a": 11, "b": 12, "c": 13}
 COMPUTER, APPLICATION = 1, 2
 
 SUBSTITUTES = {
-    "/usr/local/bin/make": "mkdir dist && touch dist/palaver_rtc.whl",
+    "/usr/local/bin/make": "mkdir dist && touch dist/palaver_rtc-source.whl dist/palaver_core-source.whl",
     "/usr/local/bin/scp": 'cp -r "$2" "/remote/${3%:}"',
     "/usr/local/bin/apt-get": '[ "$3" != nginx ] || systemctl start nginx',  # as Debian's package does
     "/clone/.venv/bin/activate": "PATH=/opt/tests/venv/bin:$PATH",

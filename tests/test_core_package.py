@@ -1,0 +1,170 @@
+"""The package palaver-core: what it contains, how it is installed, and its use beside palaver-rtc.
+
+`make dist` and `make release-check` name their wheel in PALAVER_CORE_WHEEL, and an interpreter in PALAVER_PYTHON. Otherwise the
+tests make a wheel from the library that `make tools` has compiled. The release tests compile the package as a user does.
+"""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+import subprocess
+import sys
+import zipfile
+from importlib.metadata import distributions
+from pathlib import Path
+
+import pytest
+
+import palaver
+from harness.command import clean_environ
+from harness.manual import code_blocks
+from harness.waiting import TIMEOUT_SECONDS
+from harness.wheels import CORE_PROJECT, ROOT, core_wheel, node_wheel
+from palaver import core, native
+from palaver.core import _native, aliases
+
+HELLO = ROOT / "examples/core/hello.py"
+USER_PROGRAMS = ROOT / "tests/harness/core_user.py"
+SIMULATOR = {"simulate", "simulation_scenarios"}
+NODE_ONLY = {*native.__all__, *aliases.__all__, *SIMULATOR, "FrameError", "MediaKind", "MessageSizeError"}
+MAX_INSTALLED_BYTES = 10_000_000
+BUILD_SECONDS = 900
+TYPED_PROGRAM = """\
+from palaver_core import AsyncCluster, BlockingCluster, PalaverError, ProductionNode, StoppedError
+
+async def names(cluster: AsyncCluster) -> list[str]:
+    return [member.name for member in cluster.members() + ProductionNode("ada").members()]
+
+error: PalaverError = StoppedError()
+BlockingCluster().broadcast("text")
+"""
+
+
+def run(
+    *command: str | Path, folder: Path | None = None, seconds: float = 2 * TIMEOUT_SECONDS, **variables: str
+) -> str:
+    environ = {name: value for name, value in clean_environ(**variables).items() if name != "PYTHONPATH"}
+    done = subprocess.run(command, cwd=folder, env=environ, capture_output=True, text=True, timeout=seconds)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def pip(python: Path, *arguments: str | Path, **options) -> None:
+    run(sys.executable, "-m", "pip", "--quiet", "--python", python, *arguments, **options)
+
+
+def empty_environment(folder: Path) -> Path:
+    run(os.environ.get("PALAVER_PYTHON", sys.executable), "-m", "venv", "--without-pip", folder)
+    return folder / "bin/python"
+
+
+def site_packages(python: Path) -> Path:
+    (folder,) = python.parents[1].glob("lib/python*/site-packages")
+    return folder
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return Path(os.environ.get("PALAVER_CORE_WHEEL") or core_wheel(tmp_path_factory.mktemp("wheel")))
+
+
+@pytest.fixture(scope="module")
+def python(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return an interpreter that has only palaver-core."""
+    python = empty_environment(tmp_path_factory.mktemp("venv"))
+    pip(python, "install", "--no-index", wheel)
+    return python
+
+
+def test_the_wheel_installs_one_typed_package_with_its_licences_and_the_version_of_the_node(python: Path) -> None:
+    (installed,) = distributions(path=[str(site_packages(python))])
+    assert (installed.name, installed.version, installed.requires) == ("palaver-core", palaver.__version__, None)
+    assert {file.parts[0] for file in installed.files} == {
+        "palaver_core",
+        f"palaver_core-{installed.version}.dist-info",
+    }
+    for name in ("LICENSE", "THIRD-PARTY-NOTICES.txt"):
+        assert installed.read_text(f"licenses/{name}") == (ROOT / name).read_text("utf-8")
+
+
+def test_the_example_of_the_readme_prints_its_broadcast(python: Path) -> None:
+    assert code_blocks("README.md", "python", "Import the native core") == [HELLO.read_text()]
+    assert run(python, HELLO) == "b'hello'\n"
+
+
+def test_the_package_works_without_palaver_and_under_its_own_name(python: Path) -> None:
+    run(python, "-P", USER_PROGRAMS, "alone")
+
+
+@pytest.mark.quick
+def test_the_bindings_name_python_modules_only_through_their_package() -> None:
+    """A literal `palaver.core.events` would fail in palaver-core: write `module_name!("events")`."""
+    sources = ROOT / "rust/bindings/src"
+    naming = {path.name for path in sources.rglob("*.rs") if re.search(r'import.*"palaver\.', path.read_text("utf-8"))}
+    assert naming == set()
+
+
+def test_the_package_and_its_stub_have_all_names_of_the_core_but_those_of_a_node(python: Path) -> None:
+    code = "from palaver_core import *; import palaver_core as core; print((core.__all__, core._native.__all__))"
+    exported, compiled = map(set, ast.literal_eval(run(python, "-c", code)))
+    assert exported == set(core.__all__) - NODE_ONLY
+    assert compiled == set(_native.__all__) - NODE_ONLY
+    stub = ast.parse((site_packages(python) / "palaver_core/_native.pyi").read_text("utf-8"))
+    declared = {node.name for node in stub.body if isinstance(node, ast.ClassDef | ast.FunctionDef)}
+    assert declared & set(_native.__all__) == compiled - {"IS_DEBUG_BUILD"}
+
+
+def test_mypy_finds_only_the_mistake_in_a_program_of_the_package(python: Path, tmp_path: Path) -> None:
+    (tmp_path / "program.py").write_text(TYPED_PROGRAM)
+    command = [sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "program.py"]
+    report = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout
+    assert re.findall(r"^(\S+): error: .*\[(.*)\]$", report, re.MULTILINE) == [("program.py:7", "arg-type")], report
+
+
+def test_both_packages_form_a_cluster_in_one_process_and_are_replaced_independently(
+    wheel: Path, tmp_path: Path
+) -> None:
+    python, other = empty_environment(tmp_path / "venv"), node_wheel(tmp_path)
+    with zipfile.ZipFile(other) as node_files, zipfile.ZipFile(wheel) as core_files:
+        folders = [{name.partition("/")[0] for name in files.namelist()} for files in (node_files, core_files)]
+    assert folders[0].isdisjoint(folders[1])
+    install = ("install", "--no-index", "--no-deps", "--no-compile")
+    pip(python, *install, other, wheel)
+    pip(python, *install, "--force-reinstall", wheel)
+    run(python, "-P", USER_PROGRAMS, "mixed")
+    pip(python, "uninstall", "--yes", "palaver-rtc")
+    assert run(python, HELLO) == "b'hello'\n"
+
+
+@pytest.fixture
+def build_options(tmp_path: Path) -> dict[str, object]:
+    """Return options of `run` for a build from nothing, unless CARGO_TARGET_DIR is set."""
+    return {"seconds": BUILD_SECONDS, "CARGO_TARGET_DIR": os.environ.get("CARGO_TARGET_DIR", str(tmp_path / "target"))}
+
+
+@pytest.mark.release
+@pytest.mark.timeout(BUILD_SECONDS)
+def test_the_commands_of_the_readme_install_a_small_package_from_the_clone(tmp_path: Path, build_options) -> None:
+    (commands,) = code_blocks("README.md", "sh", "Import the native core")
+    output = run("bash", "-ec", commands.replace("~/", f"{tmp_path}/"), folder=ROOT, **build_options)
+    assert output.endswith("b'hello'\n")
+    files = tmp_path.glob("*/lib/python*/site-packages/palaver_core*/**/*")
+    assert 0 < sum(file.stat().st_size for file in files) < MAX_INSTALLED_BYTES
+
+
+@pytest.mark.release
+@pytest.mark.timeout(BUILD_SECONDS)
+@pytest.mark.parametrize("source", ["git", "sdist"])
+def test_pip_compiles_and_installs_the_package(source: str, tmp_path: Path, build_options) -> None:
+    requirement = f"git+{ROOT.as_uri()}#subdirectory=rust/core"
+    if source == "sdist":
+        code = f"import build_backend; build_backend.build_sdist({str(tmp_path)!r})"
+        path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
+        run(sys.executable, "-c", code, folder=CORE_PROJECT, PATH=path)
+        (requirement,) = tmp_path.glob("*.tar.gz")
+    python = empty_environment(tmp_path / "venv")
+    pip(python, "install", "--no-cache-dir", requirement, **build_options)
+    run(python, "-P", USER_PROGRAMS, "alone")
+    assert run(python, HELLO) == "b'hello'\n"
