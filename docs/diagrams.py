@@ -113,13 +113,19 @@ SESSIONS: Final = Diagram(
 GOSSIP: Final = Diagram(
     [
         {
+            "BootstrapConfig": "get_seed_nodes(); get_gossip_interval()",
             "ClusterManager": "join(node); leave(node_id); broadcast_change(…)",
-            "Cluster": "nodes, strategy; add_node(node), gossip_round(); remove_node(node); print_all_memberships()",
             "GossipStrategy": "select_peer(node_list)",
             "FanoutStrategy": "select_targets(nodes, k)",
         },
         {
-            "MembershipTable": "self_node_id, members; update(node_id, incarnation, status); merge(incoming_table); snapshot()",
+            "Node": "node_id, incarnation, status; last_heartbeat, heartbeat()",
+            "Cluster": "nodes, strategy; add_node(node), gossip_round(); remove_node(node); print_all_memberships()",
+            "FailureDetector": "record_heartbeat(node_id); check_suspicion(node_id)",
+            "NodeMetadata": "region; zone",
+        },
+        {
+            "BroadcastBuffer": "add_change(…); next_batch()",
             "ProductionNode": "name, node_id, incarnation, status; membership, metrics; update_status(new_status);"
             " gossip_to(other_node), heartbeat(); send_gossip(), receive_gossip(…); print_membership()",
             "MetricsTracker": "gossip_counts, heartbeat_times; failure_suspicions; record_gossip(sender_id, receiver_id);"
@@ -127,30 +133,30 @@ GOSSIP: Final = Diagram(
             "DiagnosticTool": "metrics; report_gossip_activity(); report_failures(); report_heartbeat_health()",
         },
         {
-            "BroadcastBuffer": "add_change(…); next_batch()",
+            "MembershipTable": "self_node_id, members; update(node_id, incarnation, status); merge(incoming_table); snapshot()",
+            "Transport": "send(to_node_id, payload); receive(from_node_id)",
             "KeyManager": "get_private_key(); verify_signature(data, signature)",
-            "NodeMetadata": "region; zone",
             "MetricsExporter": "export()",
         },
         {
+            "StateStore": "save_membership(); load_state()",
+            "WriteAheadLog": "append(change); replay()",
             "GossipMessage": "sender_id, membership_snapshot; signature",
             "GossipEnvelope": "type, payload; signature",
-            "Node": "node_id, incarnation, status; last_heartbeat, heartbeat()",
-            "FailureDetector": "record_heartbeat(node_id); check_suspicion(node_id)",
         },
         {
-            "BootstrapConfig": "get_seed_nodes(); get_gossip_interval()",
-            "StateStore": "save_membership(…); load_state()",
-            "WriteAheadLog": "append(change); replay()",
-            "Transport": "send(to_node_id, payload); receive(from_node_id)",
+            "MessageCache": "is_duplicate(msg_id), track(msg_id)",
+            "GossipBackoff": "should_send(to_node_id)",
         },
-        {"MessageCache": "is_duplicate(msg_id), track(msg_id)", "GossipBackoff": "should_send(to_node_id)"},
     ],
     {
-        "ClusterManager": "ProductionNode",
-        "Cluster": "ProductionNode GossipStrategy",
+        "ClusterManager": "Cluster",
+        "Cluster": "ProductionNode GossipStrategy BootstrapConfig",
         "GossipStrategy": "FanoutStrategy",
-        "ProductionNode": "MembershipTable MetricsTracker BroadcastBuffer KeyManager NodeMetadata",
+        "ProductionNode": "Node FailureDetector NodeMetadata BroadcastBuffer MetricsTracker MembershipTable Transport"
+        " KeyManager",
+        "MembershipTable": "StateStore WriteAheadLog",
+        "Transport": "GossipMessage",
         "DiagnosticTool": "MetricsTracker",
         "MetricsExporter": "MetricsTracker",
         "GossipMessage": "KeyManager",

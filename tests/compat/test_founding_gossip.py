@@ -1,9 +1,12 @@
 """The founding classes of the gossip cluster: every method takes its founding arguments, by position and by name."""
 
+import copy
 import json
+import pickle
 
 import pytest
 
+from harness.waiting import wait_until
 from palaver.cluster import (
     BootstrapConfig,
     BroadcastBuffer,
@@ -30,7 +33,7 @@ from palaver.cluster import (
     UdpTransport,
     WriteAheadLog,
 )
-from palaver.core import BroadcastReceived, SignatureError
+from palaver.core import ArgumentError, AsyncCluster, BroadcastReceived, NodeRecord, SignatureError, parts
 
 
 @pytest.fixture(params=["by position", "by name"])
@@ -241,7 +244,7 @@ def test_state_store_restores_the_membership_after_a_restart(tmp_path):
         table.update("node-1", 3, "suspect")
         store.save_membership()
     with StateStore(tmp_path) as store:
-        restored.merge_bytes(store.load_state().snapshot)
+        restored.merge(store.load_state())
     assert restored.members["node-1"][:2] == (3, "suspect")
 
 
@@ -285,3 +288,191 @@ def test_metrics_exporter_emits_the_counters(metrics):
     exporter = MetricsExporter(metrics)
     assert b"\npalaver_gossip_exchanges_total 2.0\n" in exporter.export()
     assert json.loads(exporter.export("json"))["palaver_gossip_suspicions"]["samples"][0]["value"] == 1
+
+
+class Worker(Node):
+    def __init__(self, role, number):
+        super().__init__(f"{role}-{number}", number, metadata=NodeMetadata("eu", "eu-1"))
+        self.role = role
+
+
+def test_subclass_of_node_has_its_own_constructor_and_works_as_a_node():
+    worker = Worker("cache", 2)
+    worker.heartbeat(5.0)
+    for node in (worker, copy.deepcopy(worker), pickle.loads(pickle.dumps(worker))):
+        assert (type(node), node.role, node.node_id, node.incarnation) == (Worker, "cache", "cache-2", 2)
+        assert node.last_heartbeat == 5.0
+    assert worker in GossipStrategy(worker.metadata).select_peers([*"abcdefgh", worker], 2)
+    started = Cluster().add_node(worker)
+    assert isinstance(started, Node) and (started.name, started.metadata) == ("cache-2", worker.metadata)
+
+
+@pytest.mark.parametrize("base", [object, GossipStrategy])
+@pytest.mark.parametrize("fanout", [1, 2])
+def test_cluster_gossips_with_the_peers_that_its_own_strategy_selects(base, fanout):
+    class FromOne(base):
+        def __init__(self, sender):
+            super().__init__()
+            self.sender = sender
+
+        def select_peer(self, node_list):
+            return None if self.sender in node_list else node_list.pop()
+
+    ada, *others = nodes = [ProductionNode(now=0.0) for _ in range(4)]
+    Cluster(FromOne(ada), nodes=nodes, fanout=fanout).gossip_round(now=0.0)
+    assert ada.membership.keys() == {node.node_id for node in (ada, *others[-fanout:])}
+
+
+def test_subclasses_pass_their_settings_to_the_native_constructors():
+    class Impatient(FailureDetector):
+        def __init__(self, milliseconds):
+            super().__init__(expected_interval=milliseconds / 1000)
+
+    class Seeded(GossipStrategy):
+        def __init__(self, text):
+            super().__init__(seed=len(text))
+
+    detectors = Impatient(100), FailureDetector()
+    for detector in detectors:
+        detector.record_heartbeat("a", now=0.0)
+    assert [detector.check_suspicion("a", now=1.0) for detector in detectors] == [True, False]
+    assert Seeded("abc").select_peers(range(99), 9) == GossipStrategy(seed=3).select_peers(range(99), 9)
+
+
+@pytest.mark.parametrize("base", [object, FailureDetector])
+def test_node_suspects_whom_its_own_detector_suspects_until_the_member_answers(base):
+    class Listed(base):
+        def record_heartbeat(self, node_id):
+            heard.add(node_id)
+
+        def check_suspicion(self, node_id):
+            return node_id in suspects
+
+    heard, suspects = set(), set()
+    ada, ben = ProductionNode(failure_detector=Listed(), now=0.0), ProductionNode(now=0.0)
+    cluster = Cluster(nodes=[ada, ben])
+    for second in range(3):
+        cluster.gossip_round(now=second)
+    assert (heard, statuses(ada.membership)[ben.node_id]) == ({ben.node_id}, "alive")
+    suspects.add(ben.node_id)
+    ada.heartbeat(now=2.0)
+    assert statuses(ada.membership)[ben.node_id] == "suspect"
+    assert ada.metrics.failure_suspicions == {ben.node_id: 1}
+    suspects.clear()
+    for second in range(3, 6):
+        cluster.gossip_round(now=second)
+    assert statuses(ada.membership)[ben.node_id] == "alive"
+
+
+def test_failure_detector_of_a_node_runs_on_the_clock_of_the_node():
+    detector = FailureDetector()
+    ada, ben = ProductionNode(failure_detector=detector, now=0.0), ProductionNode(now=0.0)
+    cluster = Cluster(nodes=[ada, ben])
+    for second in range(10):
+        cluster.gossip_round(now=second)
+    assert [detector.check_suspicion(ben.node_id, now=now) for now in (10.0, 20.0)] == [False, True]
+
+
+async def test_node_refuses_parts_that_it_cannot_use():
+    for part, method in (("transport", "send"), ("failure_detector", "record_heartbeat")):
+        with pytest.raises(TypeError, match=f"must have {method} and"):
+            ProductionNode(**{part: object()})
+    with pytest.raises(ArgumentError, match="has no transport"):
+        await ProductionNode().run()
+
+
+def test_quick_rounds_find_a_removed_node_dead_and_still_admit_new_nodes():
+    ada, ben, cem = nodes = [ProductionNode() for _ in range(3)]
+    cluster = Cluster(nodes=nodes)
+    for _ in range(5):
+        cluster.gossip_round()
+    cluster.remove_node(cem)
+    for _ in range(1_000):
+        cluster.gossip_round()
+    assert statuses(ada.membership) == {ada.node_id: "alive", ben.node_id: "alive", cem.node_id: "dead"}
+    ClusterManager(cluster).join(ProductionNode("dia"), Node("eva"))
+    for _ in range(20):
+        cluster.gossip_round()
+    assert all(statuses(ada.membership)[node_id] == "alive" for node_id in cluster.nodes)
+
+
+def test_cluster_reads_its_seeds_and_interval_from_a_bootstrap_config():
+    class Nobody:
+        def select_peer(self, node_list):
+            return None
+
+    ada, ben = ProductionNode(), ProductionNode()
+    cluster = Cluster(Nobody(), nodes=[ada, ben], bootstrap=BootstrapConfig([ada.address], gossip_interval=2))
+    start = ada.last_heartbeat
+    for _ in range(5):
+        cluster.gossip_round()
+    assert ben.node_id in ada.membership
+    assert ada.last_heartbeat >= start + 10
+
+
+async def test_member_joins_the_seeds_that_a_bootstrap_config_returns():
+    async with AsyncCluster() as ada, AsyncCluster(seeds=BootstrapConfig([ada.address]).get_seed_nodes()) as ben:
+        await wait_until(lambda: ben.node_id in {member.node_id for member in ada.members()})
+
+
+@pytest.mark.parametrize("names", [["store"], ["log"], ["store", "log"]], ids=str)
+def test_table_is_restored_from_its_store_and_log(names, tmp_path, monkeypatch):
+    monkeypatch.setattr(parts, "MAX_LOG_ENTRIES", 2)
+    root = MembershipTable("mine").root
+    for change in (
+        lambda table: table.update("a name that is too long for an id", 1),
+        lambda table: table.merge({"b": (2, "dead", 0.0)}),
+        lambda table: table.merge_bytes(NodeRecord(KeyManager(), 1, 1).encode()),
+        lambda table: table.update("b", 3),
+        lambda table: table.merge_bytes(NodeRecord(KeyManager(), 1, 1).encode()),
+        lambda table: None,
+    ):
+        with StateStore(tmp_path) as store, WriteAheadLog(tmp_path / "changes.wal") as log:
+            table = MembershipTable("mine", **{name: {"store": store, "log": log}[name] for name in names})
+            assert table.root == root
+            change(table)
+            root, entries = table.root, len(log.replay())
+    assert len(table) == 5
+    assert entries == {"store": 0, "log": 7, "storelog": 3}["".join(names)]
+
+
+def test_store_saves_the_table_that_was_created_with_it(tmp_path):
+    with StateStore(tmp_path) as store:
+        table = MembershipTable("mine", store=store)
+        store.save_membership()
+        assert store.load_state().snapshot == table.snapshot_bytes()
+        del table
+        with pytest.raises(TypeError, match="pass a table"):
+            store.save_membership()
+
+
+def test_table_repeats_a_failed_write_with_its_next_update(tmp_path):
+    class FullOnce:
+        def __getattr__(self, name):
+            return getattr(log, name)
+
+        def append_many(self, changes):
+            del FullOnce.append_many
+            raise OSError("the disk is full")
+
+    with WriteAheadLog(tmp_path / "changes.wal") as log:
+        table = MembershipTable("mine", log=FullOnce())
+        with pytest.raises(OSError, match="full"):
+            table.update("a", 1)
+        assert not table.update("a", 1)
+        assert MembershipTable("mine", log=log).root == table.root
+
+
+@pytest.mark.parametrize("create", [lambda: MembershipTable("mine"), lambda: ProductionNode().membership])
+def test_merge_takes_what_a_store_a_log_and_a_buffer_return(create, tmp_path):
+    ada, buffer = ProductionNode("ada"), BroadcastBuffer()
+    with StateStore(tmp_path, ada.membership) as store, WriteAheadLog(tmp_path / "changes.wal") as log:
+        assert create().merge(store.load_state()) == {}
+        store.save_membership()
+        log.append(ada.membership.snapshot_bytes())
+        log.append(ada.membership.snapshot())
+        buffer.add_change(ada.membership.snapshot_bytes())
+        for changes in (store.load_state(), log.replay(), log.replay()[0], buffer.next_batch()):
+            table = create()
+            assert table.merge(changes).keys() == {ada.node_id}
+            assert table.record(ada.node_id).name == "ada"

@@ -37,11 +37,11 @@ copies
     Merged, Opened, State, and all events and exceptions. The other classes raise TypeError with the reason.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from mmap import mmap
 from os import PathLike
-from typing import Any, Final, Generic, Literal, Self, TypedDict, TypeVar, final, overload, type_check_only
+from typing import Any, Final, Generic, Literal, Self, TypeAlias, TypedDict, TypeVar, final, overload, type_check_only
 
 from typing_extensions import disjoint_base
 
@@ -82,6 +82,8 @@ __all__ = [
 ]
 
 _T = TypeVar("_T")
+_Changes: TypeAlias = State | bytes | tuple[int, int, Any] | list[Any] | None
+_Address: TypeAlias = tuple[str, int]
 
 IS_DEBUG_BUILD: Final[bool]
 """Whether this library was built for the tests: with assertions, and with few optimizations."""
@@ -102,26 +104,28 @@ class NodeMetadata:
     def __eq__(self, other: object, /) -> bool: ...
     def __hash__(self) -> int: ...
 
-@final
+@disjoint_base
 class Node:
     """Id, incarnation, status, location and last heartbeat of one cluster member.
 
     Only the last heartbeat can change. Raise ArgumentError for an invalid id, an incarnation outside 0 to 2**61 - 1, an
-    unknown status or an invalid time.
+    unknown status or an invalid time. A subclass with its own ``__init__`` passes these arguments to ``super().__init__``.
     """
 
-    def __new__(
-        cls,
+    def __init__(
+        self,
         node_id: str | bytes,
         incarnation: int = 0,
         status: Status = "alive",
         last_heartbeat: float = 0.0,
         metadata: NodeMetadata | None = None,
-    ) -> Node: ...
+    ) -> None: ...
     node_id: Final[str]
-    incarnation: Final[int]
-    """Incarnation number (SWIM 2002, §4.2). Only the node itself increases the number, for example to refute a suspicion."""
-    status: Final[Status]
+    @property
+    def incarnation(self) -> int:
+        """Incarnation number (SWIM 2002, §4.2). Only the node itself increases the number, for example to refute a suspicion."""
+    @property
+    def status(self) -> Status: ...
     @property
     def last_heartbeat(self) -> float:
         """Time of the last heartbeat; 0.0 for never."""
@@ -146,10 +150,22 @@ class MembershipTable:
     that strangers can fill. Set it to a few times the maximum size of the cluster.
 
     ``copy`` returns an independent table with the same state. So does ``pickle``, except that the age of each tombstone starts
-    again at the latest ``now`` that the table has merged or updated with.
+    again at the latest ``now`` that the table has merged or updated with. A copy has no ``store`` or ``log``.
+
+    The table is restored from ``store`` and ``log``, and writes each changed member before the call returns: to the log, or
+    without one as a snapshot to the store. With both, a snapshot replaces the log after 4,096 entries. Heartbeats are not
+    restored, and expired members return unless a snapshot has followed. If a write raises OSError, the table has changed
+    nevertheless, and its next ``update`` or merge repeats the write.
     """
 
-    def __new__(cls, self_node_id: str | bytes, *, max_members: int = 1048576) -> MembershipTable: ...
+    def __new__(
+        cls,
+        self_node_id: str | bytes,
+        *,
+        max_members: int = 1048576,
+        store: StateStore | None = None,
+        log: WriteAheadLog | None = None,
+    ) -> MembershipTable: ...
     self_node_id: Final[str]
     @property
     def members(self) -> Members:
@@ -159,18 +175,19 @@ class MembershipTable:
     def get(self, node_id: str | bytes) -> Row | None:
         """Return ``(incarnation, status, last_heartbeat)`` of one member, or None if it is unknown."""
     @overload
-    def merge(self, incoming: Members | MembershipTable, *, now: float | None = None) -> Members:
+    def merge(self, incoming: Members | MembershipTable | _Changes, *, now: float | None = None) -> Members:
         """Merge another table or its snapshot, and return the members whose status or incarnation has advanced.
 
         Only the returned members need to be forwarded, because they have the same effect elsewhere as ``incoming``.
         ``last_heartbeat`` becomes max(own, min(theirs, now)), which alone does not count as a change. A member may also be a list
-        of three values, as in JSON.
+        of three values, as in JSON. The results of ``load_state``, ``replay`` and ``next_batch``, and their items, are merged as
+        by ``merge_bytes``; None changes nothing.
 
         Raise ArgumentError or TypeError for a malformed row, and CapacityError for more than
         ``max_members``; then no row is merged.
         """
     @overload
-    def merge(self, *, incoming_table: Members | MembershipTable, now: float | None = None) -> Members: ...
+    def merge(self, *, incoming_table: Members | MembershipTable | _Changes, now: float | None = None) -> Members: ...
     def update(
         self,
         node_id: str | bytes,
@@ -345,7 +362,7 @@ class FanoutStrategy:
         Raise ArgumentError if ``k`` is negative, or if a weight is negative, not finite or missing.
         """
 
-@final
+@disjoint_base
 class GossipStrategy:
     """Selection of gossip peers that prefers the own zone.
 
@@ -356,7 +373,7 @@ class GossipStrategy:
     A ``Node``, ``ProductionNode`` or ``Member`` has a location. Any other object counts as being in another zone.
     """
 
-    def __new__(cls, place: NodeMetadata | None = None, *, seed: int | None = None) -> GossipStrategy: ...
+    def __init__(self, place: NodeMetadata | None = None, *, seed: int | None = None) -> None: ...
     def select_peer(self, node_list: Iterable[_T]) -> _T | None:
         """Return one peer, or None if ``node_list`` is empty. The list should not contain the own node."""
     def select_peers(
@@ -455,7 +472,7 @@ class BroadcastBuffer:
         """Stop gossiping the change that ``add_change`` has queued for ``subject``. Return whether there was one."""
     def __len__(self) -> int: ...
 
-@final
+@disjoint_base
 class FailureDetector:
     """Phi-accrual failure detector (Hayashibara et al. 2004). Rates a node's silence by the intervals of its own heartbeats.
 
@@ -471,9 +488,7 @@ class FailureDetector:
     A node takes about 45 bytes; ``max_nodes`` limits their number. Raise ArgumentError unless all numbers are positive.
     """
 
-    def __new__(
-        cls, *, threshold: float = 8.0, expected_interval: float = 1.0, max_nodes: int = 1048576
-    ) -> FailureDetector: ...
+    def __init__(self, *, threshold: float = 8.0, expected_interval: float = 1.0, max_nodes: int = 1048576) -> None: ...
     def record_heartbeat(self, node_id: str | bytes, *, now: float | None = None) -> None:
         """Record a heartbeat.
 
@@ -614,6 +629,7 @@ class GossipMessage:
         For ``ProductionNode.gossip_message``, pass the node's ``cluster``, which is ``"palaver"`` by default.
         """
     def encode(self) -> bytes: ...
+    cluster: Final[str]
     sender_id: Final[str]
     @property
     def membership_snapshot(self) -> Members:
@@ -772,7 +788,7 @@ class ClusterDriver:
         subscribe: bool = False,
         wait_for_readers: bool = False,
     ) -> ClusterDriver: ...
-    def start(self, bind: str, *, advertise: str | None = None, seeds: Sequence[str] = ()) -> None:
+    def start(self, bind: str, *, advertise: str | None = None, seeds: Sequence[str | _Address] = ()) -> None:
         """Load the state, bind ``IP:PORT`` for UDP and TCP, and contact ``seeds`` (the first 64).
 
         Port 0 selects a port that is free for both; see ``address``. ``advertise`` is the address for other nodes if it differs,
@@ -841,7 +857,7 @@ class ClusterDriver:
         """
     def set_metadata(self, name: str, metadata: NodeMetadata) -> None:
         """Change name and location, which spread by gossip. Raise ArgumentError for a name above 255 bytes."""
-    def join(self, seeds: Sequence[str]) -> None:
+    def join(self, seeds: Sequence[str | _Address]) -> None:
         """Contact these seeds (see ``start``), instead of the previous ones, until one has answered."""
     def broadcast(self, payload: bytes, *, urgent: bool = False) -> None:
         """Send at most 64 KiB to every member of the view, without waiting.
@@ -931,7 +947,7 @@ class ClusterDriver:
         """Flush for at most a second, and close."""
 
 @final
-class ProductionNode:
+class ProductionNode(Node):
     """Cluster node without sockets, thread or disk, for embedding and tests. Uses the engine of docs/internals/gossip.md.
 
     The caller transports the packets from ``send_gossip`` to ``receive_gossip``, or lets two nodes of one process exchange their
@@ -941,6 +957,10 @@ class ProductionNode:
     reproducible and therefore predictable, so it is only for tests. ``unix_time`` is the wall clock at ``now``, by
     default the system's, and advances with ``now``. The other arguments are those of ClusterDriver. Admission is left to
     the caller, because nothing is bound.
+
+    ``run`` carries the packets over ``transport``, which needs ``peers`` and the coroutines ``send`` and ``receive``.
+    ``heartbeat`` passes the members' new heartbeats to ``failure_detector.record_heartbeat(node_id)``, and makes a member suspect
+    if ``check_suspicion(node_id)`` is true, until it answers a probe. Both get the node's clock if both have a parameter ``now``.
 
     In a forked process, the node starts a new incarnation and key exchange. If the parent continues to use it, too, both have
     the same key (IdentityConflict). Messages, requests and flushes in progress stay with the parent.
@@ -963,12 +983,12 @@ class ProductionNode:
         now: float | None = None,
         unix_time: float | None = None,
         tags: dict[str, str] | None = None,
+        transport: object = None,
+        failure_detector: object = None,
     ) -> ProductionNode: ...
     @property
     def name(self) -> str: ...
-    node_id: Final[str]
     address: Final[str]
-    metadata: Final[NodeMetadata]
     @property
     def incarnation(self) -> int:
         """Incarnation, which starts at 2**16 × Unix time and increases by one with each refutation."""
@@ -1007,7 +1027,7 @@ class ProductionNode:
         ArgumentError for a status that only other nodes can assign, and StoppedError after the end. Leaving is final: to come
         back, create a new node. ``new_status`` is another name for ``status``.
         """
-    def join(self, addresses: Sequence[str], *, now: float | None = None) -> None:
+    def join(self, addresses: Sequence[str | _Address], *, now: float | None = None) -> None:
         """Contact the ``IP:PORT`` of seeds until one answers."""
     @overload
     def gossip_to(self, other: ProductionNode, *, now: float | None = None) -> bool:
@@ -1043,7 +1063,14 @@ class ProductionNode:
         without a certificate only makes its member suspect. Raise SignatureError if the signature is wrong or the sender is not a
         member, and ArgumentError for a message of another cluster.
         """
-    def heartbeat(self, *, now: float | None = None) -> float | None:
+    def run(self) -> Coroutine[Any, Any, None]:
+        """Gossip over the node's ``transport`` until the node has left, or the task is cancelled.
+
+        The node exchanges views with each of the transport's ``peers``, whose ids may be any names, and then sends its packets as
+        dicts. It reads all payloads of the transport, and logs those that it refuses or cannot send. A member that is no peer is
+        reached only through others. Raise ArgumentError without a transport, and an ExceptionGroup if the transport is closed.
+        """
+    def heartbeat(self, *, now: float | None = None) -> float | None:  # type: ignore[override]
         """Run all due timers, such as probes. Return when to call this method again, or None if the node has stopped."""
     def broadcast(self, payload: bytes, *, urgent: bool = False, now: float | None = None) -> None:
         """Send to every member, as ``ClusterDriver.broadcast`` does. Raise ArgumentError, CapacityError or StoppedError."""
@@ -1183,8 +1210,8 @@ class StateStore:
         """Save the membership durably: new file, fsync, rename, fsync of the directory. The previous version is kept.
 
         If the disk is full or fails before the rename, both saved versions are unchanged. ``seq`` is the number of the last
-        WriteAheadLog change in the table. ``reset`` the log afterwards. ``table`` defaults to the constructor's; raise TypeError
-        if there is none.
+        WriteAheadLog change in the table. ``reset`` the log afterwards. ``table`` defaults to the constructor's, or to the table
+        that was created with this store; raise TypeError if there is none.
         """
     def load_state(self) -> State | None:
         """Return the saved membership, or the previous version if the last one is damaged, or None if there is neither.

@@ -91,7 +91,7 @@ class AsyncCluster:
         self,
         bind: str | Sequence[str] = "127.0.0.1:0",
         *,
-        seeds: Sequence[str] = (),
+        seeds: Sequence[str | tuple[str, int]] = (),
         name: str = "",
         tags: Mapping[str, str] | None = None,
         on_request: RequestHandler | None = None,

@@ -69,8 +69,8 @@ def explain_problem(problem: JoinProblem, *, advertise: str = "`advertise`", cre
 class JoinStatus:
     """State of the join of one start of a member. Follows the member's events, and logs each cause of a failure once."""
 
-    def __init__(self, seeds: Sequence[str]) -> None:
-        self._seeds = seeds
+    def __init__(self, seeds: Sequence[str | tuple[str, int]]) -> None:
+        self._seeds = [":".join(map(str, seed)) if isinstance(seed, tuple) else seed for seed in seeds]
         self._has_met_cluster = False
         self._is_subscribed = False
         self._problems: dict[str, JoinProblem] = {}

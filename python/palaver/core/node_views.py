@@ -14,6 +14,7 @@ from typing import Any, NoReturn, TypeVar, cast
 from palaver.core._native import Beat, MembershipTable, Merged, NodeRecord, NodeTable, ProductionNode
 from palaver.core.errors import ArgumentError
 from palaver.core.metrics_tracker import MetricsTracker as MetricsTracker
+from palaver.core.parts import NodeParts, TableWriter, encode_changes, table_of_store  # noqa: F401 - called by name
 from palaver.core.types import Members, Row
 
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -112,13 +113,7 @@ class NodeMembership(dict[str, Row]):
     def beat(self, node_id: str | bytes) -> Beat | None:
         return self._table.beat(node_id)
 
-    def merge(
-        self,
-        incoming: Members | MembershipTable | None = None,
-        *,
-        incoming_table: Members | MembershipTable | None = None,
-        now: float | None = None,
-    ) -> Members:
+    def merge(self, incoming: Any = ..., *, incoming_table: Any = ..., now: float | None = None) -> Members:
         """Merge another view into the node's, and return the changed members. Heartbeat times are not merged.
 
         A new member, a new incarnation, a departure and a ban need signed records, which the `membership` of another node and its
@@ -127,9 +122,11 @@ class NodeMembership(dict[str, Row]):
         merged. Raise SignatureError for a forged record, and StoppedError after the node has stopped. `incoming_table` is
         another name for `incoming`.
         """
-        view = incoming_table if incoming is None else incoming
-        if view is None or (incoming is not None and incoming_table is not None):
+        view = incoming_table if incoming is ... else incoming
+        if (incoming is ...) == (incoming_table is ...):
             raise TypeError("pass either incoming or incoming_table; nothing was changed")
+        if not isinstance(view, dict | MembershipTable):
+            return self.merge_bytes(encode_changes(view), now=now).changed
         changed = self._table.merge(view, now=now)
         self._refresh()
         return changed
@@ -212,6 +209,12 @@ def node_membership(table: NodeTable) -> NodeMembership:
     membership = NodeMembership()
     membership._table = table
     return reuse_membership(membership)
+
+
+async def run_node(node: ProductionNode, parts: NodeParts | None) -> None:
+    if parts is None or parts.transport is None:
+        raise ArgumentError("this node has no transport: create it with ProductionNode(transport=...)")
+    await parts.run(node)
 
 
 def reuse_membership(membership: NodeMembership) -> NodeMembership:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import copyreg
-from typing import Final, NoReturn
+from typing import Any, Final, NoReturn
 
 from palaver.core import _native
 from palaver.core.async_cluster import AsyncCluster
@@ -31,6 +31,23 @@ def refuse(instance: object) -> NoReturn:
     raise TypeError(f"cannot pickle or copy a {type(instance).__name__}: {REASONS[type(instance)]}")
 
 
+def _prepare_subclass(cls: Any, /, **options: Any) -> None:
+    """Keep the arguments of a subclass's `__init__` from the native constructor, and its type and attributes in copies."""
+    base = next(base for base in _PLACEHOLDERS if issubclass(cls, base))
+    super(base, cls).__init_subclass__(**options)
+    if cls.__new__ is base.__new__:
+        cls.__new__ = staticmethod(lambda cls, /, *_, **__: base.__new__(cls, *_PLACEHOLDERS[base]))
+    if cls.__reduce__ is _native.Node.__reduce__:
+        cls.__reduce__ = lambda self: (base.__new__, (type(self), *base.__reduce__(self)[1]), self.__getstate__())
+
+
+_PLACEHOLDERS: Final[dict[Any, Any]] = {
+    _native.Node: ["unnamed"],
+    _native.GossipStrategy: [],
+    _native.FailureDetector: [],
+}
+for _base in _PLACEHOLDERS:
+    _base.__init_subclass__ = classmethod(_prepare_subclass)
 for _class in REASONS:
     copyreg.pickle(_class, refuse)
 

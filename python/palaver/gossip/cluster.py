@@ -7,9 +7,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
 from palaver.core import ArgumentError, FanoutStrategy, GossipStrategy, Node, ProductionNode
+
+if TYPE_CHECKING:
+    from palaver.gossip.bootstrap import BootstrapConfig
 
 MAX_REPLY_HOPS: Final = 16
 """Maximum number of packets in a chain of replies. An indirect probe needs six, a sync three."""
@@ -25,15 +28,17 @@ LATEST: Final = 0.0
 class Cluster:
     """In-process cluster whose nodes gossip in explicit rounds, with a strategy that selects the partners of each node.
 
-    A GossipStrategy prefers each node's own zone. The strategy's `place` applies to nodes without a zone.
+    A GossipStrategy prefers each node's own zone. The strategy's `place` applies to nodes without a zone. A program's own
+    strategy has `select_peer(node_list)` or `select_peers(node_list, k)`. New nodes contact the seeds of `bootstrap`.
     """
 
     def __init__(
         self,
-        strategy: GossipStrategy | FanoutStrategy | None = None,
+        strategy: Any = None,
         *,
         nodes: Iterable[ProductionNode | Node] = (),
         fanout: int = 1,
+        bootstrap: BootstrapConfig | None = None,
     ) -> None:
         """Create a cluster of `nodes`, in which each gossips with `fanout` others per round. Raises ArgumentError below 1."""
         if strategy and isinstance(strategy, list | tuple | set):
@@ -41,7 +46,9 @@ class Cluster:
         if fanout < 1:
             raise ArgumentError(f"the fanout is 1 or more, not {fanout}")
         self.strategy = strategy or GossipStrategy()
-        self.fanout = fanout
+        self.fanout, self.bootstrap = fanout, bootstrap
+        self._skipped = self._seconds_to_skip = 0.0
+        """Time by which the rounds are ahead of the system's clock, and by which they may still advance after a crash."""
         self._nodes: dict[str, ProductionNode] = {}
         self._new_nodes: dict[str, ProductionNode] = {}
         """Nodes that have not taken part in a round yet."""
@@ -61,12 +68,13 @@ class Cluster:
         A `Node` is only a record and has no key. For a Node that is alive, the cluster starts a ProductionNode with the record's
         metadata, and with the record's id as its name. Like any node that starts, this one chooses its own incarnation.
         """
-        if isinstance(node, Node):
-            node = self._start_node(node)
-        if not isinstance(node, ProductionNode):
+        if not isinstance(node, Node):
             raise ArgumentError(f"a cluster holds nodes, such as ProductionNode(name), not {node!r}")
+        node = node if isinstance(node, ProductionNode) else self._start_node(node)
         if node.node_id in self._nodes:
             raise ArgumentError(f"the cluster has a node {node.node_id} already")
+        if self.bootstrap is not None:
+            node.join(self.bootstrap.get_seed_nodes(), now=LATEST)
         self._nodes[node.node_id] = node
         self._new_nodes[node.node_id] = node
         return node
@@ -76,9 +84,11 @@ class Cluster:
 
         To let it leave gracefully, first call its `update_status("left")` and run a round. Raises ArgumentError if it is unknown.
         """
-        node_id = node.node_id if isinstance(node, ProductionNode | Node) else node
+        node_id = node.node_id if isinstance(node, Node) else node
         if (found := find_node(self, node_id)) is None:
             raise ArgumentError(f"the cluster has no node {node_id}")
+        if found.status == "alive":
+            self._seconds_to_skip = 120.0  # enough for a thousand nodes to declare it dead
         self._new_nodes.pop(found.node_id, None)
         return self._nodes.pop(found.node_id)
 
@@ -86,11 +96,14 @@ class Cluster:
         """Let every node send a heartbeat and gossip with `fanout` others. Return the number of exchanges that changed a view.
 
         All resulting probes, replies and updates are delivered before the call returns. `now` is a monotonic time in seconds that
-        all nodes share, by default the system's clock, on which detecting a crash takes real seconds. A node whose clock is
-        ahead of `now` advances by the time between the rounds. A node that has left only announces this. Raises ArgumentError if
-        clocks differ so much that nodes ignore each other.
+        all nodes share. By default it is the system's clock, but with `bootstrap`, and for two minutes after a crash, each round
+        adds a gossip interval. A node whose clock is ahead of `now` advances by the time between the rounds. A node that has left
+        only announces this. Raises ArgumentError if clocks differ so much that nodes ignore each other.
         """
-        now = time.monotonic() if now is None else now
+        if now is None and (self.bootstrap is not None or self._seconds_to_skip > 0):
+            interval = 0.2 if self.bootstrap is None else self.bootstrap.get_gossip_interval()
+            self._skipped, self._seconds_to_skip = self._skipped + interval, self._seconds_to_skip - interval
+        now = time.monotonic() + self._skipped if now is None else now
         if len(self._nodes) > 1:
             self._check_clocks(now)
         self._advance_clocks(now)
@@ -117,7 +130,7 @@ class Cluster:
         if find_node(self, record.node_id) is not None:
             raise ArgumentError(f"the cluster has a node {record.node_id} already")
         now = max((node.last_heartbeat for node in self._nodes.values()), default=None)  # the cluster's clock
-        return ProductionNode(record.node_id, metadata=record.metadata, now=now)
+        return ProductionNode(record.node_id, metadata=record.metadata, now=now, unix_time=time.time() + self._skipped)
 
     def _advance_clocks(self, now: float) -> None:
         """Run the timers of all nodes. A node whose clock is ahead of `now` advances by the time since the previous round."""
@@ -130,9 +143,8 @@ class Cluster:
 
     def _check_clocks(self, now: float) -> None:
         for node in self._new_nodes.values():
-            # A heartbeat at time 0 returns the node's latest time without changing it.
-            node_time = node.heartbeat(now=0.0)
-            if node_time is not None and now - node_time > MAX_CLOCK_JUMP_SECONDS and len(node.members()) == 1:
+            node_time = node.last_heartbeat
+            if node.status == "alive" and now - node_time > MAX_CLOCK_JUMP_SECONDS and len(node.members()) == 1:
                 raise ArgumentError(
                     f"now is {now:.0f}, and the clock of {node.name or node.node_id} is at {node_time:.0f}: create nodes "
                     "with `now` of the same clock, or omit `now` both there and here"
@@ -140,13 +152,21 @@ class Cluster:
         self._new_nodes.clear()
 
     def _select_partners(self, node: ProductionNode, others: list[ProductionNode]) -> list[ProductionNode]:
-        if isinstance(self.strategy, FanoutStrategy):
-            return self.strategy.select_targets(others, self.fanout)
-        if not isinstance(self.strategy, GossipStrategy):
-            return self.strategy.select_peers(others.copy(), self.fanout)  # a program's strategy may change the list
-        if node.metadata.zone:
-            return self.strategy.select_peers(others, self.fanout, place=node.metadata)
-        return self.strategy.select_peers(others, self.fanout)
+        strategy: Any = self.strategy
+        if isinstance(strategy, FanoutStrategy):
+            return strategy.select_targets(others, self.fanout)
+        if type(strategy) is not GossipStrategy:
+            others = others.copy()  # a program's strategy may change the list
+            if _has_own(strategy, "select_peers"):
+                return list(strategy.select_peers(others, self.fanout))
+            if _has_own(strategy, "select_peer") or not isinstance(strategy, GossipStrategy):
+                partners: list[ProductionNode] = []
+                while others and len(partners) < self.fanout and (peer := strategy.select_peer(others.copy())):
+                    partners.append(others.pop(others.index(peer)))
+                return partners
+        return GossipStrategy.select_peers(
+            strategy, others, self.fanout, place=node.metadata if node.metadata.zone else None
+        )
 
     def _deliver_packets(self, now: float) -> None:
         """Deliver the packets between the nodes until no more are sent. Packets to nodes that were removed are lost."""
@@ -160,6 +180,10 @@ class Cluster:
             for sender, (address, payload, stream) in packets:
                 if (receiver := nodes_by_address.get(address)) is not None:
                     receiver.receive_gossip(payload, sender, stream=stream, now=now)
+
+
+def _has_own(strategy: object, method: str) -> bool:
+    return hasattr(strategy, method) and getattr(type(strategy), method, None) is not getattr(GossipStrategy, method)
 
 
 def _check_acquainted(node: ProductionNode, other: ProductionNode) -> None:

@@ -53,7 +53,7 @@ class ClusterManager:
             raise ArgumentError(f"a node contacts at most {MAX_SEEDS} seeds, not {len(nodes)}")
         if seeds == self._seeds:
             return False
-        self._driver.join([format_address(seed) for seed in seeds])
+        self._driver.join(seeds)
         self._seeds = seeds
         return True
 
@@ -119,7 +119,7 @@ def _join_cluster(cluster: Cluster, nodes: tuple[object, ...]) -> bool:
     """Add the nodes that the cluster lacks, and introduce each to a member. Return whether there were any."""
     size = len(cluster.nodes)
     for node in nodes:
-        if not isinstance(node, ProductionNode | Node):
+        if not isinstance(node, Node):
             raise ArgumentError(f"only a ProductionNode or a Node can join a Cluster, not {node!r}")
         known = find_node(cluster, node.node_id)
         if known is None or (known is not node and isinstance(node, ProductionNode)):
@@ -162,7 +162,7 @@ def _synchronize_views(cluster: Cluster) -> None:
 
 
 def _address_of(node: Address | ProductionNode | Node | Member, driver: ClusterDriver | ProductionNode) -> Address:
-    if isinstance(node, Node):
+    if isinstance(node, Node) and not isinstance(node, ProductionNode):
         if (member := driver.member(node.node_id)) is None:
             raise ArgumentError(f"a Node has no address, and {node.node_id} is not a member: pass its address")
         node = member

@@ -7,11 +7,10 @@ import errno
 import socket as sockets
 from contextlib import suppress
 from socket import AF_INET, AF_INET6, IPPROTO_IP, IPPROTO_IPV6, SOCK_DGRAM, inet_ntop, inet_pton
-from typing import Any, Final
+from typing import Final
 
-from palaver.core.payloads import encode_payload
 from palaver.gossip.bootstrap import check_address
-from palaver.gossip.transport import MAX_PAYLOAD_BYTES, Inbox, TransportError
+from palaver.gossip.transport import MAX_PAYLOAD_BYTES, DatagramTransport, Inbox, TransportError
 from palaver.net.platform import IP_PKTINFO, IPV6_RECVPKTINFO
 from palaver.settings.addresses import ANY_ADDRESS
 
@@ -21,7 +20,7 @@ MAX_DATAGRAMS_PER_READ: Final = 64
 """Maximum number of datagrams that are read before other tasks of the event loop run."""
 
 
-class UdpTransport:
+class UdpTransport(DatagramTransport):
     """Transport (palaver.gossip.transport) over UDP. Create one with `open`.
 
     Peers are identified by their addresses. If the socket is bound to all addresses of the host, replies leave from the address
@@ -30,12 +29,9 @@ class UdpTransport:
 
     def __init__(self, node_id: str, inbox: Inbox, socket: sockets.socket) -> None:
         """Create a transport that takes ownership of `socket`, which must be bound and non-blocking."""
-        self._node_id = node_id
-        self.inbox = inbox
+        super().__init__(node_id, inbox)
         self._socket = socket
         self._address: tuple[str, int] = socket.getsockname()[:2]
-        self._sources: dict[str, tuple[int, int, bytes]] = {}
-        """Control message that selects the local source address for datagrams to a peer, by the peer's node id."""
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(socket, self._read)
 
@@ -64,10 +60,6 @@ class UdpTransport:
         return cls(node_id, Inbox(), socket)
 
     @property
-    def node_id(self) -> str:
-        return self._node_id
-
-    @property
     def address(self) -> tuple[str, int]:
         """Host and port that the socket is bound to."""
         return self._address
@@ -88,21 +80,11 @@ class UdpTransport:
         if (":" in address[0]) != (":" in self.address[0]):
             raise TransportError(f"{address[0]} cannot be reached from {self.address[0]}: one is IPv4, one IPv6")
         self.inbox.add(node_id, address)
-        self._sources.pop(node_id, None)
 
-    def remove_peer(self, node_id: str) -> None:
-        self.inbox.remove(node_id)
-        self._sources.pop(node_id, None)
-
-    async def send(self, to_node_id: str, payload: bytes | dict[Any, Any]) -> None:
-        data = encode_payload(payload)
+    def _send_datagram(self, to_node_id: str, data: bytes) -> None:
         address = self.inbox.address_for(to_node_id, data)
-        source = self._sources.get(to_node_id)
         with suppress(OSError):  # the datagram is lost if the buffer is full or the network is down
-            self._socket.sendmsg([data], [source] if source is not None else [], 0, address)
-
-    async def receive(self, from_node_id: str) -> Any:
-        return await self.inbox.get(from_node_id)
+            self._socket.sendmsg([data], self.inbox._peers[to_node_id].source, 0, address)
 
     async def close(self) -> None:
         if self._socket.fileno() >= 0:
@@ -121,9 +103,10 @@ class UdpTransport:
                 return
             except OSError:  # ICMP reports that an earlier datagram could not be delivered
                 continue
-            peer = self.inbox.put(sender[:2], data) if len(data) <= MAX_PAYLOAD_BYTES else None
-            if peer is not None and control:
-                self._sources[peer] = _reply_control_message(*control[0])
+            if control and (peer := self.inbox._node_ids.get(sender[:2])) is not None:
+                self.inbox._peers[peer].source = [_reply_control_message(*control[0])]
+            if len(data) <= MAX_PAYLOAD_BYTES:
+                self._receive_datagram(sender[:2], data)
 
 
 def _reply_control_message(level: int, kind: int, info: bytes) -> tuple[int, int, bytes]:

@@ -9,9 +9,11 @@ use pyo3::exceptions::{PyTypeError, PyUnicodeEncodeError};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::pyclass::boolean_struct::True;
+use pyo3::types::{PyDict, PyTuple};
 
 use crate::convert::{with_rule, wrong_type};
 use crate::error::CoreException;
+use crate::toolkit::production_node::ProductionNode;
 
 /// Python `bytes` argument that stays valid while the GIL is released.
 pub(crate) struct BytesArgument<T = PyBackedBytes>(pub(crate) T);
@@ -60,6 +62,18 @@ impl<'a, 'py, T: PyClass<Frozen = True> + Sync> FromPyObject<'a, 'py> for Native
         let found = found.map_err(|_| wrong_type(&format!("this must be a {}", T::NAME), &object))?;
         Ok(Self(found.get()))
     }
+}
+
+/// Run `super().__init__` of a Python subclass: pass a new `T` to `adopt`. For `T` itself, `__new__` has done everything.
+pub(crate) fn initialize<'py, T: PyClass>(
+    instance: &Bound<'py, T>,
+    (args, kwargs): (&Bound<'py, PyTuple>, Option<&Bound<'py, PyDict>>),
+    adopt: impl FnOnce(Bound<'py, T>),
+) -> PyResult<()> {
+    if !instance.as_any().is_exact_instance_of::<T>() && !instance.as_any().is_instance_of::<ProductionNode>() {
+        adopt(instance.py().get_type::<T>().call(args, kwargs)?.cast_into()?);
+    }
+    Ok(())
 }
 
 pub(crate) struct PathArgument(pub(crate) PathBuf);

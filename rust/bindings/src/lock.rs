@@ -19,6 +19,10 @@ impl<T> GilAwareMutex<T> {
         self.0.lock_py_attached(py).unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn swap(&self, py: Python<'_>, other: &Self) {
+        std::mem::swap(&mut *self.lock(py), &mut other.lock(py));
+    }
+
     /// Return the mutex, for threads that have released the GIL.
     pub(crate) fn mutex(&self) -> &Mutex<T> {
         &self.0

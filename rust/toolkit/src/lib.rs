@@ -19,5 +19,5 @@ pub use failure_detector::FailureDetector;
 pub use message::{GossipMessage, MESSAGE_KIND};
 pub use news::queue_news;
 pub use production_node::{LocalMemberUpdate, Observation, Packet, ProductionNode, gossip};
-pub use strategy::{FanoutStrategy, GossipStrategy};
+pub use strategy::FanoutStrategy;
 pub use view::{ViewError, belongs_to, encode_view};

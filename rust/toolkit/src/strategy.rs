@@ -1,6 +1,6 @@
 //! Selection of gossip targets: random, weighted, or by zone.
 
-use palaver_gossip::{Error, NodeMetadata, Rng};
+use palaver_gossip::{Error, Rng};
 
 /// Random selection of targets. The same seed and calls give the same selection on every platform.
 #[derive(Debug, Clone)]
@@ -45,11 +45,11 @@ impl FanoutStrategy {
     }
 
     /// Select `k` distinct gossip targets as indices into `local`, which is true for nodes in the local zone: one target from another zone,
-    /// the others from the local zone. `weights` apply to both groups as in [`select_weighted`](Self::select_weighted).
+    /// the others from the local zone. `weights` apply to both groups as in [`Self::select`].
     ///
     /// A change thus spreads within the zone, and also reaches another zone in each round. If one group has too few nodes, the other group
     /// fills in. Takes O(n) time.
-    fn select_zoned(&mut self, local: &[bool], k: usize, weights: Option<&[f64]>) -> Result<Vec<usize>, Error> {
+    pub fn select_zoned(&mut self, local: &[bool], k: usize, weights: Option<&[f64]>) -> Result<Vec<usize>, Error> {
         weights.map_or(Ok(()), |weights| check_weights(weights, local.len()))?;
         let eligible = (0..local.len()).filter(|&index| weights.is_none_or(|weights| weights[index] > 0.0));
         let (near, far): (Vec<usize>, Vec<usize>) = eligible.partition(|&index| local[index]);
@@ -88,53 +88,6 @@ fn check_weights(weights: &[f64], n: usize) -> Result<(), Error> {
 
 /// Inverse of the probability with which a selection of a single gossip target picks another zone.
 const REMOTE_DIVISOR: usize = 4;
-
-/// Selection of gossip targets for a node with a location, based on [`FanoutStrategy`].
-#[derive(Debug, Clone)]
-pub struct GossipStrategy {
-    fanout: FanoutStrategy,
-    place: NodeMetadata,
-}
-
-impl GossipStrategy {
-    /// Create a strategy for a node at `place`. With an empty zone, zones are ignored.
-    pub fn new(place: NodeMetadata, seed: u64) -> Self {
-        Self { fanout: FanoutStrategy::new(seed), place }
-    }
-
-    /// Return the node's location.
-    pub fn place(&self) -> &NodeMetadata {
-        &self.place
-    }
-
-    /// Select `k` distinct gossip targets as indices below `n`, all but one from the local zone if this node has one. `weights` has one
-    /// weight per index. `is_at` returns whether the node at an index is at a location, and is called for every index if zones matter.
-    pub fn select_peers(
-        &mut self,
-        n: usize,
-        k: usize,
-        weights: Option<&[f64]>,
-        is_at: impl Fn(usize, &NodeMetadata) -> bool,
-    ) -> Result<Vec<usize>, Error> {
-        let has_zone = !self.place.zone().is_empty();
-        let local: Option<Vec<bool>> = has_zone.then(|| (0..n).map(|index| is_at(index, &self.place)).collect());
-        self.select_by_zone(n, k, weights, local.as_deref())
-    }
-
-    /// Select like [`Self::select_peers`] for any location. `local` says which of the `n` nodes are in its zone, or is None without a zone.
-    pub fn select_by_zone(
-        &mut self,
-        n: usize,
-        k: usize,
-        weights: Option<&[f64]>,
-        local: Option<&[bool]>,
-    ) -> Result<Vec<usize>, Error> {
-        match local {
-            Some(local) => self.fanout.select_zoned(local, k, weights),
-            None => self.fanout.select(n, k, weights),
-        }
-    }
-}
 
 #[cfg(test)]
 mod tests {
@@ -204,16 +157,5 @@ mod tests {
         let remote_count =
             (0..10_000).filter(|_| strategy.select_zoned(&[true, false], 1, None) == Ok(vec![1])).count();
         assert!((2_300..2_700).contains(&remote_count), "{remote_count}");
-    }
-
-    #[test]
-    fn zone_aware_gossip_selects_from_all_peers_if_the_node_has_no_zone() {
-        let place = |zone: &str| NodeMetadata::new("eu", zone).unwrap();
-        let places = [place("a"), place("b"), place("c")];
-        let mut strategy = GossipStrategy::new(NodeMetadata::default(), 1);
-        assert_eq!(strategy.select_peers(3, 3, None, |_, _| panic!("nobody needs to know")), Ok(vec![0, 1, 2]));
-        let mut strategy = GossipStrategy::new(place("b"), 1);
-        let picks = strategy.select_peers(3, 2, None, |index, place| places[index] == *place).unwrap();
-        assert!(picks.contains(&1) && picks.len() == 2);
     }
 }

@@ -57,6 +57,7 @@ HOT = {
 }
 """Parts of the server and its benchmark, which call them with values of their own: these keep PyO3's errors."""
 
+CONSTRUCTORS = {"__new__", "__init__"}
 ANYTHING = {"object", "Any"}
 
 
@@ -144,7 +145,7 @@ def made(owner: str, tmp_path: Path) -> Any:
     if owner == "NodeTable":
         return palaver.core.ProductionNode().membership._table
     for kind, call in public():
-        if (kind, call.name) == (owner, "__new__"):
+        if kind == owner and call.name in CONSTRUCTORS:
             arguments = {name: good(parameters(call)[name], tmp_path) for name in required(call)}
             return getattr(palaver.core, owner)(**arguments)
     raise AssertionError(f"the manual has no {owner}() with arguments to make one")
@@ -157,7 +158,7 @@ def called(argument: Argument, value: Any, tmp_path: Path) -> Callable[[], objec
     needed = required(call) | ({"from_address", "table"} & wanted.keys())  # optional only in some calls
     given = {other: good(wanted[other], tmp_path) for other in needed} | {name: value}
     by_place = [given.pop(one.arg) for one in call.args.posonlyargs if one.arg in given]
-    if call.name == "__new__" or not owner:
+    if call.name in CONSTRUCTORS or not owner:
         return lambda: getattr(palaver.core, owner or call.name)(*by_place, **given)
     if any(ast.unparse(one) == "staticmethod" for one in call.decorator_list):
         return lambda: getattr(getattr(palaver.core, owner), call.name)(*by_place, **given)

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 from weakref import ref
 
 import pytest
 
-from harness.waiting import TIMEOUT_SECONDS
-from palaver.cluster import MemoryNetwork, TransportError, UdpTransport
-from palaver.gossip.transport import MAX_PAYLOAD_BYTES, MAX_QUEUED_PAYLOADS
+from harness.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.cluster import GossipMessage, KeyManager, MemoryNetwork, ProductionNode, TransportError, UdpTransport
+from palaver.core import BroadcastReceived, NodeRecord
+from palaver.gossip import transport as transport_module
+from palaver.gossip.transport import MAX_PAYLOAD_BYTES, MAX_PEER_BYTES, MAX_QUEUED_PAYLOADS
 
 Make = Callable[[str], Awaitable[Any]]
 
@@ -38,7 +41,7 @@ async def pair(make: Make) -> tuple[Any, Any]:
     return a, b
 
 
-async def soon(what: Awaitable[bytes]) -> bytes:
+async def soon(what: Awaitable[Any]) -> Any:
     async with asyncio.timeout(TIMEOUT_SECONDS):
         return await what
 
@@ -95,10 +98,10 @@ async def test_gossip_transport_send_and_receive_refuse_an_unknown_peer(make: Ma
         await (a.send("z", b"x") if verb == "send" else a.receive("z"))
 
 
-@pytest.mark.parametrize("size", [0, MAX_PAYLOAD_BYTES + 1])
+@pytest.mark.parametrize("size", [0, MAX_PEER_BYTES + 1])
 async def test_gossip_transport_refuses_to_send_an_empty_or_oversized_payload(make: Make, size: int) -> None:
     a, b = await pair(make)
-    with pytest.raises(TransportError, match=f"1 to 1200 bytes, not {size}"):
+    with pytest.raises(TransportError, match=f"1 to {MAX_PEER_BYTES} bytes, not {size}"):
         await a.send("b", b"x" * size)
     await a.send("b", b"next")
     assert await soon(b.receive("a")) == b"next"
@@ -198,3 +201,86 @@ async def test_in_memory_network_frees_closed_gossip_transports() -> None:
     del gone
     assert inbox() is None
     assert network.transport("c").address not in (kept.address, address)
+
+
+async def test_gossip_transport_carries_the_message_of_ten_thousand_members(
+    make: Make,
+) -> None:
+    a, b = await pair(make)
+    rows: Any = {f"node-{number}": (number, "alive", 0.0) for number in range(10_000)}
+    message = GossipMessage(rows, KeyManager(), cluster="prod")
+    records = NodeRecord(KeyManager(), 1, 1, name="node", address="10.0.0.1:7946").encode() * 10_000
+    await soon(asyncio.gather(a.send("b", message), a.send("b", records), b.send("a", rows)))
+    received = await soon(b.receive("a"))
+    assert (received, received.membership_snapshot) == (message, rows)
+    assert await soon(b.receive("a")) == records
+    assert (await soon(a.receive("b"))).keys() == rows.keys()
+
+
+async def test_large_payloads_arrive_once_although_datagrams_are_lost_duplicated_and_reordered(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    class BadNetwork(MemoryNetwork):
+        def deliver(self, source: tuple[str, int], target: tuple[str, int], payload: bytes) -> None:
+            delayed.extend([(source, target, payload)] * rng.choices([0, 1, 2], [1, 18, 1])[0])
+            while delayed and rng.random() < 0.9:
+                super().deliver(*delayed.pop())
+
+    monkeypatch.setattr(transport_module, "RETRY_SECONDS", 0)
+    delayed: list[Any] = []
+    rng, network = random.Random(1), BadNetwork()
+    a, b = network.transport("a"), network.transport("b")
+    a.add_peer("b", b.address)
+    b.add_peer("a", a.address)
+    payloads = [rng.randbytes(size) for size in (MAX_PAYLOAD_BYTES + 1, 200_000, 2 * 1_178, 50_000)]
+    for payload in payloads:
+        await a.send("b", payload)
+    assert [await soon(b.receive("a")) for _ in payloads] == payloads
+
+
+async def test_large_payload_fails_at_its_sender_if_the_peer_has_no_room_or_is_gone(
+    make: Make, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transport_module, "MAX_PEER_BYTES", 5_000)
+    a, b = await pair(make)
+    await a.send("b", b"1" * 3_000)
+    monkeypatch.setattr(transport_module, "RETRY_SECONDS", 0)
+    with pytest.raises(TransportError, match="too many unread payloads"):
+        await a.send("b", b"2" * 3_000)
+    assert await soon(b.receive("a")) == b"1" * 3_000
+    await b.close()
+    with pytest.raises(TransportError, match="does not answer"):
+        await a.send("b", b"3" * 3_000)
+
+
+async def test_gossip_transport_drops_and_counts_a_message_with_a_wrong_signature(make: Make) -> None:
+    a, b = await pair(make)
+    message = GossipMessage({}, KeyManager())
+    await a.send("b", GossipMessage.decode(message.encode().replace(message.signature, bytes(64)), verify=False))
+    await a.send("b", message)
+    assert await soon(b.receive("a")) == message
+    assert b.inbox.dropped == 1
+
+
+async def test_nodes_meet_broadcast_and_leave_over_their_transports(
+    make: Make, caplog: pytest.LogCaptureFixture
+) -> None:
+    a, b = await pair(make)
+    ada, ben = ProductionNode("ada", transport=a), ProductionNode("ben", transport=b)
+    await a.send("b", {"type": "view", "data": "not a view"})
+    runs = [asyncio.create_task(node.run()) for node in (ada, ben)]
+    await wait_until(lambda: ada.root == ben.root)
+    assert "refused a payload from its peer a" in caplog.text
+    ada.broadcast(b"x" * 1_000)
+    await wait_until(lambda: BroadcastReceived(ada.node_id, False, b"x" * 1_000) in ben.drain())
+    ada.update_status("left")
+    await soon(runs[0])
+    await wait_until(lambda: ben.membership[ada.node_id][1] == "left")
+
+    restarted = ProductionNode("ada", transport=a)
+    runs[0] = asyncio.create_task(restarted.run())
+    await wait_until(lambda: restarted.node_id in ben.membership and ben.node_id in restarted.membership)
+    await a.close()
+    await b.close()
+    for result in await soon(asyncio.gather(*runs, return_exceptions=True)):
+        assert "the transport is closed" in repr(result)

@@ -1,13 +1,16 @@
 //! Arguments of cluster nodes: keys, addresses, and settings by name.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::str::FromStr;
 
 use palaver_driver::Seed;
 use palaver_gossip::engine::{AdmissionPolicy, EngineConfig, Tags};
 use palaver_gossip::{AdmissionTicket, Error, PublicKey};
 use pyo3::exceptions::PyOverflowError;
 use pyo3::prelude::*;
+use pyo3::types::PyTuple;
 
 use crate::arguments::{BorrowedBytesArgument, BytesArgument};
 use crate::convert::{DictItems, TextArgument, text, with_rule};
@@ -41,19 +44,24 @@ pub(crate) fn admission_ticket(given: Option<BorrowedBytesArgument<'_>>) -> Resu
     given.map(|bytes| AdmissionTicket::from_bytes(&bytes)).transpose()
 }
 
+/// Parse a str, or a tuple of host and port. The error message has `rule` before the text, and `advice` after it.
+fn parse_address<T: FromStr>(object: Borrowed<'_, '_, PyAny>, rule: &str, advice: &str) -> CoreResult<T> {
+    let text: Cow<'_, str> = match object.cast::<PyTuple>().ok().and_then(|pair| pair.extract::<(String, i64)>().ok()) {
+        Some((host, port)) if host.contains(':') => format!("[{host}]:{port}").into(),
+        Some((host, port)) => format!("{host}:{port}").into(),
+        None => text(object)?.into(),
+    };
+    text.parse()
+        .map_err(|_| ArgumentError::new_err(format!("{rule}, not {text:?}{advice}; nothing was changed")).into())
+}
+
 pub(crate) struct Address(pub(crate) SocketAddr);
 
 impl<'py> FromPyObject<'_, 'py> for Address {
     type Error = CoreException;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> CoreResult<Self> {
-        let text = text(object)?;
-        let address = text.parse().map_err(|_| {
-            ArgumentError::new_err(format!(
-                "an address must be IP:PORT or [IPv6]:PORT, not {text:?}: resolve host names first; nothing was changed"
-            ))
-        })?;
-        Ok(Self(address))
+        parse_address(object, "an address must be IP:PORT or [IPv6]:PORT", ": resolve host names first").map(Self)
     }
 }
 
@@ -68,13 +76,7 @@ impl<'py> FromPyObject<'_, 'py> for SeedArgument {
     type Error = CoreException;
 
     fn extract(object: Borrowed<'_, 'py, PyAny>) -> CoreResult<Self> {
-        let text = text(object)?;
-        let seed = text.parse().map_err(|_| {
-            ArgumentError::new_err(format!(
-                "a seed must be HOST:PORT, IP:PORT or [IPv6]:PORT, not {text:?}; nothing was changed"
-            ))
-        })?;
-        Ok(Self(seed))
+        parse_address(object, "a seed must be HOST:PORT, IP:PORT or [IPv6]:PORT", "").map(Self)
     }
 }
 

@@ -1,9 +1,10 @@
 //! Python classes for a node's membership table and the result of merging gossip into the table.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use palaver_gossip as gossip;
-use palaver_gossip::{MemberEntry, Status, Time};
+use palaver_gossip::{MemberEntry, NodeId, Status, Time};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyString, PyType};
 
@@ -12,11 +13,13 @@ use crate::convert::{
     self, DictItems, IncarnationArgument, NumberArgument, StatusArgument, count_or, row, seconds, with_rule,
 };
 use crate::error::CoreResult;
+use crate::exit;
 use crate::gossip::node_record::NodeRecord;
 use crate::gossip::signed_vitals::SignedVitals;
 use crate::lock::GilAwareMutex;
 use crate::names::{IdArgument, NodeIdWithName, id_text};
 use crate::pickling::{Reduced, by_restore};
+use crate::toolkit::node_table::node_view;
 
 /// Argument that is a dict of members, or a MembershipTable, which stands for its snapshot.
 pub(crate) struct MembersArgument<'py>(pub(crate) DictItems<'py>);
@@ -32,16 +35,33 @@ impl<'py> FromPyObject<'_, 'py> for MembersArgument<'py> {
     }
 }
 
+/// Extract an optional argument for which None is a value, too.
+fn given<'py>(object: &Bound<'py, PyAny>) -> PyResult<Option<Bound<'py, PyAny>>> {
+    Ok(Some(object.clone()))
+}
+
 /// One node's view of the cluster, as a join-semilattice: gossip may arrive in any order, repeatedly, or in pieces.
-#[pyclass(frozen, module = "palaver.core")]
+#[pyclass(frozen, weakref, module = "palaver.core")]
 pub(crate) struct MembershipTable {
     pub(crate) table: GilAwareMutex<gossip::MembershipTable>,
     max_members: usize,
     /// Latest time that a change was given, as the bits of its seconds. An unpickled table counts the age of its tombstones from then.
     latest: AtomicU64,
+    /// `TableWriter` of palaver/core/parts.py, if the table has a store or a log.
+    writer: OnceLock<Py<PyAny>>,
 }
 
 impl MembershipTable {
+    fn of(table: gossip::MembershipTable, max_members: usize, latest: u64) -> Self {
+        Self { table: GilAwareMutex::new(table), max_members, latest: AtomicU64::new(latest), writer: OnceLock::new() }
+    }
+
+    /// Write the changed members to the table's store or log, if there is one.
+    fn persist(&self, py: Python<'_>, changed: impl Iterator<Item = NodeId>) -> PyResult<()> {
+        let Some(writer) = self.writer.get() else { return Ok(()) };
+        exit::call(writer.bind(py), (changed.map(|id| id_text(py, &id)).collect::<Vec<_>>(),)).map(drop)
+    }
+
     /// Return the time of a change: the given one, or the current one.
     fn time_of_change(&self, py: Python<'_>, given: Option<NumberArgument>) -> CoreResult<Time> {
         let now = convert::now(py, given)?;
@@ -53,16 +73,22 @@ impl MembershipTable {
 #[pymethods]
 impl MembershipTable {
     #[new]
-    #[pyo3(signature = (self_node_id, *, max_members = None), text_signature = "(self_node_id, *, max_members=1048576)")]
+    #[pyo3(signature = (self_node_id, *, max_members = None, store = None, log = None), text_signature = "(self_node_id, *, max_members=1048576, store=None, log=None)")]
     fn new(
         py: Python<'_>,
         self_node_id: NodeIdWithName<'_>,
         max_members: Option<&Bound<'_, PyAny>>,
-    ) -> CoreResult<Self> {
+        store: Option<Py<PyAny>>,
+        log: Option<Py<PyAny>>,
+    ) -> CoreResult<Py<Self>> {
         self_node_id.keep(py)?;
         let limit = count_or(gossip::DEFAULT_MAX_MEMBERS, max_members, "members")?;
         let table = gossip::MembershipTable::new(self_node_id.id, limit, convert::hasher())?;
-        Ok(Self { table: GilAwareMutex::new(table), max_members: limit, latest: AtomicU64::new(0) })
+        let table = Py::new(py, Self::of(table, limit, 0))?;
+        if store.is_some() || log.is_some() {
+            let _ = table.get().writer.set(node_view(py, "TableWriter", (&table, store, log))?.unbind());
+        }
+        Ok(table)
     }
 
     #[getter]
@@ -89,15 +115,21 @@ impl MembershipTable {
     fn merge<'py>(
         &self,
         py: Python<'py>,
-        incoming: Option<MembersArgument<'py>>,
-        incoming_table: Option<MembersArgument<'py>>,
+        #[pyo3(from_py_with = given)] incoming: Option<Bound<'py, PyAny>>,
+        #[pyo3(from_py_with = given)] incoming_table: Option<Bound<'py, PyAny>>,
         now: Option<NumberArgument>,
     ) -> CoreResult<Bound<'py, PyDict>> {
-        let MembersArgument(incoming) = exactly_one([incoming, incoming_table], ["incoming", "incoming_table"])?;
+        let incoming = exactly_one([incoming, incoming_table], ["incoming", "incoming_table"])?;
+        let Ok(MembersArgument(incoming)) = incoming.extract() else {
+            return Ok(self
+                .merge_bytes(py, node_view(py, "encode_changes", (incoming,))?.extract()?, now)?
+                .changed(py)?);
+        };
         let ((entries, names), now) = (convert::entries(&incoming)?, self.time_of_change(py, now)?);
         self.table.lock(py).check_capacity(&entries)?; // first, because rejected ids must not be remembered
         names.iter().try_for_each(|id| id.keep(py))?;
         let news = self.table.lock(py).merge(&entries, now)?;
+        self.persist(py, news.iter().map(|entry| entry.id))?;
         Ok(convert::members(py, news)?)
     }
 
@@ -108,8 +140,9 @@ impl MembershipTable {
             let unverified = self.table.lock_detached().parse_new_records(&data)?;
             let verified = unverified.verify()?; // slow, so the table is not locked
             self.table.lock_detached().merge_verified(verified, now)
-        });
-        Ok(Merged(merged?))
+        })?;
+        self.persist(py, merged.changed.iter().map(|entry| entry.id))?;
+        Ok(Merged(merged))
     }
 
     fn snapshot_bytes(&self, py: Python<'_>) -> Vec<u8> {
@@ -151,8 +184,9 @@ impl MembershipTable {
         let incarnation = incarnation.map(|given| given.0);
         self.table.lock(py).check_capacity_for(&node_id.id)?;
         node_id.keep(py)?;
-        let updated = self.table.lock(py).update(node_id.id, incarnation, status.0, heartbeat, now);
-        Ok(updated?)
+        let is_new = self.table.lock(py).update(node_id.id, incarnation, status.0, heartbeat, now)?;
+        self.persist(py, is_new.then_some(node_id.id).into_iter())?;
+        Ok(is_new)
     }
 
     #[pyo3(signature = (age = NumberArgument(86400.0), *, now = None), text_signature = "($self, age=86400.0, *, now=None)")]
@@ -173,8 +207,7 @@ impl MembershipTable {
     }
 
     fn __copy__(&self, py: Python<'_>) -> Self {
-        let table = GilAwareMutex::new(self.table.lock(py).clone());
-        Self { table, max_members: self.max_members, latest: AtomicU64::new(self.latest.load(Relaxed)) }
+        Self::of(self.table.lock(py).clone(), self.max_members, self.latest.load(Relaxed))
     }
 
     #[pyo3(signature = (_memo, /))]
@@ -212,7 +245,7 @@ impl MembershipTable {
         table.update(own.id, Some(own.precedence.incarnation()), own.precedence.status(), Some(Time::ZERO), latest)?;
         table.merge(&entries, latest)?;
         class.py().detach(|| table.merge_bytes(signed, Time::ZERO))?; // at time zero, load reports count as no heartbeat
-        Ok(Self { table: GilAwareMutex::new(table), max_members, latest: AtomicU64::new(latest.seconds().to_bits()) })
+        Ok(Self::of(table, max_members, latest.seconds().to_bits()))
     }
 
     fn __len__(&self, py: Python<'_>) -> usize {

@@ -6,7 +6,6 @@ use palaver_durable::{StateDirectory, StorageError};
 use palaver_fork::ForkAwareMutex;
 use palaver_gossip as gossip;
 use palaver_gossip::SavedState;
-use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyType;
 
@@ -16,7 +15,7 @@ use crate::error::CoreResult;
 use crate::gossip::membership::MembershipTable;
 use crate::integers;
 use crate::pickling::{Reduced, by_restore};
-use crate::toolkit::node_table::NodeTable;
+use crate::toolkit::node_table::{NodeTable, node_view};
 
 /// Directory that stores a node's membership snapshot and incarnation number across restarts.
 #[pyclass(frozen, module = "palaver.core")]
@@ -58,23 +57,22 @@ impl StateStore {
 
     #[pyo3(signature = (table = None, *, seq = 0))]
     fn save_membership<'py>(
-        &self,
-        py: Python<'py>,
-        table: Option<&Bound<'py, PyAny>>,
+        slf: &Bound<'py, Self>,
+        table: Option<Bound<'py, PyAny>>,
         #[pyo3(from_py_with = integers::seq)] seq: u64,
     ) -> CoreResult<()> {
-        let table = table.or_else(|| self.table.as_ref().map(|table| table.bind(py))).ok_or_else(|| {
-            PyTypeError::new_err("pass a table to save_membership or to StateStore; nothing was changed")
-        })?;
+        let (py, store) = (slf.py(), slf.get());
+        let table = table.or_else(|| store.table.as_ref().map(|table| table.bind(py).clone()));
+        let table = &table.map_or_else(|| node_view(py, "table_of_store", (slf,)), Ok)?;
         // The store comes first, because a forked child may never get the table's lock.
-        py.detach(|| self.lock_for_writing().map(drop))?;
+        py.detach(|| store.lock_for_writing().map(drop))?;
         let snapshot = if let Some(table) = NodeTable::of(table) {
             table.get().snapshot_bytes(py)?
         } else {
             let table: NativeObjectArgument<'_, MembershipTable> = table.extract()?;
             py.detach(|| table.table.lock_detached().snapshot_bytes())
         };
-        Ok(py.detach(|| self.lock_for_writing()?.save(&SavedState { snapshot, seq }))?)
+        Ok(py.detach(|| store.lock_for_writing()?.save(&SavedState { snapshot, seq }))?)
     }
 
     fn load_state(&self, py: Python<'_>) -> CoreResult<Option<State>> {

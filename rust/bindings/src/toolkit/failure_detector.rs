@@ -3,15 +3,16 @@
 use palaver_gossip as gossip;
 use palaver_toolkit as toolkit;
 use pyo3::prelude::*;
-use pyo3::types::PyString;
+use pyo3::types::{PyDict, PyString, PyTuple};
 
+use crate::arguments::initialize;
 use crate::convert::{self, NumberArgument, count_or, hasher, seconds};
 use crate::error::CoreResult;
 use crate::lock::GilAwareMutex;
 use crate::names::{IdArgument, NodeIdWithName, id_text};
 
 /// Phi-accrual failure detector (Hayashibara et al. 2004).
-#[pyclass(frozen, module = "palaver.core")]
+#[pyclass(frozen, subclass, module = "palaver.core")]
 pub(crate) struct FailureDetector(GilAwareMutex<toolkit::FailureDetector>);
 
 #[pymethods]
@@ -30,6 +31,11 @@ impl FailureDetector {
         let limit = count_or(gossip::DEFAULT_MAX_MEMBERS, max_nodes, "nodes")?;
         let detector = toolkit::FailureDetector::new(threshold.0, expected_interval.0, limit, hasher());
         Ok(Self(GilAwareMutex::new(detector?)))
+    }
+
+    #[pyo3(signature = (*args, **kwargs))]
+    fn __init__(slf: &Bound<'_, Self>, args: &Bound<'_, PyTuple>, kwargs: Option<&Bound<'_, PyDict>>) -> PyResult<()> {
+        initialize(slf, (args, kwargs), |base| slf.get().0.swap(slf.py(), &base.get().0))
     }
 
     #[pyo3(signature = (node_id, *, now = None))]

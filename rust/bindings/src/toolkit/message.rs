@@ -20,6 +20,7 @@ use crate::toolkit::node_table::{ViewArgument, signed_members};
 #[derive(PartialEq)]
 pub(crate) struct GossipMessage {
     pub(crate) message: toolkit::GossipMessage,
+    #[pyo3(get)]
     pub(crate) cluster: String,
 }
 

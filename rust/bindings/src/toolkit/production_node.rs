@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use palaver_driver::DriverEvent;
 use palaver_gossip::engine::{Command, Engine, EngineConfig, Identity};
-use palaver_gossip::{Error, Status, Time};
+use palaver_gossip::{Error, Status, Time, VersionedStatus};
 use palaver_toolkit::{self as toolkit, LocalMemberUpdate};
 use pyo3::prelude::*;
 use pyo3::types::PyString;
+use pyo3::{PyTraverseError, PyVisit};
 
 use crate::arguments::{
     BorrowedBytesArgument, BytesArgument, NativeObjectArgument, at_most_one, boolean, exactly_one, optional_boolean,
@@ -30,18 +31,19 @@ use crate::listed::ListArgument;
 use crate::lock::GilAwareMutex;
 use crate::names::{IdArgument, id_text};
 use crate::toolkit::message::GossipMessage;
+use crate::toolkit::node::Node;
 use crate::toolkit::node_table::{NodeTable, node_view};
 
 /// Number of dicts that a node keeps for `membership`. With two, a loop can read the attribute while its variable has the previous dict.
 const KEPT_MEMBERSHIPS: usize = 2;
 
 /// Cluster node without sockets, thread or disk, for embedding and tests.
-#[pyclass(frozen, module = "palaver.core")]
+#[pyclass(frozen, extends = Node, module = "palaver.core")]
 pub(crate) struct ProductionNode {
     #[pyo3(get)]
     address: String,
-    #[pyo3(get)]
-    pub(crate) metadata: NodeMetadata,
+    /// `NodeParts` of palaver/core/parts.py, if the node has a transport or a failure detector.
+    parts: Option<Py<PyAny>>,
     /// Id of the next request or flush. It begins at random, so that a late reply to an earlier process matches no request.
     next_id: AtomicU64,
     table: Py<NodeTable>,
@@ -87,7 +89,7 @@ impl ProductionNode {
     #[new]
     #[pyo3(signature = (name = TextArgument(""), keys = None, *, address = None, metadata = None, cluster = TextArgument("palaver"), authorities = None,
                         allowed_keys = None, administrators = None, ticket = None, settings = None, seed = None, now = None,
-                        unix_time = None, tags = None), text_signature = "(name='', keys=None, *, address=None, metadata=None, cluster='palaver', authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, seed=None, now=None, unix_time=None, tags=None)")]
+                        unix_time = None, tags = None, transport = None, failure_detector = None), text_signature = "(name='', keys=None, *, address=None, metadata=None, cluster='palaver', authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, seed=None, now=None, unix_time=None, tags=None, transport=None, failure_detector=None)")]
     #[expect(clippy::too_many_arguments, reason = "by name in Python")]
     fn new(
         py: Python<'_>,
@@ -105,7 +107,11 @@ impl ProductionNode {
         now: Option<NumberArgument>,
         unix_time: Option<NumberArgument>,
         tags: Option<DictItems<'_>>,
-    ) -> CoreResult<Self> {
+        transport: Option<Py<PyAny>>,
+        failure_detector: Option<Py<PyAny>>,
+    ) -> CoreResult<PyClassInitializer<Self>> {
+        let has_parts = transport.is_some() || failure_detector.is_some();
+        let parts = has_parts.then(|| node_view(py, "NodeParts", (cluster.0, transport, failure_detector)));
         let mut config = EngineConfig::new(cluster.0, admission(authorities, allowed_keys, administrators)?);
         configure(&mut config, settings)?;
         let keys = match keys {
@@ -139,23 +145,23 @@ impl ProductionNode {
         }
         let tracker = node_view(py, "MetricsTracker", ())?.unbind();
         let table = NodeTable { id, cluster: cluster.0.to_owned(), tracker, local: GilAwareMutex::new(local) };
-        Ok(Self {
+        let record = Node::of(id, VersionedStatus::new(0, Status::Alive)?, now, metadata); // the getters below override its state
+        Ok(PyClassInitializer::from(record).add_subclass(Self {
             address: address.to_string(),
-            metadata,
+            parts: parts.transpose()?.map(Bound::unbind),
             next_id,
             table: Py::new(py, table)?,
             memberships: GilAwareMutex::new(VecDeque::new()),
-        })
+        }))
+    }
+
+    fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
+        visit.call(&self.parts)
     }
 
     #[getter]
     fn name(&self, py: Python<'_>) -> String {
         self.query(py, |engine| engine.member(&engine.id())).map(|member| member.name).unwrap_or_default()
-    }
-
-    #[getter]
-    fn node_id<'py>(&self, py: Python<'py>) -> Bound<'py, PyString> {
-        id_text(py, &self.table().id)
     }
 
     #[getter]
@@ -290,9 +296,18 @@ impl ProductionNode {
         self.run(py, now, |local, now| local.receive(from, &packet, stream, now))
     }
 
+    #[pyo3(name = "run")]
+    fn run_over_transport<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        node_view(slf.py(), "run_node", (slf, &slf.get().parts))
+    }
+
     #[pyo3(signature = (*, now = None))]
-    fn heartbeat(&self, py: Python<'_>, now: Option<NumberArgument>) -> CoreResult<Option<f64>> {
-        self.run(py, now, |local, now| local.run_timers(now).map(Time::seconds))
+    fn heartbeat(slf: &Bound<'_, Self>, now: Option<NumberArgument>) -> CoreResult<Option<f64>> {
+        let deadline = slf.get().run(slf.py(), now, |local, now| local.run_timers(now).map(Time::seconds))?;
+        if let Some(parts) = &slf.get().parts {
+            exit::call(&parts.bind(slf.py()).getattr("monitor")?, (slf,))?;
+        }
+        Ok(deadline)
     }
 
     #[pyo3(signature = (payload, *, urgent = false, now = None))]

@@ -5,9 +5,9 @@ use palaver_toolkit as toolkit;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyList, PyType};
+use pyo3::types::{PyDict, PyList, PyTuple, PyType};
 
-use crate::arguments::NativeObjectArgument;
+use crate::arguments::{NativeObjectArgument, initialize};
 use crate::convert::{count, seed_or_random, with_rule};
 use crate::error::CoreResult;
 use crate::exit;
@@ -16,7 +16,6 @@ use crate::integers;
 use crate::listed::numbers;
 use crate::lock::GilAwareMutex;
 use crate::toolkit::node::Node;
-use crate::toolkit::production_node::ProductionNode;
 
 /// Random selection of gossip targets.
 #[pyclass(frozen, module = "palaver.core")]
@@ -48,8 +47,8 @@ impl FanoutStrategy {
 }
 
 /// Selection of gossip peers that prefers nodes in the local availability zone.
-#[pyclass(frozen, module = "palaver.core")]
-pub(crate) struct GossipStrategy(GilAwareMutex<toolkit::GossipStrategy>);
+#[pyclass(frozen, subclass, module = "palaver.core")]
+pub(crate) struct GossipStrategy(GilAwareMutex<(toolkit::FanoutStrategy, gossip::NodeMetadata)>);
 
 #[pymethods]
 impl GossipStrategy {
@@ -60,7 +59,12 @@ impl GossipStrategy {
         #[pyo3(from_py_with = integers::maybe_seed)] seed: Option<u64>,
     ) -> PyResult<Self> {
         let place = place.map(|given| given.0.clone()).unwrap_or_default();
-        Ok(Self(GilAwareMutex::new(toolkit::GossipStrategy::new(place, seed_or_random(seed)?))))
+        Ok(Self(GilAwareMutex::new((toolkit::FanoutStrategy::new(seed_or_random(seed)?), place))))
+    }
+
+    #[pyo3(signature = (*args, **kwargs))]
+    fn __init__(slf: &Bound<'_, Self>, args: &Bound<'_, PyTuple>, kwargs: Option<&Bound<'_, PyDict>>) -> PyResult<()> {
+        initialize(slf, (args, kwargs), |base| slf.get().0.swap(slf.py(), &base.get().0))
     }
 
     fn select_peer<'py>(
@@ -84,7 +88,7 @@ impl GossipStrategy {
     }
 
     fn __repr__(&self, py: Python<'_>) -> String {
-        format!("GossipStrategy({})", NodeMetadata(self.0.lock(py).place().clone()).__repr__())
+        format!("GossipStrategy({})", NodeMetadata(self.0.lock(py).1.clone()).__repr__())
     }
 }
 
@@ -97,13 +101,14 @@ impl GossipStrategy {
         weights: Option<&Bound<'py, PyAny>>,
         place: Option<gossip::NodeMetadata>,
     ) -> CoreResult<Bound<'py, PyList>> {
-        let place = place.unwrap_or_else(|| self.0.lock(py).place().clone());
+        let place = place.unwrap_or_else(|| self.0.lock(py).1.clone());
         select(node_list, weights, |nodes, weights| {
+            if place.zone().is_empty() {
+                return Ok(self.0.lock(py).0.select(nodes.len(), k, weights)?);
+            }
             // Before the lock is taken, because reading an attribute can run Python code.
-            let local = (!place.zone().is_empty())
-                .then(|| nodes.iter().map(|node| is_at(&node, &place)).collect::<CoreResult<_>>());
-            let local: Option<Vec<bool>> = local.transpose()?;
-            Ok(self.0.lock(py).select_by_zone(nodes.len(), k, weights, local.as_deref())?)
+            let local: Vec<bool> = nodes.iter().map(|node| is_at(&node, &place)).collect::<CoreResult<_>>()?;
+            Ok(self.0.lock(py).0.select_zoned(&local, k, weights)?)
         })
     }
 }
@@ -113,9 +118,7 @@ fn is_at(node: &Bound<'_, PyAny>, place: &gossip::NodeMetadata) -> CoreResult<bo
     static MEMBER: PyOnceLock<Py<PyType>> = PyOnceLock::new();
     let py = node.py();
     Ok(if let Ok(node) = node.cast::<Node>() {
-        node.get().metadata.0 == *place
-    } else if let Ok(node) = node.cast::<ProductionNode>() {
-        node.get().metadata.0 == *place
+        node.get().record().metadata.0 == *place
     } else {
         node.is_instance(MEMBER.import(py, module_name!("events"), "Member")?)?
             && node.getattr(intern!(py, "zone"))?.eq(place.zone())?

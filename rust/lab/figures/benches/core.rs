@@ -12,7 +12,7 @@ use palaver_gossip::{
     MessageCache, MessageId, NodeId, NodeMetadata, PairwiseLinks, Priority, SignedMessage, SignedVitals, Status, Time,
     VersionedStatus, Vitals, record, replay, verify, verify_batch,
 };
-use palaver_toolkit::{FanoutStrategy, GossipStrategy, queue_news};
+use palaver_toolkit::{FanoutStrategy, queue_news};
 
 const MEMBERS: usize = 10_000;
 const SIZES: [usize; 5] = [100, 1_000, 10_000, 100_000, 1_000_000];
@@ -198,12 +198,11 @@ fn pick(c: &mut Criterion) {
     let mut group = c.benchmark_group("pick a peer");
     let place = |zone: usize| NodeMetadata::new("eu", format!("zone-{zone}")).unwrap();
     let places: Vec<_> = (0..10_000).map(|n| place(n % 5)).collect();
-    for (name, own) in [("without a zone", NodeMetadata::default()), ("with one", place(1))] {
-        let mut strategy = GossipStrategy::new(own, 1);
-        group.bench_function(format!("{name}/10000"), |b| {
-            b.iter(|| strategy.select_peers(places.len(), 1, None, |index, place| places[index] == *place));
-        });
-    }
+    let own = place(1);
+    group.bench_function("without a zone/10000", |b| b.iter(|| strategy.select(places.len(), 1, None)));
+    group.bench_function("with one/10000", |b| {
+        b.iter(|| strategy.select_zoned(&places.iter().map(|place| *place == own).collect::<Vec<_>>(), 1, None));
+    });
     group.finish();
 }
 
