@@ -13,7 +13,7 @@ except ModuleNotFoundError as error:
     ) from None
 
 from palaver.core import pickling  # noqa: F401 - registers the refusals
-from palaver.core.async_cluster import AsyncCluster
+from palaver.core.async_cluster import AsyncCluster, ClusterOptions
 from palaver.core.blocking_cluster import BlockingCluster
 from palaver.core.errors import *
 from palaver.core.events import *
@@ -21,27 +21,21 @@ from palaver.core.types import *
 from palaver.errors import PalaverError
 
 __all__ = [
-    "Alone", "ArgumentError", "Beat", "Blocked", "BroadcastBuffer", "BroadcastReceived", "BroadcastsLost",
-    "CapacityError", "Change", "ClusterDriver", "CoreError", "DecodeError", "Equivocation", "Event", "FailureDetector",
-    "FanoutStrategy", "GossipBackoff", "GossipEnvelope", "GossipMessage", "GossipStrategy", "IdentityConflict",
-    "Joined", "KeyManager", "LinkOffered", "LogFailed", "Member", "MemberChange", "Members", "MembershipTable",
-    "Merged", "MessageCache", "Node", "NodeMetadata", "NodeRecord", "Opened", "PairwiseLinks", "PartitionEnded",
-    "PartitionSuspected", "Paused", "Priority", "ProductionNode", "Reachability", "Refused", "ReplayGuard", "Row",
-    "SignatureError", "State", "StateStore", "Status", "Stopped", "StoppedError", "Suspected", "Unblocked",
-    "ViewChanged", "WriteAheadLog", "node_id_of", "rendezvous", "sign_ban", "sign_ticket",
+    "Alone", "ArgumentError", "AsyncCluster", "Beat", "Blocked", "BlockingCluster", "BroadcastBuffer",
+    "BroadcastReceived", "BroadcastsLost", "CapacityError", "Change", "ClusterDriver", "ClusterOptions", "CoreError",
+    "DecodeError", "EngineSetting", "Equivocation", "Event", "FailureDetector", "FanoutStrategy", "Flushed",
+    "GossipBackoff", "GossipEnvelope", "GossipMessage", "GossipStrategy", "IdentityConflict", "JoinProblem", "Joined",
+    "KeyManager", "LinkOffered", "LogFailed", "Member", "MemberChange", "Members", "MembershipTable", "Merged",
+    "MessageCache", "MessageReceived", "MessagesUnconfirmed", "Node", "NodeMetadata", "NodeRecord", "Opened",
+    "PairwiseLinks", "PalaverError", "PartitionEnded", "PartitionSuspected", "Paused", "Priority", "ProductionNode",
+    "Reachability", "Refused", "ReplayGuard", "ReplyReceived", "RequestError", "RequestFailed", "RequestReceived",
+    "Row", "SignatureError", "State", "StateStore", "Status", "Stopped", "StoppedError", "StreamInterrupted",
+    "StreamStart", "Subscribed", "Suspected", "Tags", "Unblocked", "ViewChanged", "Writable", "WriteAheadLog",
+    "node_id_of", "rendezvous", "sign_ban", "sign_ticket",
 ]  # fmt: skip
-
-__all__ += [
-    "AsyncCluster", "MessageReceived", "MessagesUnconfirmed", "ReplyReceived", "RequestError", "RequestFailed",
-    "RequestReceived", "Tags", "Writable",
-]  # fmt: skip
-
-__all__ += ["BlockingCluster", "PalaverError"]
-
-__all__ += ["Flushed", "JoinProblem", "StreamInterrupted", "StreamStart", "Subscribed"]
 
 # The package palaver-core omits the rest of this file.
-from palaver.core.aliases import *  # noqa: E402
+from palaver.core.aliases import *
 
 __all__ += ["simulate", "simulation_scenarios"]
 

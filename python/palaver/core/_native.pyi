@@ -47,7 +47,7 @@ from typing_extensions import disjoint_base
 
 from palaver.core.events import Event, Member, Reachability
 from palaver.core.node_views import NodeMembership, NodeMetrics
-from palaver.core.types import MediaKind, Members, Priority, Row, Status
+from palaver.core.types import EngineSetting, MediaKind, Members, Priority, Row, Status
 
 __all__ = [
     "IS_DEBUG_BUILD",
@@ -320,8 +320,11 @@ class Beat:
 class MessageCache:
     """Cache of message ids for duplicate detection. Remembers at least the last ``capacity`` ids, and at most twice as many.
 
-    An id is any value that identifies a message, as ``bytes`` or ``str`` (in UTF-8) of any length. The cache stores 128 bits of
-    its BLAKE3 hash. ``capacity`` ranges from 1 to 2**26. Choose the messages per second times the seconds in which duplicates may
+    An id is any value that identifies a message, as ``bytes`` or ``str`` (in UTF-8) of any length. The cache stores a hash of
+    128 bits: a multilinear hash with a secret random key for ids below 128 bytes, and BLAKE3 for longer ones. Senders
+    therefore cannot choose ids that collide.
+
+    ``capacity`` ranges from 1 to 2**26. Choose the messages per second times the seconds in which duplicates may
     arrive. All memory is allocated at the start: 39 to 78 bytes per id of ``capacity``. Raise ArgumentError for other values, and
     CapacityError if the system lacks the memory.
 
@@ -751,7 +754,7 @@ class ClusterDriver:
     ``blocked_after`` and ``leave_after`` supervise an event loop that calls ``beat`` every second. After these numbers
     of seconds without a call, the node announces that it is draining, and finally leaves (None: never). The first must
     exceed the longest normal stall, including garbage collection. The second is the time after which losing all
-    sessions is better than blocking them.
+    sessions is better than blocking them. A ``blocked_after`` that ``leave_after`` would precede is refused.
 
     ``takes_links`` tells other nodes to expect a TCP link. Pass False if ``take_links`` is never called.
 
@@ -759,7 +762,8 @@ class ClusterDriver:
     broadcast arrives or is reported by ``BroadcastsLost`` or ``StreamInterrupted``, even if its sender did not know this node.
     With ``wait_for_readers``, broadcasts wait for every reachable reader, instead of giving up on one that lags by five seconds.
 
-    All methods may be called from any thread and release the interpreter lock while waiting. They raise StoppedError
+    All methods may be called from any thread and release the interpreter lock while waiting. Ctrl-C interrupts the wait of
+    ``flush`` and ``leave``; the flush or departure itself continues. Methods raise StoppedError
     before ``start`` and after the end; only ``drain``, ``fd``, ``beat``, ``address``, ``counters``, ``leave`` and ``close`` still
     work after the end. Raise ArgumentError for an invalid setting.
 
@@ -779,7 +783,7 @@ class ClusterDriver:
         allowed_keys: Sequence[bytes] | None = None,
         administrators: Sequence[bytes] | None = None,
         ticket: bytes | None = None,
-        settings: dict[str, float] | None = None,
+        settings: dict[EngineSetting, float] | None = None,
         queue: int = 4096,
         blocked_after: float = 3.0,
         leave_after: float | None = 30.0,

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import ipaddress
 import itertools
 import logging
 import os
 import socket
+import threading
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self, TypedDict, TypeVar, Unpack
 
-from palaver.core._native import ClusterDriver, KeyManager
-from palaver.core.credentials import IDENTITY_FILE, admission_by_authority, derive_authority, load_or_create_keys
+from palaver.core._native import ClusterDriver, KeyManager, NodeMetadata, rendezvous, sign_ticket
+from palaver.core.credentials import IDENTITY_FILE, NO_EXPIRY, derive_authority, load_or_create_keys
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
 from palaver.core.events import (
     BroadcastReceived,
@@ -35,12 +35,14 @@ from palaver.core.events import (
     Subscribed,
     Writable,
 )
-from palaver.core.join_status import JoinStatus, restate_for_secret
+from palaver.core.join_status import JoinStatus, is_ip_address, restate_for_secret
+from palaver.core.types import EngineSetting
 from palaver.errors import SettingsError
 from palaver.storage.private_file import lock_directory
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
+Key = TypeVar("Key", bound=str | bytes)
 
 Payload = bytes | bytearray | memoryview
 RequestHandler = Callable[[str, bytes], Awaitable[Payload]]
@@ -48,6 +50,8 @@ RequestHandler = Callable[[str, bytes], Awaitable[Payload]]
 
 DEFAULT_CLUSTER: Final = "palaver"
 """Name of the cluster if the program gives none, as in `ClusterDriver`."""
+MAX_SEEDS: Final = 64
+"""Number of seeds that the driver contacts."""
 MAX_PAYLOAD_BYTES: Final = 64 << 10
 """Maximum size of a payload. The driver checks it for messages to other members."""
 MAX_OWN_BYTES: Final = 4 << 20
@@ -77,6 +81,24 @@ _UNAVAILABLE: Final = (errno.EADDRINUSE, errno.EADDRNOTAVAIL)
 """Errors for an address that another process has, or that belongs to another machine."""
 
 
+class ClusterOptions(TypedDict, total=False):
+    """Options that `AsyncCluster` and `BlockingCluster` pass to `ClusterDriver`."""
+
+    cluster: str
+    metadata: NodeMetadata | None
+    state_dir: str | os.PathLike[str] | None
+    authorities: Sequence[bytes] | None
+    allowed_keys: Sequence[bytes] | None
+    administrators: Sequence[bytes] | None
+    ticket: bytes | None
+    settings: dict[EngineSetting, float] | None
+    queue: int
+    blocked_after: float
+    leave_after: float | None
+    takes_links: bool
+    wait_for_readers: bool
+
+
 class AsyncCluster:
     """Member of a cluster, as an asynchronous context manager and an iterator over its events.
 
@@ -99,12 +121,13 @@ class AsyncCluster:
         secret: str | bytes | None = None,
         advertise: str | None = None,
         join_timeout: float | None = 5.0,
-        **options: Any,
+        **options: Unpack[ClusterOptions],
     ) -> None:
         """Create a member that has not started. Raise ArgumentError, or OSError if the key in `state_dir` cannot be used.
 
         `bind`, `advertise` and `seeds` are those of `ClusterDriver.start`, and may have host names. Of several addresses to
-        bind, the member takes the first that is free on this machine. `options` are those of `ClusterDriver`.
+        bind, the member takes the first that is free on this machine. `options` are those of `ClusterDriver`, but the
+        event loop is watched only with `blocked_after` or `leave_after`, and the default of `leave_after` is None.
 
         Without `keys`, the member has the key in its `state_dir`, or else a new one at each start. `secret` admits exactly the
         members that have the same one. Entering waits at most `join_timeout` seconds for a seed, and the member then continues
@@ -113,11 +136,16 @@ class AsyncCluster:
         self._binds = [bind] if isinstance(bind, str) else list(bind)
         if not self._binds or (len(self._binds) > 1 and advertise is not None):
             raise ArgumentError("`bind` needs at least one address, and exactly one if there is `advertise`")
+        if join_timeout is not None and not join_timeout >= 0:
+            raise ArgumentError(f"`join_timeout` is at least 0 seconds, not {join_timeout}")
         self._keys = keys or _stored_keys(options.get("state_dir"))
         if secret is not None and (given := [name for name in _ADMISSION_OPTIONS if options.get(name) is not None]):
             raise ArgumentError(f"`secret` decides who may join, and cannot be combined with `{given[0]}`")
         self._authority = None if secret is None else derive_authority(secret)
-        self._options = {"takes_links": False, **options, "name": name, "tags": dict(tags or {})}
+        self._options: dict[str, Any] = {"takes_links": False, "leave_after": None, **options}
+        self._options |= {"name": name, "tags": dict(tags or {})}
+        self._stall_limits = [limit for limit in (options.get("blocked_after"), options.get("leave_after")) if limit]
+        self._is_hung: Callable[[], bool] = lambda: False  # a BlockingCluster also watches its callbacks
         self._advertise = advertise
         self._seeds = seeds
         self._admits_any_program = secret is None and all(
@@ -131,7 +159,8 @@ class AsyncCluster:
         """Create the driver and all other state of the next start in this process."""
         keys, options = self._keys or KeyManager(), self._options
         if self._authority is not None:
-            options = options | admission_by_authority(self._authority, options.get("cluster", DEFAULT_CLUSTER), keys)
+            ticket = sign_ticket(self._authority, options.get("cluster", DEFAULT_CLUSTER), keys.public_key, NO_EXPIRY)
+            options = options | {"authorities": [self._authority.public_key], "ticket": ticket}
         self._driver = ClusterDriver(keys, subscribe=True, **options)
         self._node_id = self._driver.node_id
         self._pid = os.getpid()
@@ -142,6 +171,7 @@ class AsyncCluster:
         self._other_events = 0
         self._own_bytes = 0
         self._has_news = asyncio.Event()
+        self._view_changed = asyncio.Event()
         self._is_writable = asyncio.Event()
         self._has_started = False
         self._is_subscribed = False
@@ -161,7 +191,10 @@ class AsyncCluster:
             self._prepare_start()
         await self._start()
         self._has_started = True
-        asyncio.get_running_loop().add_reader(self._driver.fd, self._drain)
+        self._loop = asyncio.get_running_loop()
+        self._loop.add_reader(self._driver.fd, self._drain)
+        if self._stall_limits:
+            self._send_heartbeats(self._driver, min(3.0, *self._stall_limits) / 10)
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._join_timeout):
@@ -172,6 +205,12 @@ class AsyncCluster:
             self._has_ended = True
             raise
         return self
+
+    def _send_heartbeats(self, driver: ClusterDriver, interval: float) -> None:
+        if driver is self._driver and not self._stop_reason:
+            if not self._is_hung():
+                driver.beat()
+            self._loop.call_later(interval, self._send_heartbeats, driver, interval)
 
     async def _start(self) -> None:
         """Start the driver at the first address that is free on this machine."""
@@ -184,6 +223,8 @@ class AsyncCluster:
                 if len(self._binds) == 1 or not is_unavailable:
                     raise
                 continue
+            if len(self._seeds) > MAX_SEEDS:
+                log.warning("a cluster member contacts only the first %d of its %d seeds", MAX_SEEDS, len(self._seeds))
             if self._admits_any_program and not bind.endswith(":0"):
                 log.warning(
                     "the cluster member at %s has neither `cluster` nor `secret`: it can merge with the cluster of any other "
@@ -204,6 +245,7 @@ class AsyncCluster:
         """
         self._check_started()
         self._is_leaving = True
+        self._view_changed.set()
         loop, timeout = asyncio.get_running_loop(), _finite(timeout)
         deadline = loop.time() + timeout
         try:
@@ -228,10 +270,7 @@ class AsyncCluster:
     def _check_running(self) -> None:
         self._check_started()
         if self._stop_reason:
-            raise self._stopped_error()
-
-    def _stopped_error(self) -> StoppedError:
-        return StoppedError(f"this member has stopped: {self._stop_reason}")
+            raise StoppedError(f"this member has stopped: {self._stop_reason}")
 
     def _close(self) -> None:
         asyncio.get_running_loop().remove_reader(self._driver.fd)
@@ -262,12 +301,42 @@ class AsyncCluster:
 
     def peers(self, *, tags: Mapping[str, str] | None = None) -> list[Member]:
         """Return the other members that are alive and have all of `tags`, sorted by id."""
-        others = (member for member in self.members() if member.node_id != self._node_id and member.status == "alive")
-        return [member for member in others if (tags or {}).items() <= member.tags.items()]
+        return [member for member in self._select(tags, "alive") if member.node_id != self._node_id]
+
+    def _select(self, tags: Mapping[str, str] | None, *statuses: str) -> list[Member]:
+        wanted = (tags or {}).items()
+        return [member for member in self.members() if member.status in statuses and wanted <= member.tags.items()]
 
     def set_tags(self, tags: Mapping[str, str]) -> None:
         """Replace the tags of this member. Raise ArgumentError if they exceed 16 KiB."""
         self._driver.set_tags(dict(tags))
+        self._loop.call_soon_threadsafe(self._view_changed.set)  # a member gets no `ViewChanged` for its own tags
+
+    async def shards(
+        self, keys: Iterable[Key], *, tags: Mapping[str, str] | None = None
+    ) -> AsyncIterator[tuple[frozenset[Key], frozenset[Key]]]:
+        """Yield the keys that this member has gained and lost, among the living members with all of `tags`. This is no lock.
+
+        A member owns no keys before its join and from its departure on. Raise StoppedError if it has stopped without `leave`.
+        """
+        if isinstance(keys, str | bytes):
+            raise TypeError("`keys` must be a collection of keys: put a single key into a list")
+        keys, owned, weights = list(keys), frozenset[Key](), dict[str, int]()
+        while True:
+            previous, weights = weights, {}
+            if (self.has_joined or not self._seeds) and not self._is_leaving:
+                with suppress(StoppedError):
+                    weights = {member.node_id: 1 for member in self._select(tags, "alive")}
+            if weights != previous:
+                before, owned = owned, frozenset(key for key in keys if self._node_id in rendezvous(key, weights))
+                if owned != before:
+                    yield owned - before, before - owned
+            elif self._is_leaving:
+                return
+            else:
+                self._check_running()
+                self._view_changed.clear()
+                await self._view_changed.wait()
 
     # --- sending ---
 
@@ -305,11 +374,10 @@ class AsyncCluster:
                 id, payload = next(self._own_request_ids), _own_payload(payload)
             else:
                 id = await self._with_room(self._driver.request, node_id, _as_bytes(payload), timeout=_finite(timeout))
-            reply: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-            self._replies[id] = reply
+            self._replies[id] = asyncio.get_running_loop().create_future()
             handler = self._answer(RequestReceived(node_id, id, bytes(payload))) if is_own else None
             try:
-                return await reply
+                return await self._replies[id]
             finally:
                 del self._replies[id]
                 if handler is not None:
@@ -336,8 +404,7 @@ class AsyncCluster:
             except ArgumentError as error:  # the member has gone meanwhile, or its release has no requests
                 return RequestError("unreachable", str(error))
 
-        members = (member for member in self.members() if member.status in ("alive", "suspect", "unreachable"))
-        ids = [member.node_id for member in members if (tags or {}).items() <= member.tags.items()]
+        ids = [member.node_id for member in self._select(tags, "alive", "suspect", "unreachable")]
         return dict(zip(ids, await asyncio.gather(*map(ask, ids)), strict=True))
 
     async def flush(self, timeout: float | None = 5.0) -> list[str]:  # noqa: ASYNC109 - a timeout is no error here
@@ -438,7 +505,10 @@ class AsyncCluster:
             case Stopped():
                 if self._has_conflict:
                     event = Stopped(0, "another process uses its key")
+                elif event.why == "blocked":
+                    log.error("the cluster member %s has left: its program hung beyond `leave_after`", self._node_id)
                 self._stop(event)
+        self._view_changed.set()
         if self._authority is not None:
             event = restate_for_secret(event)
         self._join.record(event)
@@ -457,7 +527,7 @@ class AsyncCluster:
         futures: list[asyncio.Future[Any]] = [*self._replies.values(), *self._flushes.values()]
         for future in futures:
             if not future.done():
-                future.set_exception(self._stopped_error())
+                future.set_exception(StoppedError(f"this member has stopped: {event.why}"))
 
     def _resolve(self, event: ReplyReceived | RequestFailed) -> None:
         reply = self._replies.get(event.request_id)
@@ -520,7 +590,7 @@ class AsyncCluster:
             self._driver.refuse(request.origin, request.request_id, text)
 
 
-def _stored_keys(state_dir: str | Path | None) -> KeyManager | None:
+def _stored_keys(state_dir: str | os.PathLike[str] | None) -> KeyManager | None:
     """Return the key pair of a state directory, which is created on first use, or None if there is no directory."""
     if not state_dir:
         return None
@@ -535,23 +605,29 @@ def _stored_keys(state_dir: str | Path | None) -> KeyManager | None:
 
 async def _call_in_thread(function: Callable[..., T], *arguments: Any) -> T:
     """Call a blocking function in a thread of its own, or in this thread once the interpreter is shutting down."""
-    executor = ThreadPoolExecutor(1, "palaver")  # the program may keep all threads of the default executor busy
-    try:
-        result = executor.submit(function, *arguments)
-    except RuntimeError:  # executors refuse work as soon as the main thread has ended
+    result: Future[T] = Future()
+    try:  # after Ctrl-C, the thread of an executor would delay the exit until the function has returned
+        threading.Thread(target=run_call, args=(result, function, arguments), name="palaver", daemon=True).start()
+    except RuntimeError:
         return function(*arguments)
-    finally:
-        executor.shutdown(wait=False)
     return await asyncio.wrap_future(result)
+
+
+def run_call(result: Future[T], function: Callable[..., T], arguments: tuple[Any, ...]) -> None:
+    """Call a function and put its outcome into `result`, unless `result` has been cancelled."""
+    if result.set_running_or_notify_cancel():
+        try:
+            result.set_result(function(*arguments))
+        except BaseException as error:
+            # An asyncio future refuses StopIteration, and SystemExit would end the event loop.
+            is_ordinary = isinstance(error, Exception) and not isinstance(error, StopIteration)
+            result.set_exception(error if is_ordinary else RuntimeError(repr(error)))
 
 
 async def _resolve_address(address: str) -> str:
     """Return `IP:PORT` for `HOST:PORT`, with IPv4 if the host has both families. Leave all else for the driver to check."""
     host, _, port = address.rpartition(":")
-    with suppress(ValueError):
-        ipaddress.ip_address(host)
-        return address
-    if not host or ":" in host or not port.isdecimal():
+    if is_ip_address(host) or not host or ":" in host or not port.isdecimal():
         return address
     found = await _call_in_thread(socket.getaddrinfo, host, None, socket.AF_UNSPEC, socket.SOCK_DGRAM)
     family, *_, (ip, *_) = min(found, key=lambda entry: entry[0] != socket.AF_INET)

@@ -10,14 +10,14 @@ import os
 import selectors
 import sys
 import threading
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from queue import SimpleQueue
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self, TypeVar, Unpack
 
 from palaver.core._native import ClusterDriver, KeyManager
-from palaver.core.async_cluster import INCOMPLETE_DEPARTURE, AsyncCluster, Payload
+from palaver.core.async_cluster import INCOMPLETE_DEPARTURE, AsyncCluster, ClusterOptions, Key, Payload, run_call
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
 from palaver.core.events import Event, Member, Stopped
 
@@ -58,16 +58,19 @@ class BlockingCluster:
         secret: str | bytes | None = None,
         advertise: str | None = None,
         join_timeout: float | None = 5.0,
-        **options: Any,
+        **options: Unpack[ClusterOptions],
     ) -> None:
         """Create a member that has no thread or socket yet. Arguments and errors are those of `AsyncCluster`.
 
         One thread calls `on_event` with each event in order; without the callback, events are discarded. Several other threads
-        call `on_request`. Raise TypeError if a callback is not a plain function.
+        call `on_request`. `blocked_after` and `leave_after` watch the callbacks. Raise TypeError if one is not a plain function.
         """
         for argument, callback in (("on_event", on_event), ("on_request", on_request)):
-            if callback is not None and (not callable(callback) or inspect.iscoroutinefunction(callback)):
+            is_async = any(map(inspect.iscoroutinefunction, (callback, type(callback).__call__)))
+            if callback is not None and (is_async or not callable(callback)):
                 raise TypeError(f"`{argument}` must be a plain function; coroutine functions need an AsyncCluster")
+        if (on_event, on_request) == (None, None) and (options.get("blocked_after") or options.get("leave_after")):
+            raise ArgumentError("`blocked_after` and `leave_after` watch callbacks: give `on_event` or `on_request`")
         self._on_event = on_event
         self._on_request = on_request
         self._cluster = AsyncCluster(
@@ -93,7 +96,7 @@ class BlockingCluster:
         """
         thread = self._current_thread()
         if thread is not None and thread.departure is not None and not thread.is_calling_back():
-            thread.join()
+            thread.ended.wait()
             with _process.lock:
                 if self._thread is thread:
                     self._thread = None
@@ -131,14 +134,14 @@ class BlockingCluster:
             with _process.lock:
                 if (thread := self._current_thread()) is None:
                     _process.prepare_start()
-                    thread = self._thread = _MemberThread(self._cluster, self._on_event, self._on_request)
+                    thread = self._thread = _MemberThread(self._cluster, self._on_event, self._on_request is not None)
                     thread.start()
         thread.entered.result()
         return thread
 
     async def _answer(self, origin: str, payload: bytes) -> Payload:
-        assert self._thread is not None
-        return await self._thread.answer(origin, payload)
+        assert self._thread is not None and self._on_request is not None
+        return await asyncio.wrap_future(await self._thread.request_threads.submit(self._on_request, origin, payload))
 
     # --- members ---
 
@@ -177,6 +180,21 @@ class BlockingCluster:
         """Replace the tags of this member. Raise ArgumentError if they exceed 16 KiB."""
         self._started_cluster().set_tags(tags)
 
+    def shards(
+        self, keys: Iterable[Key], *, tags: Mapping[str, str] | None = None
+    ) -> Iterator[tuple[frozenset[Key], frozenset[Key]]]:
+        """Yield the keys that this member has gained and lost, as `AsyncCluster.shards` does. This is no lock."""
+        thread, owned = self._started_thread(), frozenset[Key]()
+        changes = thread.cluster.shards(keys, tags=tags)
+        with suppress(StoppedError):  # the loop can end before it has reported the last loss
+            while change := thread.call(_next_item(changes)):
+                owned ^= change[0] | change[1]
+                yield change
+        if owned:
+            yield frozenset(), owned
+        if thread.departure is None:
+            thread.cluster._check_running()
+
     # --- sending ---
 
     def broadcast(self, payload: Payload, *, urgent: bool = False) -> None:
@@ -209,23 +227,20 @@ class BlockingCluster:
 class _MemberThread(threading.Thread):
     """Thread whose event loop runs one start of an `AsyncCluster`. The loop runs no callback, so callbacks may block on it."""
 
-    def __init__(
-        self, cluster: AsyncCluster, on_event: EventCallback | None, on_request: RequestCallback | None
-    ) -> None:
+    def __init__(self, cluster: AsyncCluster, on_event: EventCallback | None, has_on_request: bool) -> None:
         super().__init__(name="palaver-member", daemon=True)  # Python joins other threads before it runs `atexit`
         self.cluster = cluster
         self.process = _process
         self.entered: Future[None] = Future()
         """Outcome of entering the cluster."""
+        self.ended = threading.Event()  # before Python 3.13, `join` no longer waits once a signal has interrupted it
         self.has_failed = False
         self.departure: Future[bool] | None = None
         """Outcome of the first call of `leave`."""
         self._on_event = on_event
-        self._on_request = on_request
-        self._event_threads = _CallbackThreads("palaver-events", 1 if on_event else 0, MAX_PENDING_EVENTS)
-        self._request_threads = _CallbackThreads(
-            "palaver-requests", REQUEST_THREADS if on_request else 0, REQUEST_THREADS
-        )
+        self._event_threads = _CallbackThreads("palaver-events", 0 if on_event is None else 1, MAX_PENDING_EVENTS)
+        self.request_threads = _CallbackThreads("palaver-requests", REQUEST_THREADS * has_on_request, REQUEST_THREADS)
+        cluster._is_hung = lambda: self._event_threads.is_stalled() or self.request_threads.is_stalled()
         # A forked child shares an epoll instance with its parent, and would unregister the parent's descriptors.
         self._loop = asyncio.SelectorEventLoop(selectors.PollSelector())
         self._lock = threading.RLock()  # reentrant for a signal handler that calls `leave`
@@ -244,11 +259,12 @@ class _MemberThread(threading.Thread):
     def _fail(self, error: Exception) -> None:
         self.has_failed = True
         self.process.threads.discard(self)
+        self.ended.set()
         self.entered.set_exception(error)
 
     def is_calling_back(self) -> bool:
         """Return whether the calling thread runs a callback of this member."""
-        return threading.current_thread() in (*self._event_threads.threads, *self._request_threads.threads)
+        return threading.current_thread() in (*self._event_threads.threads, *self.request_threads.threads)
 
     def check_running(self) -> None:
         if self._stop_reason is not None:
@@ -281,14 +297,11 @@ class _MemberThread(threading.Thread):
         with self._lock:
             if self.departure is None:
                 try:
-                    self.departure = self._submit(self._leave(timeout))
+                    self.departure, timeout = self._submit(self._leave(timeout)), None  # `_leave` keeps the timeout
                 except StoppedError:
                     self.departure = Future()
                     self.departure.set_result(False)
-        if self.is_calling_back():
-            return False
-        self.join()
-        return self.departure.result()
+        return not self.is_calling_back() and self.ended.wait(timeout) and self.departure.result()
 
     # --- in this thread ---
 
@@ -303,6 +316,7 @@ class _MemberThread(threading.Thread):
         finally:
             self._loop.close()
             self.process.threads.discard(self)
+            self.ended.set()
 
     async def _run(self) -> None:
         await asyncio.wait([self._serving])
@@ -311,7 +325,7 @@ class _MemberThread(threading.Thread):
         while calls := asyncio.all_tasks() - {asyncio.current_task()}:
             await asyncio.wait(calls)
         self._event_threads.stop()
-        self._request_threads.stop()
+        self.request_threads.stop()
 
     def _refuse_calls(self, reason: str) -> None:
         with self._lock:
@@ -321,7 +335,7 @@ class _MemberThread(threading.Thread):
         """Enter the cluster, and pass its events to `on_event` until the member has stopped."""
         try:
             self._event_threads.start()
-            self._request_threads.start()
+            self.request_threads.start()
             await self.cluster.__aenter__()
         except asyncio.CancelledError:
             self.entered.set_exception(StoppedError("this member has left before it had started"))
@@ -352,9 +366,9 @@ class _MemberThread(threading.Thread):
             is_serving = self._serving.cancel()
         return is_complete and not (is_serving and self._on_event is not None)
 
-    async def answer(self, origin: str, payload: bytes) -> Payload:
-        assert self._on_request is not None
-        return await asyncio.wrap_future(await self._request_threads.submit(self._on_request, origin, payload))
+
+async def _next_item(iterator: AsyncIterator[T]) -> T | None:
+    return await anext(iterator, None)
 
 
 def _cancel_task_of(coroutine: Coroutine[Any, Any, Any]) -> None:
@@ -381,6 +395,13 @@ class _CallbackThreads:
         self._max_calls = max_calls
         self._room = asyncio.Semaphore(max_calls)
         self._calls: SimpleQueue[tuple[Future[Any], Callable[..., Any], tuple[Any, ...]] | None] = SimpleQueue()
+        self._running: set[Future[Any]] = set()
+        self._last_checked: set[Future[Any]] = set()
+
+    def is_stalled(self) -> bool:
+        """Return whether all threads are still in the calls that they were in at the previous check."""
+        previous, self._last_checked = self._last_checked, self._running.copy()
+        return previous == self._last_checked and len(previous) == len(self.threads) > 0
 
     def start(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -406,13 +427,9 @@ class _CallbackThreads:
 
     def _work(self) -> None:
         for result, function, arguments in iter(self._calls.get, None):
-            if result.set_running_or_notify_cancel():
-                try:
-                    result.set_result(function(*arguments))
-                except BaseException as error:
-                    # An asyncio future refuses StopIteration, and SystemExit would end the event loop.
-                    is_ordinary = isinstance(error, Exception) and not isinstance(error, StopIteration)
-                    result.set_exception(error if is_ordinary else RuntimeError(repr(error)))
+            self._running.add(result)
+            run_call(result, function, arguments)
+            self._running.remove(result)
             with suppress(RuntimeError):  # the loop has closed
                 self._loop.call_soon_threadsafe(self._room.release)
 

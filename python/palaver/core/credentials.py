@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import hmac
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from palaver.core._native import KeyManager, sign_ticket
+from palaver.core._native import KeyManager
 from palaver.core.errors import ArgumentError
 from palaver.errors import SettingsError
 from palaver.storage.private_file import read_private, write_private
@@ -52,11 +52,3 @@ def derive_authority(secret: str | bytes) -> KeyManager:
             "for example from `openssl rand -hex 32`"
         )
     return KeyManager(hmac.digest(secret, AUTHORITY_CONTEXT, "sha256"))
-
-
-def admission_by_authority(authority: KeyManager, cluster: str, keys: KeyManager) -> dict[str, Any]:
-    """Return the `authorities` and the `ticket` with which a `ClusterDriver` joins the members that an authority admits."""
-    return {
-        "authorities": [authority.public_key],
-        "ticket": sign_ticket(authority, cluster, keys.public_key, NO_EXPIRY),
-    }

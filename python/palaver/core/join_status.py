@@ -129,7 +129,7 @@ class JoinStatus:
     def _check_names(self) -> None:
         """Look up the host names of the seeds, and log each failure. The driver does not report the results of its lookups."""
         for host in dict.fromkeys(seed.rpartition(":")[0] for seed in self._seeds):
-            if _is_ip_address(host):
+            if is_ip_address(host):
                 continue
             try:
                 socket.getaddrinfo(host, None, type=socket.SOCK_DGRAM)
@@ -139,7 +139,7 @@ class JoinStatus:
                 log.warning("a cluster member cannot join: %s: correct `seeds`, or the name server", failure)
 
 
-def _is_ip_address(host: str) -> bool:
+def is_ip_address(host: str) -> bool:
     try:
         ipaddress.ip_address(host.strip("[]"))
     except ValueError:

@@ -15,5 +15,14 @@ never)."""
 Members: TypeAlias = dict[str, Row]
 """Members by node id."""
 
+EngineSetting: TypeAlias = Literal[
+    "probe_interval", "probe_timeout_min", "probe_timeout_max", "indirect_probes", "gossip_interval", "gossip_fanout",
+    "quick_gossip", "observers", "quorum", "dead_factor", "dead_factor_unconfirmed", "mass_share", "partition_hold",
+    "heal_interval", "resign_interval", "record_age", "tombstone_age", "pause_limit", "sync_interval", "view_window",
+    "leave_acknowledgements", "leave_timeout", "return_hold", "flaps_allowed", "max_members", "max_links", "buffer_capacity",
+    "cache_capacity",
+]  # fmt: skip
+"""Name in the `settings` of a cluster member."""
+
 MediaKind: TypeAlias = Literal["audio", "video", "data"]
 """Kind of media in a section of an SDP."""

@@ -1,9 +1,22 @@
-//! Mutex that makes the Python classes thread-safe, with and without the GIL.
+//! Mutex that makes the Python classes thread-safe, with and without the GIL, and a wait that signals interrupt.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use pyo3::prelude::*;
 use pyo3::sync::MutexExt;
+
+/// Longest time for which a wait delays Python's signal handlers.
+pub(crate) const SIGNAL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Wait without the GIL until `is_done` holds. Raise the exception of a signal handler, such as KeyboardInterrupt.
+pub(crate) fn wait_until(py: Python<'_>, is_done: impl Fn() -> bool + Sync) -> PyResult<()> {
+    while !py.detach(&is_done) {
+        py.detach(|| std::thread::sleep(SIGNAL_INTERVAL));
+        py.check_signals()?;
+    }
+    Ok(())
+}
 
 /// Value that only one thread can access at a time. The lock must never be held while Python code runs.
 pub(crate) struct GilAwareMutex<T>(Mutex<T>);

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::os::fd::RawFd;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
@@ -235,11 +235,11 @@ impl Driver {
         Ok(self.command(Command::Request { to, id, payload, timeout })?.map(|()| id))
     }
 
-    /// Wait at most `timeout` seconds until all messages so far are acknowledged.
-    pub fn flush(&self, timeout: f64) -> Result<FlushResult, NodeStopped> {
+    /// Begin a flush of at most `timeout` seconds. Return the channel for its result, which closes if the node stops first.
+    pub fn flush(&self, timeout: f64) -> Result<Receiver<FlushResult>, NodeStopped> {
         let (sender, receiver) = sync_channel(1);
         self.call(move |reactor| reactor.flush(timeout, Some(sender)))?;
-        receiver.recv().map_err(|_| NodeStopped)
+        Ok(receiver)
     }
 
     /// Begin a flush without waiting for it. Return the id that its event [`palaver_gossip::engine::Event::Flushed`] will have.
@@ -303,20 +303,8 @@ impl Driver {
         self.call(move |reactor| reactor.leave("left", timeout))
     }
 
-    /// Wait up to `seconds` for the end of the thread. Return whether it has ended.
-    pub fn wait(&self, seconds: f64) -> bool {
-        let until = clock::monotonic() + seconds;
-        while !self.has_exited() {
-            if clock::monotonic() >= until {
-                return false;
-            }
-            std::thread::sleep(std::time::Duration::from_millis(5));
-        }
-        true
-    }
-
     /// Return whether the thread has ended. False while another caller waits for its end in `close`.
-    fn has_exited(&self) -> bool {
+    pub fn has_exited(&self) -> bool {
         self.thread.try_lock().is_ok_and(|thread| thread.as_ref().is_none_or(JoinHandle::is_finished))
     }
 

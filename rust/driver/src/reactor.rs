@@ -307,7 +307,7 @@ impl Reactor {
             match event {
                 Event::Flushed { id, unconfirmed, awaits_join } if self.flushes.contains_key(&id) => {
                     if let Some(result) = self.flushes.remove(&id) {
-                        let _ = result.send(FlushResult { unconfirmed, awaits_join }); // the caller waits, so this cannot fail
+                        let _ = result.send(FlushResult { unconfirmed, awaits_join }); // fails if a signal has interrupted the caller
                     }
                     continue;
                 }

@@ -114,7 +114,9 @@ ARGUMENTS = [
 FLOATS = [one for one in ARGUMENTS if kind_of(one.annotation) == "float"]
 WHOLE = [one for one in ARGUMENTS if kind_of(one.annotation) == "int"]
 TEXTS = [
-    one for one in ARGUMENTS if re.search(r"\b(str|Literal|Status|Priority|Members)\b", ast.unparse(one.annotation))
+    one
+    for one in ARGUMENTS
+    if re.search(r"\b(str|Literal|Status|Priority|Members|EngineSetting)\b", ast.unparse(one.annotation))
 ]
 BITS = {"type": 8, "kind": 8, "load": 16, "sessions": 32, "burst": 32}
 """Of the whole numbers that have fewer than 64."""

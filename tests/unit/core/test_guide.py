@@ -13,17 +13,17 @@ import pytest
 
 from harness.manual import code_blocks, run_example, wait_for_line
 from harness.waiting import TIMEOUT_SECONDS, wait_until
-from palaver.core import AsyncCluster
+from palaver.core import AsyncCluster, RequestError, rendezvous
 
 PAGE = "docs/core.md"
 (MEMBER,) = code_blocks(PAGE, "python", "A cluster")
-(ASK_OWNER,) = code_blocks(PAGE, "python", "The owner of a key")
+(RUN_JOBS,) = code_blocks(PAGE, "python", "The owner of a key")
 SERVICES = [
     *code_blocks(PAGE, "python", "Cache invalidation among workers"),
     *code_blocks(PAGE, "python", "A replicated map"),
     *code_blocks(PAGE, "python", "Without asyncio"),
 ]
-EXAMPLES = [each for each in code_blocks(PAGE, "python") if each not in (MEMBER, ASK_OWNER, *SERVICES)]
+EXAMPLES = [each for each in code_blocks(PAGE, "python") if each not in (MEMBER, RUN_JOBS, *SERVICES)]
 
 
 async def test_gossip_guide_example_forms_a_cluster_of_three_and_broadcasts_typed_lines(tmp_path: Path) -> None:
@@ -55,9 +55,21 @@ def test_code_examples_of_the_gossip_guide_run_in_order_without_error(monkeypatc
     exec(code, {})
 
 
-async def test_ask_owner_agrees_on_owners_and_fails_no_request_while_members_are_replaced() -> None:
+async def ask_owner(cluster: AsyncCluster, key: str) -> bytes:
+    weights = {member.node_id: 1 for member in cluster.members() if member.status == "alive"}
+    for node_id in rendezvous(key, weights, count=len(weights)):
+        try:
+            return await cluster.request(node_id, b"")
+        except RequestError as error:
+            if error.why == "refused":
+                raise
+    raise RequestError("unreachable")
+
+
+async def test_each_job_runs_at_its_rendezvous_owner_and_no_request_fails_while_members_are_replaced() -> None:
     example: dict[str, Any] = {}
-    exec(ASK_OWNER, example)
+    exec(RUN_JOBS, example)
+    jobs, runners = set[tuple[str, bytes]](), list[asyncio.Task[None]]()
     keys, members, replies = [f"key {number}" for number in range(64)], list[AsyncCluster](), list[bytes]()
 
     async def start() -> None:
@@ -65,12 +77,20 @@ async def test_ask_owner_agrees_on_owners_and_fails_no_request_while_members_are
             await member.flush()  # keeps the request open for a while
             return member.node_id.encode()
 
+        async def work(key: str) -> None:
+            jobs.add(job := (key, member.node_id.encode()))
+            try:
+                await asyncio.Future()
+            finally:
+                jobs.remove(job)
+
         member = AsyncCluster(seeds=[each.address for each in members], on_request=answer, join_timeout=None)
         members.append(await stack.enter_async_context(member))
+        runners.append(asyncio.create_task(example["run_jobs"](member, keys, work)))
         await wait_until(lambda: all(len(each.peers()) == len(members) - 1 for each in members))
 
     async def owners(asker: AsyncCluster) -> list[bytes]:
-        return await asyncio.gather(*(example["ask_owner"](asker, key, b"") for key in keys))
+        return await asyncio.gather(*(ask_owner(asker, key) for key in keys))
 
     async def ask_while(task: asyncio.Task[None]) -> None:
         while not task.done():
@@ -90,3 +110,6 @@ async def test_ask_owner_agrees_on_owners_and_fails_no_request_while_members_are
         views = [await owners(member) for member in members]
         assert views[0] == views[1] == views[2]
         assert set(views[0]) == {member.node_id.encode() for member in members}
+        await wait_until(lambda: jobs == set(zip(keys, views[0], strict=True)))
+    await asyncio.gather(*runners)
+    await wait_until(lambda: not jobs)

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, is_typeddict
 
 import pytest
 
@@ -36,7 +36,7 @@ ADA, BEN = KeyManager(bytes([1]) * 32), KeyManager(bytes([2]) * 32)
 LONG_NAME = "a name that is too long for a node id"
 PLACE = NodeMetadata("eu", "eu-1")
 EXPORTS = [getattr(module, name) for module in (core, _native) for name in module.__all__]
-CLASSES = sorted({export for export in EXPORTS if isinstance(export, type)}, key=lambda kind: kind.__name__)
+CLASSES = sorted({kind for kind in EXPORTS if isinstance(kind, type) and not is_typeddict(kind)}, key=str)
 
 
 def pickled(value: Any, protocol: int = pickle.DEFAULT_PROTOCOL) -> Any:

@@ -1,9 +1,11 @@
 //! Python class that starts and controls a cluster node on a native thread.
 
 use std::os::fd::RawFd;
+use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, MutexGuard};
+use std::time::Instant;
 
-use palaver_driver::{Driver, NodeStopped, Resolver, Settings};
+use palaver_driver::{Driver, FlushResult, NodeStopped, Resolver, Settings};
 use palaver_fork::ForkAwareMutex;
 use palaver_gossip::engine::{Ban, Command, Counters, Engine, EngineConfig};
 use palaver_gossip::{ClusterTag, Vitals};
@@ -22,10 +24,13 @@ use crate::gossip::keys::KeyManager;
 use crate::gossip::metadata::NodeMetadata;
 use crate::integers;
 use crate::listed::ListArgument;
+use crate::lock::{SIGNAL_INTERVAL, wait_until};
 use crate::names::{IdArgument, id_text};
 
 /// Longest time that the end of a `with` block waits for acknowledgements, in seconds.
 const EXIT_FLUSH_SECONDS: f64 = 1.0;
+/// Default of `blocked_after`, in seconds. A `leave_after` below this default needs no `blocked_after`.
+const BLOCKED_AFTER: f64 = 3.0;
 
 /// Cluster node on a native thread, which never runs Python code.
 #[pyclass(frozen, module = "palaver.core")]
@@ -72,6 +77,18 @@ impl ClusterDriver {
     fn command(&self, py: Python<'_>, command: Command) -> CoreResult<()> {
         Ok(self.call(py, |driver| driver.command(command))??)
     }
+
+    /// Return the result of a flush, or None if the node is not running. Raise the exception of a signal handler.
+    fn wait_for_flush(&self, py: Python<'_>, timeout: f64) -> CoreResult<Option<FlushResult>> {
+        let Ok(mut results) = self.call(py, |driver| driver.flush(timeout)) else { return Ok(None) };
+        loop {
+            let results = &mut results;
+            match py.detach(move || results.recv_timeout(SIGNAL_INTERVAL)) {
+                Err(RecvTimeoutError::Timeout) => py.check_signals()?,
+                result => return Ok(result.ok()),
+            }
+        }
+    }
 }
 
 #[pymethods]
@@ -79,7 +96,7 @@ impl ClusterDriver {
     #[new]
     #[pyo3(signature = (keys, *, cluster = TextArgument("palaver"), name = TextArgument(""), metadata = None, state_dir = None, authorities = None,
                         allowed_keys = None, administrators = None, ticket = None, settings = None, queue = 4096,
-                        blocked_after = NumberArgument(3.0), leave_after = Some(NumberArgument(30.0)), takes_links = true, tags = None,
+                        blocked_after = NumberArgument(BLOCKED_AFTER), leave_after = Some(NumberArgument(30.0)), takes_links = true, tags = None,
                         subscribe = false, wait_for_readers = false),
            text_signature = "(keys, *, cluster='palaver', name='', metadata=None, state_dir=None, authorities=None, allowed_keys=None, administrators=None, ticket=None, settings=None, queue=4096, blocked_after=3.0, leave_after=30.0, takes_links=True, tags=None, subscribe=False, wait_for_readers=False)")]
     #[expect(clippy::too_many_arguments, reason = "by name in Python")]
@@ -124,6 +141,9 @@ impl ClusterDriver {
             leave_after: leave_after.map_or(f64::INFINITY, |given| given.0),
         };
         settings.check()?;
+        if ![BLOCKED_AFTER, f64::INFINITY].contains(&blocked_after.0) && blocked_after.0 >= settings.leave_after {
+            return Err(ArgumentError::new_err("blocked_after must be below leave_after; nothing was changed").into());
+        }
         Ok(Self { settings, driver: ForkAwareMutex::new(None) })
     }
 
@@ -310,7 +330,8 @@ impl ClusterDriver {
     #[pyo3(signature = (timeout = NumberArgument(5.0)), text_signature = "($self, timeout=5.0)")]
     fn flush<'py>(&self, py: Python<'py>, timeout: NumberArgument) -> CoreResult<Vec<Bound<'py, PyString>>> {
         let timeout = seconds(timeout)?.seconds();
-        let result = self.call(py, |driver| driver.flush(timeout))?;
+        self.handle()?; // names the cause before the start and after a fork
+        let result = self.wait_for_flush(py, timeout)?.ok_or(NodeStopped)?;
         if result.awaits_join {
             let text =
                 "the broadcasts have not reached the cluster: no seed has answered yet, or see the event JoinProblem";
@@ -361,8 +382,10 @@ impl ClusterDriver {
     fn leave(&self, py: Python<'_>, timeout: NumberArgument) -> CoreResult<bool> {
         let timeout = seconds(timeout)?.seconds();
         let driver = self.handle()?;
-        let limit = (timeout > 0.0).then_some(timeout);
-        Ok(py.detach(|| (driver.leave(limit).is_err() || driver.wait(timeout)) && !driver.has_left_unflushed()))
+        let had_stopped = py.detach(|| driver.leave((timeout > 0.0).then_some(timeout)).is_err());
+        let began = Instant::now();
+        wait_until(py, || had_stopped || driver.has_exited() || began.elapsed().as_secs_f64() >= timeout)?;
+        Ok((had_stopped || driver.has_exited()) && !driver.has_left_unflushed())
     }
 
     fn close(&self, py: Python<'_>) {
@@ -375,9 +398,10 @@ impl ClusterDriver {
         slf
     }
 
-    fn __exit__(&self, py: Python<'_>, _kind: Py<PyAny>, _error: Py<PyAny>, _traceback: Py<PyAny>) {
-        let _ = self.call(py, |driver| driver.flush(EXIT_FLUSH_SECONDS)); // fails if the node is not running
+    fn __exit__(&self, py: Python<'_>, _kind: Py<PyAny>, _error: Py<PyAny>, _traceback: Py<PyAny>) -> CoreResult<()> {
+        let flushed = self.wait_for_flush(py, EXIT_FLUSH_SECONDS);
         self.close(py);
+        flushed.map(drop)
     }
 
     fn __repr__(&self) -> String {

@@ -8,7 +8,7 @@ use pyo3::types::PyDict;
 use super::load_plan;
 use crate::convert::set_fields;
 use crate::error::ArgumentError;
-use crate::lock::GilAwareMutex;
+use crate::lock::{GilAwareMutex, wait_until};
 
 /// Load generator that executes a plan on a native thread, so that the benchmark does not measure Python.
 #[pyclass(frozen, module = "palaver.core")]
@@ -50,6 +50,7 @@ impl LoadRun {
     }
 
     fn finish<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+        wait_until(py, || self.0.lock_detached().is_finished())?;
         let Some(done) = py.detach(|| self.0.lock_detached().finish()) else {
             return Err(ArgumentError::new_err("the load run has already finished"));
         };
