@@ -1,7 +1,7 @@
 """Comparison of the native core with other libraries, and its growth with the size of a cluster.
 
 All programs take turns on one machine for several rounds, and the table has the medians. `--write` puts the table into
-docs/benchmarks/.
+docs/benchmarks/. `--python-only` measures only the calls from Python, which have a table of their own.
 """
 
 import json
@@ -77,10 +77,18 @@ LINES = (
     Comparison("dedup lookup, native, 100k ids", "bench/dedup/look up_100000", within=40,
          is_published=False),
     Comparison("lookup in `MessageCache` from Python, 64k ids", PY + "look_up[palaver]", PY + "look_up[naive]", 200,
-         share=1e3, rival_share=1e3),
+         times=1, share=1e3, rival_share=1e3),
+    Comparison("… of an unknown id", PY + "look_up_unknown[palaver]", PY + "look_up_unknown[naive]",
+         times=1, share=1e3, rival_share=1e3),
+    Comparison("`track` of a new id", PY + "track_new_ids[palaver]", PY + "track_new_ids[naive]",
+         times=1, share=1e3, rival_share=1e3),
+    Comparison("choice of 3 targets among 1,000", PY + "select_targets[palaver]", PY + "select_targets[naive]",
+         times=1, share=1e3, rival_share=1e3),
     Comparison("pick 3 of 10,000", "bench/pick 3/of_10000", within=60,
          is_published=False),
     Comparison("filling a packet from 10,000 changes", "bench/fill a packet/of_10000", "fill a packet/memberlist", 1_500),
+    Comparison("signing 100 bytes", PY + "palaver_signs", PY + "cryptography_signs", times=1),
+    Comparison("signing 100 bytes", PY + "palaver_signs", PY + "pynacl_signs", times=1),
     Comparison("one signature check, unknown key", PY + "palaver_verifies_one", PY + "cryptography_verifies_one", times=3),
     Comparison("one signature check, unknown key", PY + "palaver_verifies_one", PY + "pynacl_verifies_one", times=3),
     Comparison("verify one, trusted key", PY + "palaver_verifies_one_of_a_trusted_key",
@@ -110,6 +118,8 @@ LINES = (
         "a million signed members, extrapolated from 31,250", "memory of signed/palaver", share=1 / 32
     ),
 )  # fmt: skip
+PYTHON_LINES = tuple(line for line in LINES if line.rival.startswith(PY))
+"""Calls from Python, which are compared with plain Python or the usual library."""
 GROWTH = (
     ("unchanged merge", "bench/merge/unchanged_{}"),
     ("lookup of a message id in Rust", "bench/dedup/look up_{}"),
@@ -172,22 +182,23 @@ def measure_engine(is_quick: bool) -> Iterator[tuple[str, float]]:
             yield f"engine/{said['name']}/{said['members']}", said["value"]
 
 
-def measure(rounds: int, is_quick: bool) -> tuple[Figures, Skipped]:
+def measure(rounds: int, is_quick: bool, is_python_only: bool) -> tuple[Figures, Skipped]:
     """Return the medians of all rounds, and the rivals that were skipped."""
     skipped = Skipped()
     programs: list[list[str | Path]] = []
     with tempfile.TemporaryDirectory() as built:
-        if is_quick:
+        if is_quick or is_python_only:
             print("Left out: foca and chitchat, whose program needs an optimized build of its own.")
         else:
             with skipped.unless_possible("foca and chitchat"):
                 install("cargo", "build", "-q", "--release", folder=PEERS / "core-rivals")
                 target = Path(os.environ.get("CARGO_TARGET_DIR", PEERS / "core-rivals" / "target"))
                 programs += [[target / "release" / "core-rivals"], [target / "release" / "core-rivals", "signed"]]
-        with skipped.unless_possible("memberlist"):
-            memberlist = Path(built) / "memberlist"
-            install("go", "build", "-o", memberlist, ".", folder=PEERS / "memberlist")
-            programs.append([memberlist])
+        if not is_python_only:
+            with skipped.unless_possible("memberlist"):
+                memberlist = Path(built) / "memberlist"
+                install("go", "build", "-o", memberlist, ".", folder=PEERS / "memberlist")
+                programs.append([memberlist])
         taken: dict[str, list[float]] = defaultdict(list)
         for turn in range(rounds):
             print_progress(f"round {turn + 1} of {rounds}")
@@ -196,7 +207,8 @@ def measure(rounds: int, is_quick: bool) -> tuple[Figures, Skipped]:
                     taken[name].append(figure)
             for name, figure in measure_python(*QUICK_PYTEST if is_quick else ()):
                 taken[name].append(figure)
-    for what, one in (("parts of the core", measure_rust(is_quick)), ("a whole node", measure_engine(is_quick))):
+    native_parts = (("parts of the core", measure_rust(is_quick)), ("a whole node", measure_engine(is_quick)))
+    for what, one in () if is_python_only else native_parts:
         print_progress(what)
         for name, figure in one:
             taken[name].append(figure)
@@ -241,12 +253,13 @@ def row(line: Comparison, figures: Figures) -> Row:
 def other_library(line: Comparison) -> str:
     """Return the name of the other library as the table shows it."""
     who = line.rival.removeprefix(PY).rpartition("/")[2].split("_")[0]
-    return {"look": "plain Python", "naive": "plain Python", "pynacl": "PyNaCl"}.get(who, who)
+    return "plain Python" if "naive" in line.rival else {"pynacl": "PyNaCl"}.get(who, who)
 
 
 def section(figures: Figures, origin: str, skipped: Skipped, is_quick: bool) -> Section:
     # The program with foca and chitchat measures the rows whose names end in "/palaver".
-    rows = [row(line, figures) for line in LINES if not (is_quick and line.ours.endswith("/palaver"))]
+    lines = (line for line in LINES if line not in PYTHON_LINES)
+    rows = [row(line, figures) for line in lines if not (is_quick and line.ours.endswith("/palaver"))]
     if idle := figures.get("engine/idle bytes sent, headers included/1000"):
         check = check_condition(f"≤ {IDLE_BYTES_BAR}", idle <= IDLE_BYTES_BAR)
         rows.append(Row("idle bytes sent a second among 1,000", f"{idle:.0f}", check=check, is_published=False))
@@ -265,11 +278,17 @@ def section(figures: Figures, origin: str, skipped: Skipped, is_quick: bool) -> 
 def main() -> int:
     parser = options(__doc__)
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--python-only", action="store_true", help="measure only the calls from Python")
     chosen = parser.parse_args()
-    figures, skipped = measure(1 if chosen.quick else chosen.rounds, chosen.quick)
+    figures, skipped = measure(1 if chosen.quick else chosen.rounds, chosen.quick, chosen.python_only)
+    origin = describe_origin("bench-core ARGS=--python-only" if chosen.python_only else "bench-core")
+    status = report(Section("core-python", origin, [row(line, figures) for line in PYTHON_LINES]), chosen)
+    if chosen.python_only:
+        return status
+    print()
     has_own_figures = chosen.quick or all(line.ours in figures for line in LINES)
-    results = section(figures, describe_origin("bench-core"), skipped, chosen.quick)
-    return report(results, chosen, is_complete=has_own_figures) or int(not has_own_figures)
+    results = section(figures, origin, skipped, chosen.quick)
+    return report(results, chosen, is_complete=has_own_figures) or status or int(not has_own_figures)
 
 
 if __name__ == "__main__":

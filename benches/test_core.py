@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Iterator
 from itertools import cycle
 from pathlib import Path
+from uuid import UUID
 
 import pytest
 
@@ -131,6 +132,20 @@ def test_look_up(benchmark, kind: type[NaiveCache] | type[MessageCache]) -> None
     benchmark(look_up)
 
 
+@pytest.mark.benchmark(group="1,000 dedup lookups of unknown ids")
+@pytest.mark.parametrize("kind", [NaiveCache, MessageCache], ids=["naive", "palaver"])
+def test_look_up_unknown(benchmark, kind: type[NaiveCache] | type[MessageCache]) -> None:
+    """Look up UUIDs in their text form that a full cache does not have."""
+    cache, _ = caches(kind(65_536))
+    unknown = [str(UUID(int=n << 64)) for n in range(1000)]
+
+    def look_up() -> None:
+        for msg_id in unknown:
+            cache.is_duplicate(msg_id)
+
+    benchmark(look_up)
+
+
 @pytest.mark.benchmark(group="1,000 new ids tracked singly")
 @pytest.mark.parametrize("kind", [NaiveCache, MessageCache], ids=["naive", "palaver"])
 def test_track_new_ids(benchmark, kind: type[NaiveCache] | type[MessageCache]) -> None:
@@ -164,6 +179,22 @@ def test_track_1000_message_ids_at_once_in_the_deduplication_cache(benchmark) ->
 def signed() -> list[tuple[bytes, bytes, bytes]]:
     signers = [KeyManager(bytes([n]) * 32) for n in range(SIGNED)]
     return [(bytes([n]) * 100, keys.sign(bytes([n]) * 100), keys.public_key) for n, keys in enumerate(signers)]
+
+
+@pytest.mark.benchmark(group="sign")
+def test_cryptography_signs(benchmark) -> None:
+    ed25519 = pytest.importorskip("cryptography.hazmat.primitives.asymmetric.ed25519")
+    benchmark(ed25519.Ed25519PrivateKey.from_private_bytes(bytes(32)).sign, bytes(100))
+
+
+@pytest.mark.benchmark(group="sign")
+def test_pynacl_signs(benchmark) -> None:
+    benchmark(pytest.importorskip("nacl.signing").SigningKey(bytes(32)).sign, bytes(100))
+
+
+@pytest.mark.benchmark(group="sign")
+def test_palaver_signs(benchmark) -> None:
+    benchmark(KeyManager(bytes(32)).sign, bytes(100))
 
 
 @pytest.mark.benchmark(group="verify one")

@@ -52,7 +52,7 @@ COMPARED: Final = (
     PACKET,
     Headline("memory per session in rooms of four", "servers", "memory per session, rooms of 4"),
     BROADCAST,
-    Headline("time to check an Ed25519 signature of an unknown key", "core", "one signature check, unknown key"),
+    Headline("time to check an Ed25519 signature of an unknown key", "core-python", "one signature check, unknown key"),
 )
 """Figures of the table of costs: work that a deployed node does. All are costs, so that a lower ratio is always better."""
 
