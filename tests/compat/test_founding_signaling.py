@@ -434,6 +434,24 @@ async def test_client_of_the_programs_own_gateway_meets_a_client_of_the_node(cal
         node.sessions.get_active_sessions()
 
 
+@pytest.mark.parametrize("is_clustered", [False, True])
+async def test_node_refuses_a_connection_that_was_not_registered_exactly_once(is_clustered, tmp_path, caplog):
+    server = ClientGateway()
+    settings = {"cluster.enabled": is_clustered, "cluster.port": 0, "node.state_dir": str(tmp_path)}
+    settings["auth.keys"] = {"key": "0123456789abcdef" * 2}
+    async with embed(settings=settings) as node, running(server, lambda run, **address: run(**address)) as client:
+        websocket, handler = await server.accept(), node.message_handler
+        with pytest.raises(TypeError, match="a ClientGateway has accepted"):
+            handler.connected(client)
+        node.gateway.handle_message(websocket, {"jsonrpc": "2.0", "id": 1, "method": "roomInfo"})
+        assert "was not passed to connected()" in caplog.text
+        assert (await client.receive()).data == 1011
+        handler.connected(websocket)
+        with pytest.raises(ValueError, match="already passed"):
+            handler.connected(websocket)
+        handler.disconnected(websocket, 1011)
+
+
 def test_example_of_the_manual_joins_and_locks_a_room(capsys):
     runpy.run_path(str(ROOT / "examples/signaling/route.py"))
     assert capsys.readouterr().out == "ada is in garden\n{'locked': True}\n"

@@ -546,10 +546,13 @@ class DeferredRoomRouter:
         else:
             self.router.proxies.forward(client)
 
+    def has(self, connection: Connection) -> bool:
+        return connection.id in (self._pending if self.router is None else self.router.proxies)
+
     def received_together(self, connection: Connection, messages: list[bytes]) -> None:
         if self.router is not None:
             self.router.proxies.received_together(connection, messages)
-        elif connection.id in self._pending:
+        else:
             _, buffered = self._pending[connection.id]
             buffered.add(connection, messages)
 

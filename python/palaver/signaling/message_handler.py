@@ -157,8 +157,12 @@ class SignalingMessageHandler:
         """Register a new client connection.
 
         `session` is the id of a session that began at another node. `last_seq` is given if this node has taken over the client's
-        `room`, and is the last event that the client has received.
+        `room`, and is the last event that the client has received. Raise ValueError if a program registers a connection twice.
         """
+        if session is None:
+            check_connection(connection, "the connection must be")
+            if connection.id in self._callers or (self.forwarding is not None and self.forwarding.has(connection)):
+                raise ValueError("the connection was already passed to connected()")
         caller = self.admission.new_caller(connection, self.sessions.new_session(connection, session))
         caller.connected_at = self.clock()
         caller.is_forwarded = session is not None
@@ -184,8 +188,10 @@ class SignalingMessageHandler:
         """Handle messages that were received together, in order, until the connection closes."""
         caller = self._callers.get(connection.id)
         if caller is None:
-            assert self.forwarding is not None, "the connection was not passed to connected(), or has ended"
-            self.forwarding.received_together(connection, messages)
+            if self.forwarding is not None and self.forwarding.has(connection):
+                self.forwarding.received_together(connection, messages)
+            elif connection.is_open:
+                raise ValueError("the connection was not passed to connected(), or has ended")
             return
         turns = self._turns
         for index, message in enumerate(messages):

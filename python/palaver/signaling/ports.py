@@ -395,6 +395,9 @@ class ClientForwarder(Protocol):
 
     def forward(self, client: ForwardedClient) -> None: ...
 
+    def has(self, connection: Connection) -> bool:
+        """Return whether a connection is being forwarded."""
+
     def received_together(self, connection: Connection, messages: list[bytes]) -> None: ...
 
     def disconnected(self, connection: Connection, code: int) -> None: ...

@@ -117,6 +117,9 @@ class ClientProxies:
     def __len__(self) -> int:
         return len(self._proxies)
 
+    def __contains__(self, connection_id: int) -> bool:
+        return connection_id in self._proxies
+
     # --- from the client ---
 
     def forward(self, client: ForwardedClient) -> None:
