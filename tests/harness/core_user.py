@@ -35,6 +35,7 @@ def use_modules_that_the_library_imports(core) -> None:
     ada, ben = core.ProductionNode("ada"), core.ProductionNode("ben")
     ada.gossip_to(ben)
     assert ada.node_id in ben.membership
+    assert ada.metrics.get_summary().gossips == 1
     assert core.GossipStrategy().select_peer(ben.members()) in ben.members()
     with TemporaryDirectory() as folder, core.WriteAheadLog(f"{folder}/log") as log:
         log.append({"key": 1})
@@ -49,8 +50,7 @@ def use_modules_that_the_library_imports(core) -> None:
 def alone() -> None:
     assert find_spec("palaver") is None
     for module in pkgutil.iter_modules(palaver_core.__path__):
-        if module.name != "gossip_summary":  # needs msgspec
-            importlib.import_module(f"palaver_core.{module.name}")
+        importlib.import_module(f"palaver_core.{module.name}")
     use_modules_that_the_library_imports(palaver_core)
     assert "palaver.core" not in str(raised(getattr, palaver_core.KeyManager(), "missing"))
     assert {name.partition(".")[0] for name in logging.root.manager.loggerDict if "palaver" in name} == {"palaver_core"}
