@@ -175,6 +175,8 @@ async def test_transport_delivers_a_dict(call, kind):
     await call(sender.send, to_node_id="b", payload={"type": "ping", "seq": 1})
     await call(sender.send, to_node_id="b", payload=b'{"seq":2}')
     assert [await call(ben.receive, from_node_id="a") for _ in range(2)] == [{"type": "ping", "seq": 1}, b'{"seq":2}']
+    with pytest.raises(TypeError, match="bytes or a dict, not GossipEnvelope"):
+        await sender.send("b", GossipEnvelope("ping", {}, KeyManager()))
     await ada.close()
     await ben.close()
 
@@ -323,6 +325,19 @@ def test_cluster_gossips_with_the_peers_that_its_own_strategy_selects(base, fano
     assert ada.membership.keys() == {node.node_id for node in (ada, *others[-fanout:])}
 
 
+@pytest.mark.parametrize("method", ["select_peer", "select_peers"])
+def test_cluster_refuses_a_strategy_that_selects_no_node_of_its_list(method):
+    def select(self, node_list, k=None):
+        return node_list[0].node_id if k is None else [ProductionNode("stranger")]
+
+    strategy = type("EmptyHistory", (list,), {method: select})  # an empty collection is false, but still a strategy
+    with pytest.raises(ArgumentError, match="must select nodes of its node_list"):
+        Cluster(strategy(), nodes=[ProductionNode(), ProductionNode()]).gossip_round()
+    for mistake in (strategy, object()):
+        with pytest.raises(TypeError, match="an object with select_peer"):
+            Cluster(mistake)
+
+
 def test_subclasses_pass_their_settings_to_the_native_constructors():
     class Impatient(FailureDetector):
         def __init__(self, milliseconds):
@@ -373,10 +388,21 @@ def test_failure_detector_of_a_node_runs_on_the_clock_of_the_node():
     assert [detector.check_suspicion(ben.node_id, now=now) for now in (10.0, 20.0)] == [False, True]
 
 
+@pytest.mark.parametrize(("interval", "suspects"), [(1, True), (12, False)])
+def test_detector_that_expects_the_interval_of_a_probe_round_suspects_no_healthy_member(interval, suspects):
+    nodes = [ProductionNode(failure_detector=FailureDetector(expected_interval=interval), now=0.0) for _ in range(12)]
+    cluster = Cluster(nodes=nodes)
+    for second in range(20):
+        cluster.gossip_round(now=second)
+    assert any(node.metrics.failure_suspicions for node in nodes) == suspects
+
+
 async def test_node_refuses_parts_that_it_cannot_use():
     for part, method in (("transport", "send"), ("failure_detector", "record_heartbeat")):
         with pytest.raises(TypeError, match=f"must have {method} and"):
             ProductionNode(**{part: object()})
+    with pytest.raises(TypeError, match="not the class FailureDetector"):
+        ProductionNode(failure_detector=FailureDetector)
     with pytest.raises(ArgumentError, match="has no transport"):
         await ProductionNode().run()
 
@@ -434,6 +460,27 @@ def test_table_is_restored_from_its_store_and_log(names, tmp_path, monkeypatch):
             root, entries = table.root, len(log.replay())
     assert len(table) == 5
     assert entries == {"store": 0, "log": 7, "storelog": 3}["".join(names)]
+
+
+@pytest.mark.parametrize("has_log", [False, True])
+def test_expired_members_stay_removed_after_a_restart(has_log, tmp_path):
+    with StateStore(tmp_path) as store, WriteAheadLog(tmp_path / "changes.wal") as log:
+        options = {"store": store, "log": log if has_log else None, "max_members": 2}
+        table = MembershipTable("mine", **options)
+        for node_id in "abc":
+            table.update(node_id, 5, "dead", now=0.0)
+            assert table.expire(1.0, now=2.0) == [node_id]
+            assert MembershipTable("mine", **options).root == table.root
+        table.update("a", 0)
+        assert statuses(MembershipTable("mine", **options).members) == {"mine": "alive", "a": "alive"}
+
+
+def test_table_with_only_a_log_is_restored_with_its_expired_members(tmp_path):
+    with WriteAheadLog(tmp_path / "changes.wal") as log:
+        table = MembershipTable("mine", log=log)
+        table.update("a", 5, "dead", now=0.0)
+        assert table.expire(1.0, now=2.0) == ["a"]
+        assert statuses(MembershipTable("mine", log=log).members) == {"mine": "alive", "a": "dead"}
 
 
 def test_store_saves_the_table_that_was_created_with_it(tmp_path):

@@ -153,9 +153,9 @@ class MembershipTable:
     again at the latest ``now`` that the table has merged or updated with. A copy has no ``store`` or ``log``.
 
     The table is restored from ``store`` and ``log``, and writes each changed member before the call returns: to the log, or
-    without one as a snapshot to the store. With both, a snapshot replaces the log after 4,096 entries. Heartbeats are not
-    restored, and expired members return unless a snapshot has followed. If a write raises OSError, the table has changed
-    nevertheless, and its next ``update`` or merge repeats the write.
+    without one as a snapshot to the store. With both, a snapshot replaces the log after 4,096 entries, and when members
+    expire. Heartbeats are not restored. Without a store, expired members return, and count against ``max_members``. If a write
+    raises OSError, the table has changed nevertheless, and its next ``update`` or merge repeats the write.
     """
 
     def __new__(

@@ -138,6 +138,8 @@ class AsyncCluster:
             raise ArgumentError("`bind` needs at least one address, and exactly one if there is `advertise`")
         if join_timeout is not None and not join_timeout >= 0:
             raise ArgumentError(f"`join_timeout` is at least 0 seconds, not {join_timeout}")
+        if on_request is not None and not callable(on_request):
+            raise TypeError(f"`on_request` must be a coroutine function, not {type(on_request).__name__}")
         self._keys = keys or _stored_keys(options.get("state_dir"))
         if secret is not None and (given := [name for name in _ADMISSION_OPTIONS if options.get(name) is not None]):
             raise ArgumentError(f"`secret` decides who may join, and cannot be combined with `{given[0]}`")
@@ -304,7 +306,10 @@ class AsyncCluster:
         return [member for member in self._select(tags, "alive") if member.node_id != self._node_id]
 
     def _select(self, tags: Mapping[str, str] | None, *statuses: str) -> list[Member]:
-        wanted = (tags or {}).items()
+        tags = tags or {}
+        if not isinstance(tags, Mapping) or not all(isinstance(text, str) for text in (*tags, *tags.values())):
+            raise TypeError(f"`tags` must map strings to strings, not {tags!r}")
+        wanted = tags.items()
         return [member for member in self.members() if member.status in statuses and wanted <= member.tags.items()]
 
     def set_tags(self, tags: Mapping[str, str]) -> None:

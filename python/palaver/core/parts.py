@@ -101,14 +101,16 @@ class TableWriter:
             if not self._unwritten or (table := self._table()) is None:
                 return
             self._entries += len(self._unwritten)
-            if self._store is not None and (self._log is None or self._entries > MAX_LOG_ENTRIES):
+            rows = [{node_id: table.get(node_id)} for node_id in self._unwritten if node_id in table]
+            has_expired = len(rows) < len(self._unwritten)  # only a snapshot can record a removal
+            if self._store is not None and (self._log is None or has_expired or self._entries > MAX_LOG_ENTRIES):
                 self._store.save_membership(table, seq=self._log.next_seq - 1 if self._log else 0)
                 self._entries = 0
                 if self._log:
                     self._log.reset()
-            else:
+            elif rows:
                 records = [record.encode() for record in map(table.record, self._unwritten) if record]
-                self._log.append_many([*({node_id: table.get(node_id)} for node_id in self._unwritten), *records])
+                self._log.append_many([*rows, *records])
             self._unwritten.clear()
 
 
@@ -132,6 +134,8 @@ def encode_changes(changes: Any) -> bytes:
 
 def _members(part: object, *names: str) -> list[Any]:
     """Return the named attributes of a part, or none for None. Raise TypeError if one is missing."""
+    if isinstance(part, type):
+        raise TypeError(f"this must be an instance, not the class {part.__name__}; nothing was changed")
     if part is not None and not all(hasattr(part, name) for name in names):
         raise TypeError(f"this must have {' and '.join(names)}, not {type(part).__name__}; nothing was changed")
     return [getattr(part, name) for name in names if part is not None]

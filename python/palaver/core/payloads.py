@@ -25,7 +25,10 @@ _ESCAPED: Final = MARKER + b"b"
 def encode_payload(payload: bytes | dict[Any, Any]) -> bytes:
     """Encode a payload. Raise TypeError for a value that JSON lacks, and ArgumentError for a dict that contains itself."""
     if not isinstance(payload, dict):
-        data = payload if type(payload) is bytes else bytes(memoryview(payload))
+        try:
+            data = payload if type(payload) is bytes else bytes(memoryview(payload))
+        except TypeError:
+            raise TypeError(f"a payload is bytes or a dict, not {type(payload).__name__}") from None
         return _ESCAPED + data if data.startswith(MARKER) else data
     import json  # imported here, because most programs send only bytes
 

@@ -41,12 +41,14 @@ class Cluster:
         bootstrap: BootstrapConfig | None = None,
     ) -> None:
         """Create a cluster of `nodes`, in which each gossips with `fanout` others per round. Raises ArgumentError below 1."""
-        if strategy and isinstance(strategy, list | tuple | set):
-            raise TypeError("the first argument is the strategy: write Cluster(nodes=...)")
+        if strategy is None or (type(strategy) in (list, tuple, set) and not strategy):  # as in `Cluster([])`
+            strategy = GossipStrategy()
+        can_select = any(hasattr(strategy, method) for method in ("select_peer", "select_peers"))
+        if isinstance(strategy, type) or not (can_select or isinstance(strategy, FanoutStrategy)):
+            raise TypeError("a strategy is an object with select_peer; for nodes, write Cluster(nodes=...)")
         if fanout < 1:
             raise ArgumentError(f"the fanout is 1 or more, not {fanout}")
-        self.strategy = strategy or GossipStrategy()
-        self.fanout, self.bootstrap = fanout, bootstrap
+        self.strategy, self.fanout, self.bootstrap = strategy, fanout, bootstrap
         self._skipped = self._seconds_to_skip = 0.0
         """Time by which the rounds are ahead of the system's clock, and by which they may still advance after a crash."""
         self._nodes: dict[str, ProductionNode] = {}
@@ -158,11 +160,12 @@ class Cluster:
         if type(strategy) is not GossipStrategy:
             others = others.copy()  # a program's strategy may change the list
             if _has_own(strategy, "select_peers"):
-                return list(strategy.select_peers(others, self.fanout))
+                peers = strategy.select_peers(others.copy(), self.fanout) or ()
+                return [_check_partner(peer, others) for peer in peers]
             if _has_own(strategy, "select_peer") or not isinstance(strategy, GossipStrategy):
                 partners: list[ProductionNode] = []
                 while others and len(partners) < self.fanout and (peer := strategy.select_peer(others.copy())):
-                    partners.append(others.pop(others.index(peer)))
+                    partners.append(others.pop(others.index(_check_partner(peer, others))))
                 return partners
         return GossipStrategy.select_peers(
             strategy, others, self.fanout, place=node.metadata if node.metadata.zone else None
@@ -184,6 +187,12 @@ class Cluster:
 
 def _has_own(strategy: object, method: str) -> bool:
     return hasattr(strategy, method) and getattr(type(strategy), method, None) is not getattr(GossipStrategy, method)
+
+
+def _check_partner(peer: ProductionNode, candidates: list[ProductionNode]) -> ProductionNode:
+    if peer not in candidates:
+        raise ArgumentError(f"a strategy must select nodes of its node_list, not {peer!r}")
+    return peer
 
 
 def _check_acquainted(node: ProductionNode, other: ProductionNode) -> None:

@@ -71,6 +71,7 @@ def test_mypy_finds_each_misspelt_or_wrongly_typed_option(tmp_path: Path) -> Non
         (lambda: AsyncCluster(join_timeout=math.nan), ArgumentError, "join_timeout"),
         (lambda: AsyncCluster(subscribe=False), TypeError, "subscribe"),
         (lambda: AsyncCluster(on_event=print), TypeError, "on_event"),
+        (lambda: AsyncCluster(on_request=b"reply"), TypeError, "`on_request` must be a coroutine function"),
         (lambda: BlockingCluster(leave_after=5), ArgumentError, "give `on_event` or `on_request`"),
         (lambda: BlockingCluster(blocked_after=5), ArgumentError, "give `on_event` or `on_request`"),
         (lambda: BlockingCluster(on_event=AsyncCallback()), TypeError, "plain function"),
@@ -84,3 +85,13 @@ def test_option_without_effect_is_refused(create: Callable[[], object], error: t
 async def test_member_warns_of_seeds_that_it_does_not_contact(caplog: pytest.LogCaptureFixture) -> None:
     async with AsyncCluster() as seed, AsyncCluster(seeds=[seed.address] * 65):
         assert "only the first 64 of its 65 seeds" in caplog.text
+
+
+@pytest.mark.parametrize("tags", [{"shard": 1}, "worker"], ids=str)
+async def test_selection_by_tags_that_no_member_can_have_is_refused(tags) -> None:
+    async with AsyncCluster(tags={"shard": "1"}) as member:
+        with pytest.raises(TypeError, match="must map strings to strings"):
+            member.peers(tags=tags)
+        for call in (member.request_all(b"", tags=tags), anext(member.shards(["key"], tags=tags))):
+            with pytest.raises(TypeError, match="must map strings to strings"):
+                await call

@@ -198,6 +198,7 @@ impl MembershipTable {
     ) -> PyResult<Vec<Bound<'py, PyString>>> {
         let (age, now) = (seconds(age)?, convert::now(py, now)?);
         let expired = self.table.lock(py).expire(age, now);
+        self.persist(py, expired.iter().copied())?;
         Ok(expired.iter().map(|id| id_text(py, id)).collect())
     }
 
