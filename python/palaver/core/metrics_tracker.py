@@ -5,27 +5,15 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final, overload
+from typing import TYPE_CHECKING, Final, overload
+
+if TYPE_CHECKING:
+    from palaver.core.gossip_summary import GossipSummary
 
 MAX_NODES: Final = 65_536
 """Maximum number of tracked members, which bounds the memory. Equal to `max_members` of the gossip engine."""
 SMOOTHING: Final = 1 / 8
 """Weight of the latest interval in the average, as for round-trip times in TCP (RFC 6298 § 2)."""
-
-
-@dataclass(frozen=True, slots=True)
-class GossipSummary:
-    """Totals of a MetricsTracker over all members."""
-
-    gossips: int
-    heartbeats: int
-    suspicions: int
-    nodes: int
-    """Number of tracked members."""
-    most_suspected: tuple[str, ...]
-    """Up to five members, most frequently suspected first."""
-    untracked: int
-    """Number of observations that were dropped because `max_nodes` members were already tracked."""
 
 
 @dataclass(slots=True)
@@ -132,7 +120,9 @@ class MetricsTracker:
             counts.pop(node_id, None)
 
     def get_summary(self) -> GossipSummary:
-        """Return the totals over all members."""
+        """Return the totals over all members. In palaver-rtc, this needs the package msgspec."""
+        from palaver.core.gossip_summary import GossipSummary
+
         worst = sorted(self._suspicions.items(), key=lambda item: (-item[1], item[0]))[:5]
         return GossipSummary(
             gossips=sum(self._gossip.values()) - sum(self._counted_twice.values()),

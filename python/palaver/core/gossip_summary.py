@@ -1,0 +1,31 @@
+"""Totals of a MetricsTracker. In palaver-rtc, this is the only module of the core that needs msgspec, so it is imported on first use."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+
+@dataclass(frozen=True)
+class GossipSummary:
+    """Totals of a MetricsTracker over all members."""
+
+    gossips: int
+    heartbeats: int
+    suspicions: int
+    nodes: int
+    """Number of tracked members."""
+    most_suspected: tuple[str, ...]
+    """Up to five members, most frequently suspected first."""
+    untracked: int
+    """Number of observations that were dropped because `max_nodes` members were already tracked."""
+
+
+# The package palaver-core omits the rest of this file.
+if not TYPE_CHECKING:  # programs encode the summary with msgspec, and expect its keys in camel case
+    from msgspec import defstruct
+
+    _fields, _namespace = GossipSummary.__annotations__.items(), {"__doc__": GossipSummary.__doc__}
+    GossipSummary = defstruct(
+        "GossipSummary", _fields, module=__name__, namespace=_namespace, frozen=True, rename="camel"
+    )
