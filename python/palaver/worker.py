@@ -349,7 +349,7 @@ def run(
     identity = f"worker-{secrets.token_hex(6)}"
 
     def token() -> str:
-        """Return a new token for each connection, so that a worker may run for months."""
+        """Return a new token whenever the client needs one, so that a worker may run for months."""
         return make_token(key, secret, identity, f"agents:{name}", agent=True, hidden=True)
 
     async def serve() -> None:

@@ -18,9 +18,11 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
+from uuid import uuid4
 
 from harness.node import RunningNode, running_node
 from harness.npm import node_command
+from harness.operator import ADMIN_TOKEN
 from harness.waiting import wait_until
 from palaver.client import Client, ClientError
 
@@ -30,6 +32,7 @@ IDENTITY = "ada"
 NODE_SETTINGS: dict[str, dict[str, Any]] = {
     "media": {"embedded": False},
     "rooms": {"grace_ms": 600_000},  # a session outlasts any stall of the machine
+    "http": {"admin_token": ADMIN_TOKEN},
     "auth": {"leeway_seconds": 0},
 }
 BAD_GATEWAY = b"HTTP/1.1 502 Bad Gateway\r\nConnection: close\r\nContent-Length: 26\r\n\r\n<html>Bad Gateway</html>\r\n"
@@ -120,11 +123,13 @@ class Relay(Server):
     async def _forward(self, source: AsyncIterator[bytes], sink: asyncio.StreamWriter, way: str, number: int) -> None:
         with suppress(OSError, asyncio.IncompleteReadError):
             async for data in source:
+                due = time.monotonic()
                 while data and number > self.dead_connections and not sink.is_closing():
                     size = len(data)
                     if rate := self.bytes_per_second.get(way):
                         size = min(size, int(rate / 4))
-                        await asyncio.sleep(size / rate)
+                        due += size / rate
+                        await asyncio.sleep(due - time.monotonic())
                     sink.write(data[:size])
                     data = data[size:]
         if number > self.dead_connections:
@@ -218,7 +223,7 @@ class PythonDriver:
     async def _say(self, text: str) -> None:
         assert self._client is not None
         try:
-            await self._client.say(text)
+            await self._client.call("sendMessage", topic="chat", data=text, id=str(uuid4()), seconds=60)
             self._report("said")
         except ClientError as error:
             self._report(f"unsaid {error}")
@@ -369,6 +374,10 @@ class Scene:
     async def issue(self, options: dict[str, Any]) -> None:
         """Make further tokens with these arguments of `RunningNode.token`."""
         self._token_options = options
+
+    async def issue_invitation(self) -> None:
+        """Issue the code of an invitation in place of further tokens."""
+        self._token = (await self.admin("POST", "/v1/rooms/{room}/invitations", {})).json["code"]
 
     async def outlive_token(self) -> None:
         """Wait until the token that the application has issued last has expired."""

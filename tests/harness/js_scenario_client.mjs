@@ -21,7 +21,10 @@ const COMMANDS = {
     const fetchToken = () => fetch(tokenUrl).then((answer) => (answer.status === 204 ? undefined : answer.text()));
     client.join({ room, token: token ?? fetchToken, wait }).catch(() => {}); // the state `closed` has the error
   },
-  say: (id, report, text) => clients.get(id).say(text).then(() => report("said"), (error) => report(`unsaid ${describe(error)}`)),
+  say(id, report, data) {
+    const reply = clients.get(id).call("sendMessage", { topic: "chat", data, id: crypto.randomUUID() }, { timeoutMs: 60_000 });
+    reply.then(() => report("said"), (error) => report(`unsaid ${describe(error)}`));
+  },
   shiftClock: (_id, _report, seconds) => (Date.now = () => wallClock() + 1000 * seconds),
   leave: (id) => clients.get(id)?.leave(),
 };

@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import os
 
+import pytest
+
 from harness.client_scenarios import Scenario, run_scenarios
 from harness.npm import needs_websocket
+from harness.suites import for_release
 
 RESUMES = ("expect", "resumed")
 
@@ -29,12 +32,118 @@ GATEWAYS = [
     Scenario("a gateway's 502 is outlasted", "join", ("gateway", "502"), ("attempts", 2), ("gateway", "open"), RESUMES),
 ]
 
-SCENARIOS = [*ABSENCES, *ENDS, *GATEWAYS]
+JOINS = ("join", "function")
+SHORT_TOKENS = ("issue", {"ttl_seconds": 8})
+LONG_TOKENS = ("issue", {})
+NO_RENEWAL = {"auth": {"renewal_seconds": 0.001}}
+FAILURES = {
+    "502": "its result is no token: .<html>",
+    "empty": "its result is no token",
+    "hangs up": "",
+    "hangs": "no result",
+}
+"""What the client's error says, by the mode of the token server."""
+
+TOKEN_SERVERS = [
+    *(
+        Scenario(
+            f"a resume needs no token server ({mode})",
+            *(JOINS, ("token_server", mode), "cut", RESUMES, "say", ("no_more_token_requests_than", 1)),
+        )
+        for mode in ("slow", *FAILURES)
+    ),
+    *(
+        Scenario(
+            f"a first join blames the token function ({mode})",
+            *(
+                ("token_server", mode),
+                ("start_join", "function"),
+                ("expect", f"closed .*token function failed: {text}"),
+            ),
+        )
+        for mode, text in FAILURES.items()
+    ),
+    *(
+        Scenario(
+            f"a waiting join outlasts the token server ({mode})",
+            *(("token_server", mode), ("start_join", "function", "wait"), ("token_requests", 1)),
+            *(("token_server", "works"), ("expect", "joined")),
+        )
+        for mode in ("502", "hangs")
+    ),
+    Scenario("a first join waits for a slow token server", ("token_server", "slow"), JOINS),
+    Scenario("a token function may return an invitation code", "issue_invitation", JOINS, "cut", RESUMES),
+    Scenario(
+        "a token function that returns only expired tokens ends the join",
+        *(("issue", {"ttl_seconds": -60}), ("start_join", "function", "wait"), ("expect", "closed token_expired")),
+    ),
+    Scenario(
+        "a resume uses the token that the node has renewed",
+        *(("issue", {"ttl_seconds": 14}), JOINS, ("token_server", "502"), ("expect", "youToken"), "outlive_token"),
+        *("cut", RESUMES),
+    ),
+    Scenario(
+        "a token that expires during an outage is replaced when the token server is back",
+        *(SHORT_TOKENS, JOINS, ("token_server", "502"), LONG_TOKENS, ("expect", "reconnecting .*token function")),
+        *(("token_server", "works"), RESUMES, "say"),
+        node=NO_RENEWAL,
+    ),
+    Scenario(
+        "a token that expires during a waiting join is replaced",
+        *(SHORT_TOKENS, ("gateway", "down"), ("start_join", "function", "wait"), ("attempts", 1), LONG_TOKENS),
+        *("outlive_token", ("gateway", "open"), ("expect", "joined")),
+    ),
+    Scenario(
+        "a failed renewal is repeated",
+        *(("issue", {"ttl_seconds": 14}), JOINS, ("token_server", "502"), LONG_TOKENS, ("token_requests", 2)),
+        *(("token_server", "works"), ("token_requests", 3), "say"),
+        node=NO_RENEWAL,
+    ),
+]
+
+SLOW_LINES = [
+    Scenario("an upload of 5 s arrives", "join", ("limit", "up", 24), ("say", 15_000)),
+    Scenario("an upload that outlasts the first socket arrives", "join", ("limit", "up", 12), ("say", 15_000)),
+    Scenario(
+        "a download of 5 s arrives",
+        *("join", "other_joins", ("limit", "down", 24), ("other_says", 15_000), ("expect", "message"), "say"),
+    ),
+]
+
+CLOCKS = [
+    Scenario(
+        "a dead socket is noticed after the clock is set back", "join", ("shift_clock", -3600), "drop_packets", RESUMES
+    ),
+    Scenario(
+        "a clock that is set forward expires no token",
+        *(JOINS, ("token_server", "hangs"), ("shift_clock", 7200), "cut", RESUMES, "say"),
+    ),
+]
+
+SCENARIOS = [*ABSENCES, *ENDS, *GATEWAYS, *TOKEN_SERVERS, *SLOW_LINES, *CLOCKS]
+
+
+LONG_SCENARIOS = [
+    Scenario(
+        "a token that has expired in an absence is replaced when the token server is back",
+        *(SHORT_TOKENS, JOINS, ("gateway", "down"), ("token_server", "502"), "outlive_token", LONG_TOKENS),
+        *(("gateway", "open"), ("expect", "reconnecting .*token function"), ("token_server", "works"), RESUMES, "say"),
+        node=NO_RENEWAL,
+    ),
+    Scenario(
+        "a resume whose reply needs 20 s succeeds",
+        *("join", "other_joins", ("gateway", "down"), *[("other_says", 15_000)] * 4),
+        *(("limit", "down", 24), ("gateway", "open"), RESUMES, "say"),
+    ),
+]
+"""Rows that may need more than 25 s."""
 
 
 @needs_websocket
-async def test_both_clients_pass_all_scenarios() -> None:
-    scenarios = [scenario for scenario in SCENARIOS if os.environ.get("SCENARIO", "") in scenario.name]
-    assert scenarios
+@pytest.mark.parametrize("table", [SCENARIOS, *for_release(LONG_SCENARIOS)], ids=["short", "long"])
+async def test_both_clients_pass_all_scenarios(table: list[Scenario]) -> None:
+    scenarios = [scenario for scenario in table if os.environ.get("SCENARIO", "") in scenario.name]
+    if not scenarios:
+        pytest.skip("no row has that name")
     failures = await run_scenarios(scenarios)
     assert not failures, "\n".join(failures)

@@ -1,1 +1,1 @@
-const i=2e3;export function deadline(e,t){const o=Date.now()+e;let n=setTimeout(()=>{Date.now()-o>2e3?n=setTimeout(t,e):t()},e);return()=>clearTimeout(n)}
+const r=2e3;export function stopwatch(){const[e,t]=[Date.now(),performance.now()];return()=>Math.max(Date.now()-e,performance.now()-t)}export function deadline(e,t){const n=stopwatch();let o=setTimeout(()=>{n()-e>2e3?o=setTimeout(t,e):t()},e);return()=>clearTimeout(o)}

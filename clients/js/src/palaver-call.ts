@@ -306,7 +306,7 @@ export class Call extends Emitter<CallEvents> {
   #meter = new StatsMeter();
   #blockedTimer: ReturnType<typeof setTimeout> | undefined;
   /** State for detecting that incoming RTP has stopped: newest packet timestamp, checks since then, and time of the last heartbeat probe. */
-  #received = { newest: 0, idleChecks: 0, probedAt: 0 };
+  #received = { newest: 0, idleChecks: 0, probedAt: -Infinity };
 
   constructor(readonly client: Palaver) {
     super();
@@ -345,8 +345,8 @@ export class Call extends Emitter<CallEvents> {
     const times = receivers.flatMap((receiver) => receiver.getSynchronizationSources?.() ?? []).map(({ timestamp }) => timestamp);
     const latest = Math.max(0, ...times);
     this.#received = { newest: latest, idleChecks: latest === newest ? idleChecks + 1 : 0, probedAt };
-    if (!this.isSilent || Date.now() - probedAt < PROBE_INTERVAL_MS) return;
-    this.#received.probedAt = Date.now();
+    if (!this.isSilent || performance.now() - probedAt < PROBE_INTERVAL_MS) return;
+    this.#received.probedAt = performance.now();
     this.client.checkSocket();
   }
 

@@ -3,6 +3,12 @@
 /** Timer lateness above which the page counts as suspended, in ms. Exceeds the one-second throttling of timers in background tabs. */
 const LATE_MS = 2000;
 
+/** Return a function that gives the time since this call, in ms. Includes a sleep of the machine, in which `performance.now` may stop. */
+export function stopwatch(): () => number {
+  const [wallTime, monotonicTime] = [Date.now(), performance.now()];
+  return () => Math.max(Date.now() - wallTime, performance.now() - monotonicTime);
+}
+
 /**
  * Call `onTimeout` after `ms`. Return a function that cancels the timeout.
  *
@@ -10,9 +16,9 @@ const LATE_MS = 2000;
  * restarts the timeout, once.
  */
 export function deadline(ms: number, onTimeout: () => void): () => void {
-  const due = Date.now() + ms; // performance.now() may stop while the machine sleeps
+  const elapsedMs = stopwatch();
   let timer = setTimeout(() => {
-    if (Date.now() - due > LATE_MS) timer = setTimeout(onTimeout, ms);
+    if (elapsedMs() - ms > LATE_MS) timer = setTimeout(onTimeout, ms);
     else onTimeout();
   }, ms);
   return () => clearTimeout(timer);

@@ -1,5 +1,6 @@
 /** The client's own leases: their renewal, and their end by the clock. */
 
+import { stopwatch } from "./palaver-deadline.js";
 import { RequestRefused } from "./palaver-errors.js";
 import type { Leases } from "./palaver-room.js";
 import type { Lease } from "./protocol.js";
@@ -81,8 +82,7 @@ export class LeaseKeeper {
 
   /** Send one claim. Return the result if more than `minShare` of the claimed time is left. */
   async #claim(params: any, expiresAt: number, minShare = 0): Promise<unknown> {
-    const [name, ttlMs, wallTime, monotonicTime] = [params.name, params.ttlMs ?? Infinity, Date.now(), performance.now()];
-    const ageMs = () => Math.max(Date.now() - wallTime, performance.now() - monotonicTime); // the latter may stop during sleep
+    const [name, ttlMs, ageMs] = [params.name, params.ttlMs ?? Infinity, stopwatch()];
     const askedMs = ttlMs <= MAX_HOLD_MS ? ttlMs : MAX_HOLD_MS;
     const leftMs = () => 0.98 * askedMs - ageMs(); // 2 % for clock drift
     const result = await this.#request("claim", { ...params, ttlMs: askedMs }, expiresAt);
@@ -95,7 +95,7 @@ export class LeaseKeeper {
     const renew = async () => {
       if (!isCurrent()) return;
       const renewal = { name, number, ttlMs: Math.max(MIN_TTL_MS, ttlMs - Math.round(ageMs())) };
-      const error: any = await this.#claim(renewal, Date.now() + leftMs()).catch((error) => error);
+      const error: any = await this.#claim(renewal, performance.now() + leftMs()).catch((error) => error);
       if (isCurrent()) error?.retry === "never" ? this.#end(name) : schedule(0);
     };
     // Replies start all timers, because a hidden tab runs a chain of timers only once a minute.

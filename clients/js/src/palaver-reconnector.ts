@@ -1,6 +1,6 @@
 /** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
 
-import { ConnectionLost, RequestRefused } from "./palaver-errors.js";
+import { ConnectionLost, type PalaverError, RequestRefused } from "./palaver-errors.js";
 import { openFirst, RECONNECT_MS, type OpenSocket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import type { RoomHint, Route } from "./palaver-route.js";
 
@@ -28,7 +28,7 @@ export function joinRetryMs(error: any): number | null {
   const { reason, status = 500, data, retryAfterMs = 0 } = error;
   if (reason === "room_locked") return data.mode === "knock" ? KNOCK_MS : null;
   if (data?.busy && error.waitMs !== null) return Math.min(error.waitMs, RETRY_LIMIT_MS); // the node has added jitter
-  let isTransient = reason === "timeout";
+  let isTransient = reason === "timeout" || reason === "token_unavailable";
   if (error instanceof RequestRefused) isTransient = error.retry !== "never" && !REPORTED_AT_ONCE.includes(reason);
   if (error instanceof ConnectionLost) isTransient = !error.final && (status >= 500 || TRANSIENT_STATUSES.includes(status));
   if (!isTransient) return null;
@@ -72,16 +72,20 @@ export class Reconnector {
 
   /**
    * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
-   * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `hint` is added to each address.
+   * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `prepare` gets a token after
+   * the backoff, and returns the hint for each address.
    */
-  async open(cause: Error, race: AbortController, Socket?: SocketClass, hint?: RoomHint): Promise<OpenSocket> {
+  async open(
+    cause: PalaverError, race: AbortController, Socket: SocketClass | undefined, prepare: () => Promise<RoomHint>,
+  ): Promise<OpenSocket> {
+    if (cause.reason === "token_unavailable") this.route.untried = []; // no node is to blame
     const isNewRound = !this.route.untried.length;
     const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
     const url = this.#next(cause, waitMs);
     const afterMs = cause instanceof RequestRefused && cause.retry !== "same" ? cause.data.afterMs ?? 0 : 0;
     if (isNewRound && !race.signal.aborted) await this.pause(waitMs + afterMs);
     const pending = new Set<string>();
-    return openFirst(this.#steps(url, cause, pending), race, Socket, hint, RECONNECT_MS, pending);
+    return openFirst(this.#steps(url, cause, pending), race, Socket, await prepare(), RECONNECT_MS, pending);
   }
 
   #nextBackoffMs(): number {

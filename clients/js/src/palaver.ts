@@ -79,8 +79,6 @@ const PEER_REQUEST_MS = 10_000;
 const UNAUTHENTICATED = [4501, 4505];
 /** Maximum number of redirects during the first join, which ends redirect loops. */
 const MAX_REDIRECTS = 4;
-/** Time for which repeated joins reuse a token before the application's token function is called again, in ms. */
-const WAITING_TOKEN_MS = 20_000;
 /** Time that a silent socket gets to recover before the application is told of it, and before a refusal elsewhere ends the client, in ms. */
 const SILENCE_MS = 5000;
 
@@ -113,6 +111,8 @@ export class Palaver extends Emitter<ClientEvents> {
   #reconnector: Reconnector | null = null;
   /** Whether a node has failed the current join or resume, so that a load balancer should not select it by room again. */
   #needsOtherNode = false;
+  /** Timeout of a join, in ms. Doubles after each timeout, because a slow line may need longer for a large reply. */
+  #joinMs = REQUEST_MS;
   #requests = new PendingRequests();
   #room = new Room();
   #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
@@ -125,7 +125,6 @@ export class Palaver extends Emitter<ClientEvents> {
   #ticketIssuer = "";
   #route: Route;
   #joinParams: Omit<JoinRequest, "token" | "wait"> | null = null;
-  readonly #credentials = new Credentials();
   #heartbeat = new Heartbeat();
   /** Controller that aborts the connection attempts in progress. */
   #opening: AbortController | null = null;
@@ -144,6 +143,7 @@ export class Palaver extends Emitter<ClientEvents> {
   #rejectEnded: (reason: unknown) => void = () => {};
   /** Promise that rejects when the client closes. Other waits race against this promise. */
   readonly #ended = new Promise<never>((_, reject) => (this.#rejectEnded = reject));
+  readonly #credentials = new Credentials(this.#ended);
 
   /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class, as in Node 20. */
   constructor(url: string, { WebSocket }: { WebSocket?: SocketClass | undefined } = {}) {
@@ -183,7 +183,7 @@ export class Palaver extends Emitter<ClientEvents> {
 
   /**
    * Connect and join the room. May be called once. Rejects with RequestRefused or ConnectionLost if the first attempt fails, unless `wait`
-   * is set. A `token` that is a function is called at each attempt.
+   * is set. A `token` that is a function is called first, and again when its token is refused or about to expire.
    */
   async join({ token, wait = false, ...rest }: JoinRequest): Promise<void> {
     await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
@@ -218,12 +218,12 @@ export class Palaver extends Emitter<ClientEvents> {
    */
   call<Verb extends KeyOrString<Verbs>>(method: Verb, ...args: CallArguments<Verb>): Promise<Result<Verb>>;
   async call(method: string, params: any = {}, { timeoutMs }: CallOptions = {}): Promise<any> {
-    const expiresAt = Date.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
+    const expiresAt = performance.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
     if (method !== "claim" && method !== "release") return this.#request(method, params, expiresAt);
     return this.#leaseKeeper.call(method, params, expiresAt).finally(() => this.emit("changed", {}));
   }
 
-  async #request(method: string, params: any, expiresAt = Date.now() + REQUEST_MS): Promise<any> {
+  async #request(method: string, params: any, expiresAt = performance.now() + REQUEST_MS): Promise<any> {
     for (;;) {
       if (this.state === "closed" || this.state === "idle") {
         const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
@@ -231,7 +231,7 @@ export class Palaver extends Emitter<ClientEvents> {
       }
       try {
         const maySend = ["joined", "open"].includes(this.state) || this.#silent !== null;
-        return await this.#call(method, params, expiresAt - Date.now(), maySend, (result) => {
+        return await this.#call(method, params, Math.round(expiresAt - performance.now()), maySend, (result) => {
           this.#room.applyReply(method, params, result);
           if (method === "refreshToken") this.#credentials.storeRenewed(result.token ?? params.token);
           if (result.iceServers && !method.startsWith("app.")) this.iceServers = result.iceServers;
@@ -241,7 +241,7 @@ export class Palaver extends Emitter<ClientEvents> {
       } catch (error) {
         if (!(error instanceof RequestRefused)) throw error;
         const waitMs = error.waitMs ?? (method === "sdpOffer" && error.reason === "timeout" ? OFFER_RETRY_MS : null);
-        if (waitMs === null || Date.now() + waitMs > expiresAt) throw error;
+        if (waitMs === null || performance.now() + waitMs > expiresAt) throw error;
         await this.#sleep(waitMs);
       }
     }
@@ -343,12 +343,12 @@ export class Palaver extends Emitter<ClientEvents> {
 
   async #authenticate(room?: string): Promise<AuthResult> {
     await this.#connect(room);
-    return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply);
+    return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply).catch(this.#credentials.rethrow);
   }
 
   /** Join for the first time. Follow redirects, retry while a node is unavailable, and with `shouldWait` also after transient refusals. */
   async #joinFirstTime({ room, ...request }: Omit<JoinRequest, "token">, shouldWait: boolean): Promise<void> {
-    let expiresAt = Date.now() + REQUEST_MS;
+    let expiresAt = performance.now() + REQUEST_MS;
     for (let redirects = 0, wasRefused = false, isQueued = false; ; ) {
       try {
         await this.#connect(room);
@@ -362,7 +362,7 @@ export class Palaver extends Emitter<ClientEvents> {
         wasRefused = error instanceof RequestRefused;
         const waitMs = shouldWait ? joinRetryMs(error) : null;
         isQueued = shouldWait && Boolean(error.data?.busy);
-        if (quickRetryMs !== null && !isQueued && Date.now() + quickRetryMs < expiresAt) {
+        if (quickRetryMs !== null && !isQueued && performance.now() + quickRetryMs < expiresAt) {
           await this.#sleep(quickRetryMs);
         } else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
           redirects++;
@@ -372,40 +372,43 @@ export class Palaver extends Emitter<ClientEvents> {
           this.#needsOtherNode ||= error.retry === "elsewhere";
           this.#setState("waiting", { error });
           await this.#sleep(waitMs);
-          [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
+          [expiresAt, redirects] = [performance.now() + REQUEST_MS, 0];
         } else throw error;
       }
     }
   }
 
   /** Open the first socket, unless one is open already. */
-  async #connect(room = this.#joinParams?.room ?? this.#credentials.room): Promise<void> {
+  async #connect(room?: string): Promise<void> {
     if (this.#socket) return;
     const timeoutMs = this.state === "waiting" ? RECONNECT_MS : undefined;
-    const hint = this.#hint(room);
+    const hint = await this.#prepare(room);
     await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, hint, timeoutMs)).catch(async (lost: ConnectionLost) => {
       // After a slow handshake, the diagnosis would only be further work for a busy node.
       throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await diagnoseHandshake(lost, this.url) : lost;
     });
   }
 
-  #hint(room?: string): RoomHint {
-    return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) || this.#needsOtherNode };
+  /** Get a token, and return the hint for a new socket. The token comes first, because a node closes a socket that sends none in time. */
+  async #prepare(room = this.#joinParams?.room): Promise<RoomHint> {
+    await Promise.race([this.#credentials.token(), this.#ended]);
+    return { room: room ?? this.#credentials.room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) || this.#needsOtherNode };
   }
 
   async #joinOrResume(keepWaiting = false): Promise<void> {
     const [socket, ticket] = [this.#socket, this.#ticket];
     const call = this.room?.call; // a room that has to be created again keeps its kind of call
-    const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
+    const token = await this.#credentials.token();
     const params = { ...this.#joinParams, ...(call && { call }), ...(keepWaiting && { keepWaiting }), token };
     const join = async (params: object): Promise<void> => {
       if (!socket || socket !== this.#socket) throw new ConnectionLost(1006);
-      const reply = this.#call("join", params, REQUEST_MS + (keepWaiting ? KEEP_WAITING_MS : 0), true, this.#onJoined.bind(this));
+      const reply = this.#call("join", params, this.#joinMs + (keepWaiting ? KEEP_WAITING_MS : 0), true, this.#onJoined.bind(this));
+      reply.catch((error) => error.reason === "timeout" && !error.code && (this.#joinMs = Math.min(2 * this.#joinMs, 4 * REQUEST_MS)));
       if (this.#silent) {
         this.#mayReplaceItself = true;
         this.#announceSilence();
       }
-      return reply;
+      return reply.catch(this.#credentials.rethrow);
     };
     if (ticket) {
       const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
@@ -512,7 +515,7 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   async #reconnect(loss: ConnectionLost, isSilent = false): Promise<void> {
-    let cause: Error = loss;
+    let cause: PalaverError = loss;
     const onAttempt = (attempt: ReconnectAttempt) => {
       if (this.#silent && this.state === "joined") this.#silent.attempt = attempt;
       else this.#setState("reconnecting", attempt);
@@ -521,7 +524,7 @@ export class Palaver extends Emitter<ClientEvents> {
     const isStopped = () => this.#reconnector !== reconnector;
     while (!isStopped()) {
       try {
-        if (!this.#socket) await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#hint(this.#joinParams?.room)));
+        if (!this.#socket) await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, () => this.#prepare()));
         await this.#joinOrResume();
         return;
       } catch (error: any) {
@@ -533,7 +536,7 @@ export class Palaver extends Emitter<ClientEvents> {
         const isFull = error.reason === "limit"; // another node may have space, or this one later
         const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
         if (isStopped()) return; // a listener has left the room
-        this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof ConnectionLost);
+        this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof ConnectionLost) && error.reason !== "token_unavailable";
         if (error.retry === "same") await reconnector.pause(error.waitMs ?? undefined);
         else this.#dropSocket(1000);
         if (isFinal && this.#silent) await reconnector.pause(SILENCE_MS);
@@ -630,7 +633,7 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   #onJoined(reply: JoinResult): void {
-    this.#needsOtherNode = false;
+    [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
     [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
     [this.#mayReplaceItself, this.#replacement] = [false, null];
     this.#takeSilent()?.close(4003);
@@ -661,21 +664,24 @@ export class Palaver extends Emitter<ClientEvents> {
     }
     this.#seq = reply.seq;
     for (const message of pending) this.#send(message);
-    if (this.#credentials.isUnsent) void this.#credentials.renew(this); // `setToken` was called while the join was in flight
+    if (this.#credentials.isDue) void this.#credentials.renew(this); // `setToken` was called while the join was in flight
     const onTimeout = (timeoutMs: number) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
     this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
     this.emit("state", { state: "joined", resumed: Boolean(resumed) });
   }
 
-  #sendHeartbeat(): void {
-    const sentAt = Date.now();
-    this.call("heartbeat", { t: sentAt, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(
+  /** Send a heartbeat. Return the size of the unanswered requests, which may still be ahead of the heartbeat, in bytes. */
+  #sendHeartbeat(): number {
+    const [sentAt, bytesAhead] = [performance.now(), new Blob(this.#requests.messages.map(({ text }) => text)).size];
+    this.call("heartbeat", { t: Date.now(), rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(
       ({ serverTime, nodes }) => {
         if (nodes) this.#route.setClusterUrls(nodes);
-        this.rttMs = Date.now() - sentAt;
-        if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000)) void this.#credentials.renew(this);
+        this.rttMs = Math.round(performance.now() - sentAt);
+        this.#heartbeat.wasMissed = false;
+        if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000) || this.#credentials.isDue) void this.#credentials.renew(this);
       },
       () => {},
     );
+    return bytesAhead;
   }
 }

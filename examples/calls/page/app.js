@@ -32,7 +32,11 @@ client.on("state", ({ state, error }) => ($("state").textContent = error?.messag
 $("door").onsubmit = async (event) => {
   event.preventDefault();
   const name = $("door").elements.name.value;
-  const token = () => fetch(`/token?${new URLSearchParams({ name, page })}`).then((answer) => answer.text());
+  const token = async () => {
+    const answer = await fetch(`/token?${new URLSearchParams({ name, page })}`);
+    if (!answer.ok) throw new Error(`/token answers with HTTP ${answer.status}`);
+    return answer.text();
+  };
   await client.join({ room: "garden", token });
   const call = callOf(client); // over the node or from one to the other, as the room has it
   showOthers(call);

@@ -19,6 +19,7 @@ from palaver.client.errors import (
     RequestRefused,
     RequestTimeout,
     SessionLost,
+    TokenUnavailable,
 )
 from palaver.client.events import Event
 from palaver.client.room import Lease, Peer, Producer, Room
@@ -56,5 +57,6 @@ __all__ = [
     "SessionLost",
     "TestPicture",
     "TestTone",
+    "TokenUnavailable",
     "connect",
 ]

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from palaver.client.codec import Encoding, new_id
 from palaver.client.credentials import Token
-from palaver.client.errors import ClientError
+from palaver.client.errors import ClientError, TokenUnavailable
 from palaver.client.events import Event, EventStream
 from palaver.client.peer_requests import MethodHandler
 from palaver.client.pending_requests import TraceParent
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
 class Client:
     """Participant in one room, created by `connect`. Leaves the room at the end of its `async with` block.
 
-    `token` may be an async function, which is called for a fresh token before each attempt to connect. `addresses` are the local
-    addresses for media (see `palaver.rtc.peer_connection`). With `reconnect=False`, a lost socket ends the session. `timeout`
-    applies to every request, in seconds, and fourfold to those that set up media. `traceparent` returns the W3C trace context of
-    a request.
+    `token` may be a function, which is called first, and again when its token is refused or about to expire. `addresses` are
+    the local addresses for media (see `palaver.rtc.peer_connection`). With `reconnect=False`, a lost socket ends the session.
+    `timeout` applies to every request, in seconds, and fourfold to those that set up media. `traceparent` returns the W3C trace
+    context of a request.
 
     With `decode=False`, the tracks of subscriptions return encoded `av.Packet`s whose `opaque` is the codec's name.
     """
@@ -77,7 +77,8 @@ class Client:
     # --- lifecycle ---
 
     async def __aenter__(self) -> Client:
-        await self._session.open()
+        with contextlib.suppress(TokenUnavailable):  # `join` tries again, and may wait
+            await self._session.open()
         return self
 
     async def __aexit__(
@@ -117,9 +118,9 @@ class Client:
     ) -> Room:
         """Join a room and return its state, which is then kept up to date.
 
-        Raise RequestRefused or ConnectionLost. `call` is the kind of call if this client creates the room. `Room.call`
-        is the actual kind. With `wait`, repeat the join in the state `waiting` while a moderator has to admit the client,
-        the room is not open yet, or the node is busy or does not answer.
+        Raise RequestRefused, ConnectionLost or TokenUnavailable. `call` is the kind of call if this client creates the room.
+        `Room.call` is the actual kind. With `wait`, repeat the join in the state `waiting` while a moderator has to admit the
+        client, the room is not open yet, the node is busy or does not answer, or the token function fails.
         """
         if self.state not in ("new", "open"):
             raise ClientError(f"this client is {self.state}; a client can only join once")

@@ -2,21 +2,34 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
+import inspect
 import json
 import logging
 import math
 import re
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextvars import copy_context
 from functools import reduce
 from operator import getitem
 from typing import Any
 
+from palaver.client.errors import RequestRefused, TokenUnavailable
+from palaver.client.lease_keeper import now_ms
+from palaver.tasks import run_in_daemon_thread
+
 Token = str | Callable[[], str | Awaitable[str]]
-"""Token, or a function that returns a fresh one, with or without `async`."""
+"""Token, or a function that returns a fresh one, with or without `async`. A function without `async` runs in a thread."""
+TOKEN_SECONDS = 10.0
+"""Timeout of the application's token function, in seconds. Allows for the cold start of a server."""
+FRESH_MS = 5000
+"""Age up to which the refusal of a token function's result is final, in ms. Another call would give no better token."""
 
 _log = logging.getLogger(__name__)
+_TOKEN = re.compile(r"""["']?(bearer +)?([\w=+/-]+(\.[\w=+/-]*){2}|\w{18})(~[\w-]+)?["']?""", re.ASCII | re.IGNORECASE)
+"""Pattern of a JWT or invitation code, with what nodes tolerate around one, as in clients/js/src/palaver-credentials.ts."""
 _INVITATION_CODE = re.compile(r"\w{18}", re.ASCII)
 """Pattern of a guest invitation code, used in place of a token. Guests may share a code, so each client adds a random suffix."""
 _EXPIRY = re.compile(r"(\d+):")
@@ -24,21 +37,35 @@ _EXPIRY = re.compile(r"(\d+):")
 
 
 class Credentials:
+    """Keeper of the last valid token. Only a node judges a token's expiry, because the client's clock may be wrong."""
+
     def __init__(self, token: Token) -> None:
-        self._token = token
+        self.is_due = False
+        """Whether the token is about to expire, and the token function has yet to replace it."""
+        self._token, self._source = (token, None) if isinstance(token, str) else ("", token)
+        self._fetched_at_ms = -math.inf
         self._guest_suffix = secrets.token_hex(12)
         self._ice_servers: Sequence[Mapping[str, Any]] = ()
         self._renew_at = math.inf
 
-    async def token(self) -> str:
-        token = self._token if isinstance(self._token, str) else self._token()
-        if not isinstance(token, str):
-            token = await token
+    async def token(self, *, is_new: bool = False) -> str:
+        """Return the last valid token. Call the token function if there is none, or with `is_new`. Raise TokenUnavailable."""
+        token = self._token
+        if self._source is not None and (is_new or not token):
+            token = await _call_token_function(self._source)
+        if not self._token:
+            self._token, self._fetched_at_ms, self.is_due = token, now_ms(), False
         return f"{token}~{self._guest_suffix}" if _INVITATION_CODE.fullmatch(token) else token
+
+    def check_refusal(self, error: RequestRefused) -> None:
+        """If a join has failed for a token that the token function can replace, discard the token and raise TokenUnavailable."""
+        if self._source and error.reason.startswith("token_") and now_ms() - self._fetched_at_ms >= FRESH_MS:
+            self._token = ""
+            raise TokenUnavailable(str(error)) from error
 
     @property
     def room(self) -> str | None:
-        """Room that the token names, without verification. None for other tokens than JWTs, and for a function."""
+        """Room that the token names, without verification. None for other tokens than JWTs."""
         room = self._claim("video", "room")
         return room if isinstance(room, str) else None
 
@@ -48,26 +75,14 @@ class Credentials:
         return self._claim("role") == "observer" or self._claim("video", "canPublish") is False
 
     def _claim(self, *path: str) -> object:
-        if not isinstance(self._token, str):
-            return None
         try:
             return reduce(getitem, path, json.loads(base64.urlsafe_b64decode(self._token.split(".")[1] + "==")))
         except (LookupError, TypeError, ValueError):
             return None
 
     def update_token(self, token: str | None) -> None:
-        """Store a renewed token, unless the application has provided a function that returns tokens."""
-        if token is not None and isinstance(self._token, str):
-            self._token = token
-
-    def handle_renewal(self, token: str | None) -> bool:
-        """Handle the event `youToken`, which the node sends at half of the token's lifetime.
-
-        Return True if the event has no new token but the application's token function can provide one. The caller must then call
-        `send_token`.
-        """
-        self.update_token(token)
-        return token is None and not isinstance(self._token, str)
+        """Store a renewed token. None means that the node has not renewed the token, which is about to expire."""
+        self._token, self.is_due = token or self._token, token is None and self._source is not None
 
     def needs_ice_servers(self, servers: Sequence[Mapping[str, Any]], now: float) -> bool:
         """Return whether the TURN credentials in `servers` are due for renewal.
@@ -84,11 +99,28 @@ class Credentials:
         return True
 
     async def send_token(self, call: Callable[[str, dict[str, Any], None], Awaitable[Any]]) -> None:
-        """Send `refreshToken` through `call`, whose reply has new ICE servers. Errors are only logged, as a retry follows."""
+        """Send `refreshToken` through `call`, with a new token if one is due. The reply has new ICE servers."""
         try:
-            await call("refreshToken", {"token": await self.token()}, None)
-        except Exception as error:  # The caller's token function may raise anything.
+            await call("refreshToken", {"token": await self.token(is_new=self.is_due)}, None)
+        except Exception as error:  # The caller's `traceparent` may raise anything.
             _log.warning("no new token or TURN credentials: %r", error)
+            self.is_due &= getattr(error, "retry", "") != "never"  # otherwise a later heartbeat tries again
+
+
+async def _call_token_function(source: Callable[[], object]) -> str:
+    """Return the token from the application's function. Raise TokenUnavailable."""
+    try:
+        async with asyncio.timeout(TOKEN_SECONDS) as timeout:
+            is_async = inspect.iscoroutinefunction(source)
+            result = source() if is_async else await run_in_daemon_thread(copy_context().run, source)
+            if inspect.isawaitable(result):
+                result = await result
+    except Exception as error:
+        cause = f"no result in {TOKEN_SECONDS:g} s" if timeout.expired() else repr(error)
+        raise TokenUnavailable(f"the token function failed: {cause}") from error
+    if not (isinstance(result, str) and _TOKEN.fullmatch(result.strip())):
+        raise TokenUnavailable(f"the token function failed: its result is no token: {result!r:.40}")
+    return result.strip()
 
 
 def _expiry_of(server: Mapping[str, Any]) -> float:

@@ -7,6 +7,7 @@ palaver.errors.PalaverError
     ├── RequestTimeout     the node did not answer in time; whether it has executed the request is unknown
     ├── PeerRefused        another participant refused to answer, or cannot; has reason and data
     ├── SessionLost        the session ended during the request, with everything that the client had created
+    ├── TokenUnavailable   the token function has raised an exception, has timed out, or has returned no token
     └── MediaEnded         the track, the producer or the call is closed
 """
 
@@ -100,6 +101,10 @@ class SessionLost(ClientError):
     """
 
     retry = "never"
+
+
+class TokenUnavailable(ClientError):
+    """The application's token function has raised an exception (`__cause__`), has timed out, or has returned no token."""
 
 
 class MediaEnded(ClientError):

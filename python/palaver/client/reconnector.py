@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from palaver.client.errors import ClientError, ConnectionLost, RequestRefused, RequestTimeout
+from palaver.client.errors import ClientError, ConnectionLost, RequestRefused, RequestTimeout, TokenUnavailable
 from palaver.client.events import Event
 from palaver.client.node_selector import NodeSelector
 from palaver.client.websocket import SessionSocket
@@ -62,7 +62,7 @@ def join_retry_seconds(error: ClientError, rng: random.Random) -> float | None:
             return None
         if error.retry_after > 0:
             return min(error.retry_after, RETRY_AFTER_LIMIT_SECONDS) + rng.uniform(0, RETRY_SECONDS / 2)
-    elif not isinstance(error, RequestTimeout):
+    elif not isinstance(error, RequestTimeout | TokenUnavailable):
         return None
     return min(max(_requested_seconds(error), rng.uniform(RETRY_SECONDS / 2, RETRY_SECONDS)), RETRY_LIMIT_SECONDS)
 
@@ -94,14 +94,16 @@ class Reconnector:
     attempts: int = 0
     rounds: int = 0
 
-    async def open(self, cause: ClientError) -> SessionSocket:
-        """Return a socket to the first node that answers. `cause` is the previous error. Raise ConnectionLost."""
+    async def open(self, cause: ClientError, get_token: Callable[[], Awaitable[str]]) -> SessionSocket:
+        """Get a token, and return a socket to the first node that answers. `cause` is the previous error. Raise ClientError."""
         wait = 0.0
-        if not self.nodes.untried:
+        if not self.nodes.untried or isinstance(cause, TokenUnavailable):
+            self.nodes.begin_round()
             is_delayed = isinstance(cause, RequestRefused) and cause.retry != "same"
             wait = self.next_backoff() + (_requested_seconds(cause) if is_delayed else 0.0)
         url = self._next_url(cause, wait)
         await asyncio.sleep(wait)
+        await get_token()
         return await first_success(self._connection_attempts(url, cause), lambda late: late.socket.close())
 
     def _connection_attempts(

@@ -54,6 +54,8 @@ MIN_HEARTBEAT_TIMEOUT_SECONDS = 1.5
 """Minimum timeout of a heartbeat, in seconds. The timeout is four round-trip times if that is longer."""
 MAX_HEARTBEAT_TIMEOUT_SECONDS = 6.0
 """Maximum timeout of a heartbeat, in seconds. The last round trip may have included a stall of the node."""
+SLOW_LINE_BYTES_PER_SECOND = 2000
+"""Upload rate of the slowest supported line (16 kbit/s). Buffers on the way hide the real rate."""
 SILENCE_SECONDS = 5.0
 """Time that a silent socket gets to recover before the application is told of it, and before a refusal elsewhere ends the client,
 in seconds."""
@@ -135,6 +137,10 @@ class Session:
         self.last_seq = 0
         """Sequence number of the last event that the client has received."""
         self._last_message_at = 0.0
+        self._has_missed_heartbeat = False
+        """Whether a heartbeat has been missed, and none answered since. If a resume succeeds, the line may only be slow."""
+        self._join_seconds = timeout
+        """Timeout of a join. Doubles after each timeout, because a slow line may need longer for a large reply."""
         self._end_error: ClientError | None = None
         self._ended = asyncio.Event()
         self._tasks: dict[str, asyncio.Task[None]] = {}
@@ -147,9 +153,10 @@ class Session:
     # --- interface for Client ---
 
     async def open(self) -> None:
-        """Open a socket if there is none. Raise ConnectionLost."""
+        """Get a token, and then open a socket if there is none. Raise TokenUnavailable or ConnectionLost."""
         if self.state == "closed":
             raise ClientError("this client is closed; create a new one")
+        await self.token()  # first, because a node closes a socket that sends no token in time
         if self._socket is None:
             self._use_socket(await self._connect(self.url))
 
@@ -255,7 +262,14 @@ class Session:
             self._may_replace_itself = True
             self._announce_silence(self._silent)
         held_seconds = KEEP_WAITING_SECONDS if params.get("keepWaiting") else 0.0
-        await self.call_now("join", params, self._on_joined, seconds=self._timeout + held_seconds)
+        try:
+            await self.call_now("join", params, self._on_joined, seconds=self._join_seconds + held_seconds)
+        except RequestTimeout:
+            self._join_seconds = min(2 * self._join_seconds, 4 * self._timeout)
+            raise
+        except RequestRefused as error:
+            self._credentials.check_refusal(error)
+            raise
 
     async def token(self) -> str:
         return await self._credentials.token()
@@ -355,7 +369,7 @@ class Session:
     def _on_joined(self, reply: dict[str, Any]) -> None:
         self._ticket, self._ticket_url = reply["session"]["ticket"], self.url
         self._may_replace_itself, self._replacement = False, None
-        self._needs_other_node = False
+        self._needs_other_node, self._join_seconds = False, self._timeout
         if (previous := self._take_silent()) is not None:
             previous.socket.close(CloseCode.NO_PONG, SILENT_REASON)
             self._requests.fail(ConnectionLost(CloseCode.NO_PONG), only=frozenset({"heartbeat"}))
@@ -415,14 +429,17 @@ class Session:
                 await asyncio.sleep(due - now())
                 continue
             sent_at = now()
-            seconds = max(
-                MIN_HEARTBEAT_TIMEOUT_SECONDS, min(4 * (self.rtt_seconds or 0.0), MAX_HEARTBEAT_TIMEOUT_SECONDS)
-            )
+            upload_seconds = sum(len(request.message) for request in self._requests) / SLOW_LINE_BYTES_PER_SECOND
+            seconds = min(max(4 * (self.rtt_seconds or 0.0), upload_seconds), MAX_HEARTBEAT_TIMEOUT_SECONDS)
+            seconds = max(MIN_HEARTBEAT_TIMEOUT_SECONDS, seconds)
+            if self._has_missed_heartbeat:  # yet another socket would only start the upload again
+                seconds += upload_seconds
             try:
                 await self._heartbeat(seconds)
             except RequestTimeout:
                 await asyncio.sleep(READ_AFTER_STALL_SECONDS)
                 if self._last_message_at < sent_at:
+                    self._has_missed_heartbeat = True
                     self._on_silence()
             except ClientError as error:
                 _log.debug("a heartbeat failed: %s", error)
@@ -433,15 +450,18 @@ class Session:
         params = {"t": time.time() * 1000, "rttMs": rtt, "seqSeen": self.last_seq}
         sent = time.monotonic()
         reply = await self.call_now("heartbeat", params, seconds=seconds)
-        self.rtt_seconds = time.monotonic() - sent
+        self.rtt_seconds, self._has_missed_heartbeat = time.monotonic() - sent, False
         if "nodes" in reply:
             self._nodes.set_cluster_urls(reply["nodes"])
         node_time = reply.get("serverTime", 0) / 1000
-        if self.room and self._credentials.needs_ice_servers(self.room.ice_servers, node_time):
+        if self._credentials.is_due or (
+            self.room and self._credentials.needs_ice_servers(self.room.ice_servers, node_time)
+        ):
             self._renew_credentials()
 
     def _renew_credentials(self) -> None:
-        self._start_task("renewal", self._credentials.send_token(self.call))
+        if "renewal" not in self._tasks or self._tasks["renewal"].done():
+            self._start_task("renewal", self._credentials.send_token(self.call))
 
     # --- messages ---
 
@@ -496,8 +516,10 @@ class Session:
         self._emit(event)
 
     def _emit(self, event: Event, *, is_applied: bool = False) -> None:
-        if event.name == "youToken" and self._credentials.handle_renewal(event.get("token")):
-            self._renew_credentials()
+        if event.name == "youToken":
+            self._credentials.update_token(event.get("token"))
+            if self._credentials.is_due:
+                self._renew_credentials()
         if self.room is not None and not is_applied:
             if event.name == "peerLeft":
                 params = {"peer": event["peer"], "reason": event.get("reason", "")}
@@ -634,12 +656,12 @@ class Session:
         while True:
             try:
                 if self._socket is None:
-                    self._use_socket(await reconnector.open(cause))
+                    self._use_socket(await reconnector.open(cause, self.token))
                 await self.attempt()
                 return
             except ClientError as error:
                 cause = error
-            except Exception as error:  # The caller's token function may raise anything.
+            except Exception as error:  # The caller's `tls` and `traceparent` may raise anything.
                 cause = ClientError(f"no attempt to reconnect: {error!r}")
             if self.state == "closed":
                 return
@@ -650,7 +672,7 @@ class Session:
             if isinstance(cause, RequestRefused) and cause.retry == "same":
                 await self._wait_on_socket(reconnector.next_backoff() if cause.wait is None else cause.wait)
                 continue
-            self._needs_other_node |= not isinstance(cause, ConnectionLost)
+            self._needs_other_node |= isinstance(cause, RequestRefused | RequestTimeout)
             connection, self._socket = self._socket, None
             if connection is not None:
                 connection.socket.close()

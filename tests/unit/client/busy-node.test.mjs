@@ -11,6 +11,7 @@ const turn = () => new Promise((resolve) => setImmediate(resolve));
 /** A client of node A, and the nodes that it can reach. Tests replace entries of `answers` and `handshakeMs`. */
 function setUp(t, nodes = []) {
   t.mock.timers.enable({ apis: ["setTimeout", "Date"] });
+  t.mock.method(performance, "now", () => Date.now());
   t.mock.method(Math, "random", () => 0);
   const joined = ({ resume }, changes) => ({
     result: {

@@ -194,7 +194,7 @@ test("an authenticated client sends requests without a room, and later joins ove
 test("the client refreshes a token before expiry if the node does not renew it", async () => {
   const WebSocket = sockets();
   const client = new Palaver("ws://node/v1", { WebSocket });
-  const tokens = ["first", "second"];
+  const tokens = ["the.first.token", "the.second.token"];
   await client.join({ room: "r", token: () => tokens.shift() });
   const [socket] = WebSocket.made;
   for (const [seq, token] of [[11, "pushed"], [12]]) {
@@ -235,6 +235,7 @@ test("a new token is used while the client joins, has joined or reconnects, unle
 
 test("the client reconnects within five seconds when its node stops answering", async (t) => {
   t.mock.timers.enable({ apis: ["setInterval", "setTimeout", "Date"] });
+  t.mock.method(performance, "now", () => Date.now());
   t.mock.method(Math, "random", () => 0);
   const [client, { made }] = await joined();
   made[0].send = () => {}; // its machine takes what is sent, and nobody reads it

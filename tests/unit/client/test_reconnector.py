@@ -13,6 +13,7 @@ import pytest
 from harness.unreachable_addresses import refusing_address, silent_address
 from harness.waiting import wait_until
 from palaver.client import ConnectionLost, Event, RequestRefused, race
+from palaver.client.credentials import Credentials
 from palaver.client.node_selector import NodeSelector
 from palaver.client.reconnector import BACKOFF_LIMIT_SECONDS, Reconnector, first_success, join_retry_seconds
 from palaver.client.websocket import SessionSocket
@@ -156,7 +157,7 @@ async def test_client_of_a_killed_node_skips_a_silent_node_and_resumes_at_the_ne
 async def test_client_reconnect_backoff_stays_within_its_limit_after_a_long_outage(rounds: int) -> None:
     attempts = asyncio.Queue()
     reconnector = Reconnector(NodeSelector("ws://node"), None, attempts.put_nowait, random.Random(1), rounds=rounds)
-    opening = asyncio.create_task(reconnector.open(ConnectionLost("gone")))
+    opening = asyncio.create_task(reconnector.open(ConnectionLost("gone"), Credentials("token").token))
     attempt = asyncio.create_task(attempts.get())
     await asyncio.wait([opening, attempt], return_when=asyncio.FIRST_COMPLETED)
     assert opening.cancel(), opening.exception()
@@ -224,7 +225,10 @@ async def test_failed_address_is_dialed_again_while_a_slow_attempt_stays_open(mo
         return await (hang() if url == "ws://slow" else fail(url) if len(dialed) < 4 else succeed(url))
 
     assert (
-        await Reconnector(nodes, connect, lambda event: None, NoWait()).open(ConnectionLost(1006)) == "ws://restarting"
+        await Reconnector(nodes, connect, lambda event: None, NoWait()).open(
+            ConnectionLost(1006), Credentials("token").token
+        )
+        == "ws://restarting"
     )
     assert dialed == ["ws://slow", *3 * ["ws://restarting"]]
 

@@ -215,7 +215,7 @@ async def test_client_reconnect_uses_the_newest_token(node: ScriptedNode, client
 
 
 async def test_client_refreshes_a_token_before_expiry_if_the_node_does_not_renew_it(node: ScriptedNode) -> None:
-    tokens = iter("abcdef")
+    tokens = iter(["the.first.token", "the.second.token"])
 
     async def token() -> str:
         return next(tokens)
@@ -227,11 +227,11 @@ async def test_client_refreshes_a_token_before_expiry_if_the_node_does_not_renew
         node.sockets[0].event("youToken", 12, expiresAt=0)
         await wait_until(lambda: "refreshToken" in node.sockets[0].methods(), "the client brings another")
         assert node.sockets[0].methods() == ["join", "refreshToken"]
-        assert node.sockets[0].params("refreshToken") == {"token": "b"}
+        assert node.sockets[0].params("refreshToken") == {"token": "the.second.token"}
 
 
-async def test_client_fetches_a_new_token_for_each_reconnect_attempt(node: ScriptedNode) -> None:
-    tokens = iter("abcdef")
+async def test_client_numbers_its_attempts_and_keeps_its_token(node: ScriptedNode) -> None:
+    tokens = iter(["the.first.token", "the.second.token"])
 
     def join(params: Params) -> Answer:
         if len(node.sockets) == 2:
@@ -249,7 +249,7 @@ async def test_client_fetches_a_new_token_for_each_reconnect_attempt(node: Scrip
         assert names(seen) == ["reconnecting"] * 3 + ["rejoined"]
         assert [event["attempt"] for event in seen[:3]] == [1, 2, 3]
         assert "restarting" in seen[0]["reason"]
-        assert [s.params("join")["token"] for s in node.sockets] == ["a", "b", "c", "d"]
+        assert [s.params("join")["token"] for s in node.sockets] == ["the.first.token"] * 4
 
 
 @pytest.mark.parametrize(("code", "reason"), [(4502, "kicked by mod"), (4504, ""), (1000, ""), (1009, "")])

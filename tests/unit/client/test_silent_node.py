@@ -18,18 +18,13 @@ CAROL = {"peer": "carol", "identity": "c"}
 
 @dataclass
 class Search:
-    """Client whose node `home` has fallen silent, and that has opened a socket to `other`. Its token waits for `may_resume`."""
+    """Client whose node `home` has fallen silent, and that has opened a socket to `other`. Its resume waits for `may_resume`."""
 
     home: ScriptedNode
     other: ScriptedNode
     may_resume: asyncio.Event = field(default_factory=asyncio.Event)
     events: list[str] = field(default_factory=list)
     client: Client = field(init=False)
-
-    async def token(self) -> str:
-        if self.other.sockets:
-            await self.may_resume.wait()
-        return "token"
 
     def thaw(self) -> Socket:
         self.home.answers["heartbeat"] = lambda params: {}
@@ -58,7 +53,15 @@ async def search(node: ScriptedNode, monkeypatch: pytest.MonkeyPatch) -> AsyncIt
         search = Search(node, other)
         node.join_reply = {"session": {"id": "s", "ticket": "t", "pingMs": 20}, "nodes": [other.url]}
         node.answers["heartbeat"] = other.answers["join"] = lambda params: None
-        async with Client(node.url, search.token, chance=NoWait()) as search.client:
+        async with Client(node.url, "token", chance=NoWait()) as search.client:
+            attempt = search.client._session.attempt
+
+            async def delayed_attempt(**options: bool) -> None:
+                if other.sockets:
+                    await search.may_resume.wait()
+                await attempt(**options)
+
+            monkeypatch.setattr(search.client._session, "attempt", delayed_attempt)
             for name in ("reconnecting", "resumed", "rejoined", "peerJoined", "peerLeft"):
                 search.client.on(name, lambda event: search.events.append(event.name))
             await search.client.join("r")

@@ -195,7 +195,7 @@ class Call extends palaver_emitter_js_1.Emitter {
     #cleanups = [];
     #meter = new palaver_stats_js_1.StatsMeter();
     #blockedTimer;
-    #received = { newest: 0, idleChecks: 0, probedAt: 0 };
+    #received = { newest: 0, idleChecks: 0, probedAt: -Infinity };
     constructor(client) {
         super();
         this.client = client;
@@ -229,9 +229,9 @@ class Call extends palaver_emitter_js_1.Emitter {
         const times = receivers.flatMap((receiver) => receiver.getSynchronizationSources?.() ?? []).map(({ timestamp }) => timestamp);
         const latest = Math.max(0, ...times);
         this.#received = { newest: latest, idleChecks: latest === newest ? idleChecks + 1 : 0, probedAt };
-        if (!this.isSilent || Date.now() - probedAt < PROBE_INTERVAL_MS)
+        if (!this.isSilent || performance.now() - probedAt < PROBE_INTERVAL_MS)
             return;
-        this.#received.probedAt = Date.now();
+        this.#received.probedAt = performance.now();
         this.client.checkSocket();
     }
     get isCutOff() {

@@ -1,4 +1,6 @@
 /** Timeouts that tolerate a suspended page. A hidden tab runs its timers up to a minute late, and a sleeping machine runs none. */
+/** Return a function that gives the time since this call, in ms. Includes a sleep of the machine, in which `performance.now` may stop. */
+export declare function stopwatch(): () => number;
 /**
  * Call `onTimeout` after `ms`. Return a function that cancels the timeout.
  *

@@ -5,8 +5,13 @@ export declare const NETWORK_CHANGED_MS = 500;
 export declare const MEDIA_STOPPED_MS = 700;
 export declare class Heartbeat {
     #private;
-    /** Call `send` every `intervalMs`, and earlier on a quiet socket. Call `onTimeout` whenever no message follows a heartbeat in time. */
-    start(intervalMs: number, send: () => void, onTimeout: (timeoutMs: number) => void, rttMs: () => number): void;
+    /** Whether a heartbeat has been missed, and none answered since. If a resume succeeds meanwhile, the line may only be slow. */
+    wasMissed: boolean;
+    /**
+     * Call `send` every `intervalMs`, and earlier on a quiet socket; it returns the number of bytes that may be ahead of the heartbeat. Call
+     * `onTimeout` whenever no message follows a heartbeat in time.
+     */
+    start(intervalMs: number, send: () => number, onTimeout: (timeoutMs: number) => void, rttMs: () => number): void;
     onMessage(): void;
     /** Send a heartbeat now, as after a network change, and wait `timeoutMs` for any message from the node. */
     probe(timeoutMs?: number): void;

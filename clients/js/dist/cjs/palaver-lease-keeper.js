@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.LeaseKeeper = void 0;
+const palaver_deadline_js_1 = require("./palaver-deadline.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const MIN_TTL_MS = 500;
 const MAX_HOLD_MS = 6000;
@@ -63,8 +64,7 @@ class LeaseKeeper {
         return result;
     }
     async #claim(params, expiresAt, minShare = 0) {
-        const [name, ttlMs, wallTime, monotonicTime] = [params.name, params.ttlMs ?? Infinity, Date.now(), performance.now()];
-        const ageMs = () => Math.max(Date.now() - wallTime, performance.now() - monotonicTime);
+        const [name, ttlMs, ageMs] = [params.name, params.ttlMs ?? Infinity, (0, palaver_deadline_js_1.stopwatch)()];
         const askedMs = ttlMs <= MAX_HOLD_MS ? ttlMs : MAX_HOLD_MS;
         const leftMs = () => 0.98 * askedMs - ageMs();
         const result = await this.#request("claim", { ...params, ttlMs: askedMs }, expiresAt);
@@ -81,7 +81,7 @@ class LeaseKeeper {
             if (!isCurrent())
                 return;
             const renewal = { name, number, ttlMs: Math.max(MIN_TTL_MS, ttlMs - Math.round(ageMs())) };
-            const error = await this.#claim(renewal, Date.now() + leftMs()).catch((error) => error);
+            const error = await this.#claim(renewal, performance.now() + leftMs()).catch((error) => error);
             if (isCurrent())
                 error?.retry === "never" ? this.#end(name) : schedule(0);
         };

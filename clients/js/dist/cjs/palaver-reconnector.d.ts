@@ -1,5 +1,5 @@
 /** Retry timing of the client: backoff for reconnecting after a lost WebSocket, and delays for repeating a refused join. */
-import { ConnectionLost } from "./palaver-errors.js";
+import { ConnectionLost, type PalaverError } from "./palaver-errors.js";
 import { type OpenSocket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import type { RoomHint, Route } from "./palaver-route.js";
 /** Return the delay before a client with `wait: true` repeats a failed join, in ms, or null if the error is permanent. */
@@ -27,7 +27,8 @@ export declare class Reconnector {
     pause(ms?: number): Promise<void>;
     /**
      * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
-     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `hint` is added to each address.
+     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `prepare` gets a token after
+     * the backoff, and returns the hint for each address.
      */
-    open(cause: Error, race: AbortController, Socket?: SocketClass, hint?: RoomHint): Promise<OpenSocket>;
+    open(cause: PalaverError, race: AbortController, Socket: SocketClass | undefined, prepare: () => Promise<RoomHint>): Promise<OpenSocket>;
 }

@@ -20,7 +20,7 @@ function joinRetryMs(error) {
         return data.mode === "knock" ? KNOCK_MS : null;
     if (data?.busy && error.waitMs !== null)
         return Math.min(error.waitMs, RETRY_LIMIT_MS);
-    let isTransient = reason === "timeout";
+    let isTransient = reason === "timeout" || reason === "token_unavailable";
     if (error instanceof palaver_errors_js_1.RequestRefused)
         isTransient = error.retry !== "never" && !REPORTED_AT_ONCE.includes(reason);
     if (error instanceof palaver_errors_js_1.ConnectionLost)
@@ -49,7 +49,9 @@ class Reconnector {
             this.wake = () => (clearTimeout(timer), resolve());
         });
     }
-    async open(cause, race, Socket, hint) {
+    async open(cause, race, Socket, prepare) {
+        if (cause.reason === "token_unavailable")
+            this.route.untried = [];
         const isNewRound = !this.route.untried.length;
         const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
         const url = this.#next(cause, waitMs);
@@ -57,7 +59,7 @@ class Reconnector {
         if (isNewRound && !race.signal.aborted)
             await this.pause(waitMs + afterMs);
         const pending = new Set();
-        return (0, palaver_happy_eyeballs_js_1.openFirst)(this.#steps(url, cause, pending), race, Socket, hint, palaver_happy_eyeballs_js_1.RECONNECT_MS, pending);
+        return (0, palaver_happy_eyeballs_js_1.openFirst)(this.#steps(url, cause, pending), race, Socket, await prepare(), palaver_happy_eyeballs_js_1.RECONNECT_MS, pending);
     }
     #nextBackoffMs() {
         const longest = this.#round ? Math.min(BACKOFF_LIMIT_MS, BACKOFF_MS * 2 ** (this.#round - 1)) : INITIAL_JITTER_MS;

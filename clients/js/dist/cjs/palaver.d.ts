@@ -80,7 +80,7 @@ export declare class Palaver extends Emitter<ClientEvents> {
     get leases(): Leases;
     /**
      * Connect and join the room. May be called once. Rejects with RequestRefused or ConnectionLost if the first attempt fails, unless `wait`
-     * is set. A `token` that is a function is called at each attempt.
+     * is set. A `token` that is a function is called first, and again when its token is refused or about to expire.
      */
     join({ token, wait, ...rest }: JoinRequest): Promise<void>;
     /**

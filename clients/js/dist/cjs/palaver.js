@@ -28,7 +28,6 @@ const KEEP_WAITING_MS = 60_000;
 const PEER_REQUEST_MS = 10_000;
 const UNAUTHENTICATED = [4501, 4505];
 const MAX_REDIRECTS = 4;
-const WAITING_TOKEN_MS = 20_000;
 const SILENCE_MS = 5000;
 class Palaver extends palaver_emitter_js_1.Emitter {
     state = "idle";
@@ -42,6 +41,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #replacement = null;
     #reconnector = null;
     #needsOtherNode = false;
+    #joinMs = REQUEST_MS;
     #requests = new palaver_requests_js_1.PendingRequests();
     #room = new palaver_room_js_1.Room();
     #peerRequests = new palaver_peer_requests_js_1.PeerRequests((params, options) => this.call("sendMessage", params, options));
@@ -53,7 +53,6 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #ticketIssuer = "";
     #route;
     #joinParams = null;
-    #credentials = new palaver_credentials_js_1.Credentials();
     #heartbeat = new palaver_heartbeat_js_1.Heartbeat();
     #opening = null;
     #onNetworkChange = ({ type }) => {
@@ -69,6 +68,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #closeError = null;
     #rejectEnded = () => { };
     #ended = new Promise((_, reject) => (this.#rejectEnded = reject));
+    #credentials = new palaver_credentials_js_1.Credentials(this.#ended);
     constructor(url, { WebSocket } = {}) {
         super();
         this.#WebSocket = WebSocket;
@@ -109,12 +109,12 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         void this.#credentials.replace(this, token);
     }
     async call(method, params = {}, { timeoutMs } = {}) {
-        const expiresAt = Date.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
+        const expiresAt = performance.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
         if (method !== "claim" && method !== "release")
             return this.#request(method, params, expiresAt);
         return this.#leaseKeeper.call(method, params, expiresAt).finally(() => this.emit("changed", {}));
     }
-    async #request(method, params, expiresAt = Date.now() + REQUEST_MS) {
+    async #request(method, params, expiresAt = performance.now() + REQUEST_MS) {
         for (;;) {
             if (this.state === "closed" || this.state === "idle") {
                 const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
@@ -122,7 +122,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             }
             try {
                 const maySend = ["joined", "open"].includes(this.state) || this.#silent !== null;
-                return await this.#call(method, params, expiresAt - Date.now(), maySend, (result) => {
+                return await this.#call(method, params, Math.round(expiresAt - performance.now()), maySend, (result) => {
                     this.#room.applyReply(method, params, result);
                     if (method === "refreshToken")
                         this.#credentials.storeRenewed(result.token ?? params.token);
@@ -136,7 +136,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 if (!(error instanceof palaver_errors_js_1.RequestRefused))
                     throw error;
                 const waitMs = error.waitMs ?? (method === "sdpOffer" && error.reason === "timeout" ? OFFER_RETRY_MS : null);
-                if (waitMs === null || Date.now() + waitMs > expiresAt)
+                if (waitMs === null || performance.now() + waitMs > expiresAt)
                     throw error;
                 await this.#sleep(waitMs);
             }
@@ -212,10 +212,10 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     }
     async #authenticate(room) {
         await this.#connect(room);
-        return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply);
+        return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply).catch(this.#credentials.rethrow);
     }
     async #joinFirstTime({ room, ...request }, shouldWait) {
-        let expiresAt = Date.now() + REQUEST_MS;
+        let expiresAt = performance.now() + REQUEST_MS;
         for (let redirects = 0, wasRefused = false, isQueued = false;;) {
             try {
                 await this.#connect(room);
@@ -230,7 +230,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 wasRefused = error instanceof palaver_errors_js_1.RequestRefused;
                 const waitMs = shouldWait ? (0, palaver_reconnector_js_1.joinRetryMs)(error) : null;
                 isQueued = shouldWait && Boolean(error.data?.busy);
-                if (quickRetryMs !== null && !isQueued && Date.now() + quickRetryMs < expiresAt) {
+                if (quickRetryMs !== null && !isQueued && performance.now() + quickRetryMs < expiresAt) {
                     await this.#sleep(quickRetryMs);
                 }
                 else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
@@ -243,39 +243,41 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                     this.#needsOtherNode ||= error.retry === "elsewhere";
                     this.#setState("waiting", { error });
                     await this.#sleep(waitMs);
-                    [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
+                    [expiresAt, redirects] = [performance.now() + REQUEST_MS, 0];
                 }
                 else
                     throw error;
             }
         }
     }
-    async #connect(room = this.#joinParams?.room ?? this.#credentials.room) {
+    async #connect(room) {
         if (this.#socket)
             return;
         const timeoutMs = this.state === "waiting" ? palaver_happy_eyeballs_js_1.RECONNECT_MS : undefined;
-        const hint = this.#hint(room);
+        const hint = await this.#prepare(room);
         await this.#open((race) => (0, palaver_happy_eyeballs_js_1.openFirst)([this.url].values(), race, this.#WebSocket, hint, timeoutMs)).catch(async (lost) => {
             throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await (0, palaver_errors_js_1.diagnoseHandshake)(lost, this.url) : lost;
         });
     }
-    #hint(room) {
-        return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) || this.#needsOtherNode };
+    async #prepare(room = this.#joinParams?.room) {
+        await Promise.race([this.#credentials.token(), this.#ended]);
+        return { room: room ?? this.#credentials.room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) || this.#needsOtherNode };
     }
     async #joinOrResume(keepWaiting = false) {
         const [socket, ticket] = [this.#socket, this.#ticket];
         const call = this.room?.call;
-        const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
+        const token = await this.#credentials.token();
         const params = { ...this.#joinParams, ...(call && { call }), ...(keepWaiting && { keepWaiting }), token };
         const join = async (params) => {
             if (!socket || socket !== this.#socket)
                 throw new palaver_errors_js_1.ConnectionLost(1006);
-            const reply = this.#call("join", params, REQUEST_MS + (keepWaiting ? KEEP_WAITING_MS : 0), true, this.#onJoined.bind(this));
+            const reply = this.#call("join", params, this.#joinMs + (keepWaiting ? KEEP_WAITING_MS : 0), true, this.#onJoined.bind(this));
+            reply.catch((error) => error.reason === "timeout" && !error.code && (this.#joinMs = Math.min(2 * this.#joinMs, 4 * REQUEST_MS)));
             if (this.#silent) {
                 this.#mayReplaceItself = true;
                 this.#announceSilence();
             }
-            return reply;
+            return reply.catch(this.#credentials.rethrow);
         };
         if (ticket) {
             const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
@@ -395,7 +397,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         while (!isStopped()) {
             try {
                 if (!this.#socket)
-                    await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#hint(this.#joinParams?.room)));
+                    await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, () => this.#prepare()));
                 await this.#joinOrResume();
                 return;
             }
@@ -411,7 +413,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
                 if (isStopped())
                     return;
-                this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof palaver_errors_js_1.ConnectionLost);
+                this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof palaver_errors_js_1.ConnectionLost) && error.reason !== "token_unavailable";
                 if (error.retry === "same")
                     await reconnector.pause(error.waitMs ?? undefined);
                 else
@@ -516,7 +518,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#dropSocket(4010, "moved to another room");
     }
     #onJoined(reply) {
-        this.#needsOtherNode = false;
+        [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
         [this.#mayReplaceItself, this.#replacement] = [false, null];
         this.#takeSilent()?.close(4003);
@@ -552,21 +554,23 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#seq = reply.seq;
         for (const message of pending)
             this.#send(message);
-        if (this.#credentials.isUnsent)
+        if (this.#credentials.isDue)
             void this.#credentials.renew(this);
         const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === palaver_heartbeat_js_1.NETWORK_CHANGED_MS);
         this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
         this.emit("state", { state: "joined", resumed: Boolean(resumed) });
     }
     #sendHeartbeat() {
-        const sentAt = Date.now();
-        this.call("heartbeat", { t: sentAt, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(({ serverTime, nodes }) => {
+        const [sentAt, bytesAhead] = [performance.now(), new Blob(this.#requests.messages.map(({ text }) => text)).size];
+        this.call("heartbeat", { t: Date.now(), rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(({ serverTime, nodes }) => {
             if (nodes)
                 this.#route.setClusterUrls(nodes);
-            this.rttMs = Date.now() - sentAt;
-            if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000))
+            this.rttMs = Math.round(performance.now() - sentAt);
+            this.#heartbeat.wasMissed = false;
+            if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000) || this.#credentials.isDue)
                 void this.#credentials.renew(this);
         }, () => { });
+        return bytesAhead;
     }
 }
 exports.Palaver = Palaver;

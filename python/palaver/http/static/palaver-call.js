@@ -238,7 +238,7 @@ export class Call extends Emitter {
     #meter = new StatsMeter();
     #blockedTimer;
     /** State for detecting that incoming RTP has stopped: newest packet timestamp, checks since then, and time of the last heartbeat probe. */
-    #received = { newest: 0, idleChecks: 0, probedAt: 0 };
+    #received = { newest: 0, idleChecks: 0, probedAt: -Infinity };
     constructor(client) {
         super();
         this.client = client;
@@ -275,9 +275,9 @@ export class Call extends Emitter {
         const times = receivers.flatMap((receiver) => receiver.getSynchronizationSources?.() ?? []).map(({ timestamp }) => timestamp);
         const latest = Math.max(0, ...times);
         this.#received = { newest: latest, idleChecks: latest === newest ? idleChecks + 1 : 0, probedAt };
-        if (!this.isSilent || Date.now() - probedAt < PROBE_INTERVAL_MS)
+        if (!this.isSilent || performance.now() - probedAt < PROBE_INTERVAL_MS)
             return;
-        this.#received.probedAt = Date.now();
+        this.#received.probedAt = performance.now();
         this.client.checkSocket();
     }
     /** Whether the call needs a connection, and none works. */

@@ -1,6 +1,11 @@
 /** Timeouts that tolerate a suspended page. A hidden tab runs its timers up to a minute late, and a sleeping machine runs none. */
 /** Timer lateness above which the page counts as suspended, in ms. Exceeds the one-second throttling of timers in background tabs. */
 const LATE_MS = 2000;
+/** Return a function that gives the time since this call, in ms. Includes a sleep of the machine, in which `performance.now` may stop. */
+export function stopwatch() {
+    const [wallTime, monotonicTime] = [Date.now(), performance.now()];
+    return () => Math.max(Date.now() - wallTime, performance.now() - monotonicTime);
+}
 /**
  * Call `onTimeout` after `ms`. Return a function that cancels the timeout.
  *
@@ -8,9 +13,9 @@ const LATE_MS = 2000;
  * restarts the timeout, once.
  */
 export function deadline(ms, onTimeout) {
-    const due = Date.now() + ms; // performance.now() may stop while the machine sleeps
+    const elapsedMs = stopwatch();
     let timer = setTimeout(() => {
-        if (Date.now() - due > LATE_MS)
+        if (elapsedMs() - ms > LATE_MS)
             timer = setTimeout(onTimeout, ms);
         else
             onTimeout();

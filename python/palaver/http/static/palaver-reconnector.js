@@ -26,7 +26,7 @@ export function joinRetryMs(error) {
         return data.mode === "knock" ? KNOCK_MS : null;
     if (data?.busy && error.waitMs !== null)
         return Math.min(error.waitMs, RETRY_LIMIT_MS); // the node has added jitter
-    let isTransient = reason === "timeout";
+    let isTransient = reason === "timeout" || reason === "token_unavailable";
     if (error instanceof RequestRefused)
         isTransient = error.retry !== "never" && !REPORTED_AT_ONCE.includes(reason);
     if (error instanceof ConnectionLost)
@@ -64,9 +64,12 @@ export class Reconnector {
     }
     /**
      * Open a WebSocket to the next node that answers, after a backoff if all nodes were tried. `cause` is the error of the previous attempt.
-     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `hint` is added to each address.
+     * Aborting `race` cancels the connection attempts. `Socket` replaces the global WebSocket class. `prepare` gets a token after
+     * the backoff, and returns the hint for each address.
      */
-    async open(cause, race, Socket, hint) {
+    async open(cause, race, Socket, prepare) {
+        if (cause.reason === "token_unavailable")
+            this.route.untried = []; // no node is to blame
         const isNewRound = !this.route.untried.length;
         const waitMs = isNewRound ? this.#nextBackoffMs() : 0;
         const url = this.#next(cause, waitMs);
@@ -74,7 +77,7 @@ export class Reconnector {
         if (isNewRound && !race.signal.aborted)
             await this.pause(waitMs + afterMs);
         const pending = new Set();
-        return openFirst(this.#steps(url, cause, pending), race, Socket, hint, RECONNECT_MS, pending);
+        return openFirst(this.#steps(url, cause, pending), race, Socket, await prepare(), RECONNECT_MS, pending);
     }
     #nextBackoffMs() {
         const longest = this.#round ? Math.min(BACKOFF_LIMIT_MS, BACKOFF_MS * 2 ** (this.#round - 1)) : INITIAL_JITTER_MS;

@@ -41,8 +41,6 @@ const PEER_REQUEST_MS = 10_000;
 const UNAUTHENTICATED = [4501, 4505];
 /** Maximum number of redirects during the first join, which ends redirect loops. */
 const MAX_REDIRECTS = 4;
-/** Time for which repeated joins reuse a token before the application's token function is called again, in ms. */
-const WAITING_TOKEN_MS = 20_000;
 /** Time that a silent socket gets to recover before the application is told of it, and before a refusal elsewhere ends the client, in ms. */
 const SILENCE_MS = 5000;
 /** Signaling client for one participant in one room. The session lasts until `leave`, or until the node closes it permanently. */
@@ -64,6 +62,8 @@ export class Palaver extends Emitter {
     #reconnector = null;
     /** Whether a node has failed the current join or resume, so that a load balancer should not select it by room again. */
     #needsOtherNode = false;
+    /** Timeout of a join, in ms. Doubles after each timeout, because a slow line may need longer for a large reply. */
+    #joinMs = REQUEST_MS;
     #requests = new PendingRequests();
     #room = new Room();
     #peerRequests = new PeerRequests((params, options) => this.call("sendMessage", params, options));
@@ -76,7 +76,6 @@ export class Palaver extends Emitter {
     #ticketIssuer = "";
     #route;
     #joinParams = null;
-    #credentials = new Credentials();
     #heartbeat = new Heartbeat();
     /** Controller that aborts the connection attempts in progress. */
     #opening = null;
@@ -96,6 +95,7 @@ export class Palaver extends Emitter {
     #rejectEnded = () => { };
     /** Promise that rejects when the client closes. Other waits race against this promise. */
     #ended = new Promise((_, reject) => (this.#rejectEnded = reject));
+    #credentials = new Credentials(this.#ended);
     /** `url` is the gateway's address, `wss://…/v1` or `https://…/v1`. The option `WebSocket` replaces the global class, as in Node 20. */
     constructor(url, { WebSocket } = {}) {
         super();
@@ -127,7 +127,7 @@ export class Palaver extends Emitter {
     }
     /**
      * Connect and join the room. May be called once. Rejects with RequestRefused or ConnectionLost if the first attempt fails, unless `wait`
-     * is set. A `token` that is a function is called at each attempt.
+     * is set. A `token` that is a function is called first, and again when its token is refused or about to expire.
      */
     async join({ token, wait = false, ...rest }) {
         await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
@@ -154,12 +154,12 @@ export class Palaver extends Emitter {
         void this.#credentials.replace(this, token);
     }
     async call(method, params = {}, { timeoutMs } = {}) {
-        const expiresAt = Date.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
+        const expiresAt = performance.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
         if (method !== "claim" && method !== "release")
             return this.#request(method, params, expiresAt);
         return this.#leaseKeeper.call(method, params, expiresAt).finally(() => this.emit("changed", {}));
     }
-    async #request(method, params, expiresAt = Date.now() + REQUEST_MS) {
+    async #request(method, params, expiresAt = performance.now() + REQUEST_MS) {
         for (;;) {
             if (this.state === "closed" || this.state === "idle") {
                 const cause = this.#closeError ? `the session has ended: ${this.#closeError.message}` : "not in a room";
@@ -167,7 +167,7 @@ export class Palaver extends Emitter {
             }
             try {
                 const maySend = ["joined", "open"].includes(this.state) || this.#silent !== null;
-                return await this.#call(method, params, expiresAt - Date.now(), maySend, (result) => {
+                return await this.#call(method, params, Math.round(expiresAt - performance.now()), maySend, (result) => {
                     this.#room.applyReply(method, params, result);
                     if (method === "refreshToken")
                         this.#credentials.storeRenewed(result.token ?? params.token);
@@ -181,7 +181,7 @@ export class Palaver extends Emitter {
                 if (!(error instanceof RequestRefused))
                     throw error;
                 const waitMs = error.waitMs ?? (method === "sdpOffer" && error.reason === "timeout" ? OFFER_RETRY_MS : null);
-                if (waitMs === null || Date.now() + waitMs > expiresAt)
+                if (waitMs === null || performance.now() + waitMs > expiresAt)
                     throw error;
                 await this.#sleep(waitMs);
             }
@@ -279,11 +279,11 @@ export class Palaver extends Emitter {
     }
     async #authenticate(room) {
         await this.#connect(room);
-        return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply);
+        return this.#call("auth", { token: await this.#credentials.token() }, REQUEST_MS, true, (reply) => reply).catch(this.#credentials.rethrow);
     }
     /** Join for the first time. Follow redirects, retry while a node is unavailable, and with `shouldWait` also after transient refusals. */
     async #joinFirstTime({ room, ...request }, shouldWait) {
-        let expiresAt = Date.now() + REQUEST_MS;
+        let expiresAt = performance.now() + REQUEST_MS;
         for (let redirects = 0, wasRefused = false, isQueued = false;;) {
             try {
                 await this.#connect(room);
@@ -299,7 +299,7 @@ export class Palaver extends Emitter {
                 wasRefused = error instanceof RequestRefused;
                 const waitMs = shouldWait ? joinRetryMs(error) : null;
                 isQueued = shouldWait && Boolean(error.data?.busy);
-                if (quickRetryMs !== null && !isQueued && Date.now() + quickRetryMs < expiresAt) {
+                if (quickRetryMs !== null && !isQueued && performance.now() + quickRetryMs < expiresAt) {
                     await this.#sleep(quickRetryMs);
                 }
                 else if (redirects < MAX_REDIRECTS && this.#route.sent(error)) {
@@ -312,7 +312,7 @@ export class Palaver extends Emitter {
                     this.#needsOtherNode ||= error.retry === "elsewhere";
                     this.#setState("waiting", { error });
                     await this.#sleep(waitMs);
-                    [expiresAt, redirects] = [Date.now() + REQUEST_MS, 0];
+                    [expiresAt, redirects] = [performance.now() + REQUEST_MS, 0];
                 }
                 else
                     throw error;
@@ -320,33 +320,36 @@ export class Palaver extends Emitter {
         }
     }
     /** Open the first socket, unless one is open already. */
-    async #connect(room = this.#joinParams?.room ?? this.#credentials.room) {
+    async #connect(room) {
         if (this.#socket)
             return;
         const timeoutMs = this.state === "waiting" ? RECONNECT_MS : undefined;
-        const hint = this.#hint(room);
+        const hint = await this.#prepare(room);
         await this.#open((race) => openFirst([this.url].values(), race, this.#WebSocket, hint, timeoutMs)).catch(async (lost) => {
             // After a slow handshake, the diagnosis would only be further work for a busy node.
             throw this.state !== "closed" && lost.code === 1006 && !lost.isSlow ? await diagnoseHandshake(lost, this.url) : lost;
         });
     }
-    #hint(room) {
-        return { room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) || this.#needsOtherNode };
+    /** Get a token, and return the hint for a new socket. The token comes first, because a node closes a socket that sends none in time. */
+    async #prepare(room = this.#joinParams?.room) {
+        await Promise.race([this.#credentials.token(), this.#ended]);
+        return { room: room ?? this.#credentials.room, spreads: this.#credentials.isViewer || Boolean(this.room?.audience) || this.#needsOtherNode };
     }
     async #joinOrResume(keepWaiting = false) {
         const [socket, ticket] = [this.#socket, this.#ticket];
         const call = this.room?.call; // a room that has to be created again keeps its kind of call
-        const token = await this.#credentials.token(this.state === "waiting" ? WAITING_TOKEN_MS : 0);
+        const token = await this.#credentials.token();
         const params = { ...this.#joinParams, ...(call && { call }), ...(keepWaiting && { keepWaiting }), token };
         const join = async (params) => {
             if (!socket || socket !== this.#socket)
                 throw new ConnectionLost(1006);
-            const reply = this.#call("join", params, REQUEST_MS + (keepWaiting ? KEEP_WAITING_MS : 0), true, this.#onJoined.bind(this));
+            const reply = this.#call("join", params, this.#joinMs + (keepWaiting ? KEEP_WAITING_MS : 0), true, this.#onJoined.bind(this));
+            reply.catch((error) => error.reason === "timeout" && !error.code && (this.#joinMs = Math.min(2 * this.#joinMs, 4 * REQUEST_MS)));
             if (this.#silent) {
                 this.#mayReplaceItself = true;
                 this.#announceSilence();
             }
-            return reply;
+            return reply.catch(this.#credentials.rethrow);
         };
         if (ticket) {
             const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
@@ -474,7 +477,7 @@ export class Palaver extends Emitter {
         while (!isStopped()) {
             try {
                 if (!this.#socket)
-                    await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, this.#hint(this.#joinParams?.room)));
+                    await this.#open((race) => reconnector.open(cause, race, this.#WebSocket, () => this.#prepare()));
                 await this.#joinOrResume();
                 return;
             }
@@ -490,7 +493,7 @@ export class Palaver extends Emitter {
                 const isFinal = error.final || (error.retry === "never" && !isFull && !this.#route.refused());
                 if (isStopped())
                     return; // a listener has left the room
-                this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof ConnectionLost);
+                this.#needsOtherNode ||= error.retry !== "same" && !(error instanceof ConnectionLost) && error.reason !== "token_unavailable";
                 if (error.retry === "same")
                     await reconnector.pause(error.waitMs ?? undefined);
                 else
@@ -600,7 +603,7 @@ export class Palaver extends Emitter {
         this.#dropSocket(4010, "moved to another room");
     }
     #onJoined(reply) {
-        this.#needsOtherNode = false;
+        [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
         [this.#mayReplaceItself, this.#replacement] = [false, null];
         this.#takeSilent()?.close(4003);
@@ -636,20 +639,23 @@ export class Palaver extends Emitter {
         this.#seq = reply.seq;
         for (const message of pending)
             this.#send(message);
-        if (this.#credentials.isUnsent)
+        if (this.#credentials.isDue)
             void this.#credentials.renew(this); // `setToken` was called while the join was in flight
         const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
         this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);
         this.emit("state", { state: "joined", resumed: Boolean(resumed) });
     }
+    /** Send a heartbeat. Return the size of the unanswered requests, which may still be ahead of the heartbeat, in bytes. */
     #sendHeartbeat() {
-        const sentAt = Date.now();
-        this.call("heartbeat", { t: sentAt, rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(({ serverTime, nodes }) => {
+        const [sentAt, bytesAhead] = [performance.now(), new Blob(this.#requests.messages.map(({ text }) => text)).size];
+        this.call("heartbeat", { t: Date.now(), rttMs: this.rttMs ?? undefined, seqSeen: this.#seq }).then(({ serverTime, nodes }) => {
             if (nodes)
                 this.#route.setClusterUrls(nodes);
-            this.rttMs = Date.now() - sentAt;
-            if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000))
+            this.rttMs = Math.round(performance.now() - sentAt);
+            this.#heartbeat.wasMissed = false;
+            if (this.#credentials.needsIceServers(this.iceServers, serverTime / 1000) || this.#credentials.isDue)
                 void this.#credentials.renew(this);
         }, () => { });
+        return bytesAhead;
     }
 }
