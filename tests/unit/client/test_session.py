@@ -313,7 +313,7 @@ async def test_client_asks_a_load_balancer_for_any_node_until_a_refused_resume_s
         node.answers["join"] = lambda params: refusals.pop() if refusals else node.join()
         node.sockets[0].cut()
         await node.socket(2)
-        await client.call("echo")
+        await wait_until(lambda: client.state == "joined", "the client has the reply")
         node.sockets[2].cut()
         await node.socket(3)
     assert [target.endswith(b"&spread=1") for target in node.targets] == [False, False, True, False]
