@@ -42,7 +42,8 @@ class Credentials:
     def __init__(self, token: Token) -> None:
         self.is_due = False
         """Whether the token is about to expire, and the token function has yet to replace it."""
-        self._token, self._source = (token, None) if isinstance(token, str) else ("", token)
+        self._token = token if isinstance(token, str) else ""
+        self._source = None if isinstance(token, str) else token
         self._fetched_at_ms = -math.inf
         self._guest_suffix = secrets.token_hex(12)
         self._ice_servers: Sequence[Mapping[str, Any]] = ()
