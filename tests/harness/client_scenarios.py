@@ -102,6 +102,8 @@ class Relay(Server):
         """Rate of each connection by direction, "up" or "down". Kernel buffers hide the backlog from the sender."""
         self.close_code: int | None = None
         """Code that replaces the code in the node's CLOSE frames. With 1006, the frame is lost."""
+        self.loses_announcement = False
+        """Whether the notification before a CLOSE frame is lost."""
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         number = self.connections
@@ -148,6 +150,8 @@ class Relay(Server):
             head = await reader.readexactly(2)
             length = await reader.readexactly({126: 2, 127: 8}.get(head[1], 0))
             payload = await reader.readexactly(int.from_bytes(length or head[1:]))
+            if self.loses_announcement and b"socketClosing" in payload:
+                continue
             if head[0] != 0x88 or self.close_code is None:
                 yield head + length + payload
             elif self.close_code == 1006:
@@ -356,8 +360,20 @@ class Scene:
     async def limit(self, way: str, kbit_per_second: float) -> None:
         self.relay.bytes_per_second[way] = kbit_per_second * 125
 
-    async def rewrite_close(self, code: int) -> None:
-        self.relay.close_code = code
+    async def rewrite_close(self, code: int, loses_announcement: bool = False) -> None:
+        self.relay.close_code, self.relay.loses_announcement = code, loses_announcement
+
+    async def node_closes_socket(self) -> None:
+        """Close the socket as that of a slow reader, which keeps the session."""
+        self._seat().session.sink.close(4002, "")
+
+    def _seat(self) -> Any:
+        room = self.node.node.plane.sessions.rooms.get(self.room)
+        return None if room is None else room.find_participant(IDENTITY)
+
+    async def expire(self) -> None:
+        """End the grace period of the client's session now."""
+        self.node.node.plane.sessions.end(self._seat().session, "timeout")
 
     # --- the application's server, and other participants ---
 
@@ -395,6 +411,19 @@ class Scene:
         self.other = Client(self.node.url, self.node.token(identity, self.room))
         self.stack.push_async_callback(self.other.leave)
         await self.other.join(self.room, wait=True)
+
+    async def other_leaves(self) -> None:
+        await self.other.leave()
+
+    async def move(self) -> None:
+        """Move the client to another room."""
+        body = {"room": f"{self.room}-next"}
+        await self.admin("POST", f"/v1/rooms/{{room}}/participants/{self._seat().peer}/move", body)
+
+    async def has_moved(self) -> None:
+        assert self._seat() is None
+        self.room += "-next"
+        assert self._seat() is not None
 
     async def other_says(self, size: int) -> None:
         await self.other.say("x" * size)

@@ -104,7 +104,7 @@ class SimulatedParticipant:
             return
         except Refusal as refused:
             again.lose()
-            if refused.reason == "not_found":
+            if refused.reason in ("not_found", "session_ended"):
                 self._join(node)
 
 

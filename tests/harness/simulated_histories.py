@@ -393,7 +393,7 @@ class SimulatedSession:
             except Failed as failure:
                 if str(failure) != "not_found":
                     raise
-                reply = await self._request_join({})
+                reply = await self._request_join({"previous": self._resume})
         except Failed:
             self._drop_socket()
             raise
@@ -432,7 +432,10 @@ class SimulatedSession:
             try:
                 await self._join(machine)
                 return
-            except Failed:
+            except Failed as failure:
+                if str(failure) == "session_ended":
+                    self._end()
+                    return
                 machine = testbed.machines[(testbed.machines.index(machine) + 1) % len(testbed.machines)]
                 await testbed.sleep(min(0.1 * attempt, 1.0))
 

@@ -9,13 +9,33 @@ import os
 
 import pytest
 
-from harness.client_scenarios import Scenario, run_scenarios
+from harness.client_scenarios import Scenario, Step, run_scenarios
 from harness.npm import needs_websocket
 from harness.suites import for_release
 
 RESUMES = ("expect", "resumed")
+REJOINS = ("expect", "rejoined")
+AWAY, BACK = ("gateway", "down"), ("gateway", "open")
+CLOSE_ROOM = ("admin", "DELETE", "/v1/rooms/{room}")
+SECOND_DEVICE = ("other_joins", "ada")
+
+
+def kick(**more: object) -> Step:
+    return ("admin", "POST", "/v1/rooms/{room}/kick", {"identity": "ada", **more})
+
+
+def ends_as(reason: str, code: int) -> Step:
+    return ("expect", rf"closed ({reason}:|.*\({code}\)$)")
+
+
+KICKED, REPLACED, ROOM_CLOSED = ends_as("kicked", 4502), ends_as("replaced", 4504), ends_as("room_closed", 4506)
 
 ABSENCES = [
+    Scenario("an expired session is replaced", "join", AWAY, "expire", BACK, REJOINS, "say"),
+    Scenario(
+        "an expired session yields to a newer device",
+        *("join", AWAY, "expire", SECOND_DEVICE, BACK, REPLACED, ("other_says", 1)),
+    ),
     Scenario("a cut line is resumed", "join", "cut", RESUMES, "say"),
     Scenario("a socket that drops all packets is replaced", "join", "drop_packets", RESUMES, "say"),
     Scenario(
@@ -25,10 +45,29 @@ ABSENCES = [
 ]
 
 ENDS = [
+    Scenario("a kick during an absence is final", "join", AWAY, kick(), BACK, KICKED),
+    Scenario("a temporary ban is not waited for", "join", AWAY, kick(ban={"ttlS": 600}), BACK, ends_as("banned", 4503)),
+    Scenario("a device that has come and gone is final", "join", AWAY, SECOND_DEVICE, "other_leaves", BACK, REPLACED),
+    Scenario(
+        "a sleeper stays out of the next meeting",
+        *("join", "other_joins", AWAY, "expire", CLOSE_ROOM, ("other_joins", "cy"), BACK, ROOM_CLOSED),
+    ),
+    Scenario(
+        "a move during a long absence is followed",
+        *("join", AWAY, "move", "expire", BACK, REJOINS, "has_moved", "say"),
+    ),
     Scenario("a second device ends a connected client", "join", ("other_joins", "ada"), ("expect", "closed")),
 ]
 
 GATEWAYS = [
+    *(
+        Scenario(f"code {code} undoes no end ({lost=})", "join", ("rewrite_close", code, lost), CLOSE_ROOM, ROOM_CLOSED)
+        for code, lost in [(1006, False), (1006, True), (1000, True), (4502, True)]
+    ),
+    *(
+        Scenario(f"an invented {code} ends nothing", "join", ("rewrite_close", code), "node_closes_socket", RESUMES)
+        for code in (1000, 1002, 4504)
+    ),
     Scenario("a gateway's 502 is outlasted", "join", ("gateway", "502"), ("attempts", 2), ("gateway", "open"), RESUMES),
 ]
 

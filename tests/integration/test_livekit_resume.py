@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 from aiohttp import ClientWebSocketResponse
-from livekit.protocol.models import ParticipantInfo, TrackType, VideoQuality
-from livekit.protocol.rtc import SessionDescription, SignalResponse
+from livekit.protocol.models import DisconnectReason, ParticipantInfo, TrackType, VideoQuality
+from livekit.protocol.rtc import LeaveRequest, SessionDescription, SignalResponse
 
 from harness.livekit.raw_client import joined, send
 from harness.node import RunningNode, running_node
@@ -311,3 +311,28 @@ async def test_livekit_track_settings_apply_to_a_consumer_that_is_created_later(
         await ann.send(subscription={"track_sids": ["TR_camera"], "subscribe": True})
         await ann.answer_offer()
         await wait_until(lambda: [(c.paused, min(c.spatial, 2)) for c in consumers.values()] == [(is_paused, layer)])
+
+
+async def test_livekit_client_that_was_removed_while_away_can_neither_resume_nor_reconnect_in_full(
+    node: RunningNode, ann: Ann
+) -> None:
+    async with ann.connected():
+        await ann.receive("refresh_token")
+    await node.ask("/v1/rooms/r/kick", "POST", {"identity": "ann"})
+    for path in (f"/rtc?reconnect=1&sid={ann.sid}", "/rtc"):
+        async with joined(node, ann.token, path) as ann.socket:
+            leave = (await ann.receive("leave")).leave
+        assert (leave.reason, leave.action) == (DisconnectReason.PARTICIPANT_REMOVED, LeaveRequest.DISCONNECT)
+
+
+async def test_livekit_client_that_was_moved_while_away_gets_the_token_of_its_new_room(
+    node: RunningNode, ann: Ann
+) -> None:
+    async with ann.connected():
+        await ann.receive("refresh_token")
+    await node.ask(f"/v1/rooms/r/participants/{ann.participant.peer}/move", "POST", {"room": "shed"})
+    node.node.plane.sessions.end(ann.participant.session, "timeout")
+    async with joined(node, ann.token, f"/rtc?reconnect=1&sid={ann.sid}") as ann.socket:
+        assert (await ann.receive("leave")).leave.action == LeaveRequest.RECONNECT
+    async with joined(node, ann.token) as ann.socket:
+        assert (await ann.receive("join")).join.room.name == "shed"

@@ -233,7 +233,7 @@ class Nodes(Plane):
                     client.lose()
                     continue  # the seat is at the other side, which a client would ask next
                 # A node that has lost a machine cannot tell whether a seat is over, or lives on where it does not reach.
-                assert refused.reason == "not_found" or (is_over and refused.reason == "unavailable")
+                assert refused.reason in ("not_found", "session_ended") or (is_over and refused.reason == "unavailable")
                 assert is_over or self.is_parted, "its time is not over"
                 del self.lost[identity]
                 continue

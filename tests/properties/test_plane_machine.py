@@ -133,7 +133,7 @@ class Plane(RuleBasedStateMachine):
         try:
             reply = client.resume(before)
         except Refusal as refused:
-            assert refused.reason == "not_found"
+            assert refused.reason in ("not_found", "session_ended")
             return
         del self.lost[identity]
         self.clients[identity] = client

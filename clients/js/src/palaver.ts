@@ -77,6 +77,7 @@ const KEEP_WAITING_MS = 60_000;
 const PEER_REQUEST_MS = 10_000;
 /** Close codes of a socket that has been without a session for too long, or for too many requests. A bad token gets an error reply. */
 const UNAUTHENTICATED = [4501, 4505];
+const SESSION_ENDS = [4502, 4503, 4504, 4506];
 /** Maximum number of redirects during the first join, which ends redirect loops. */
 const MAX_REDIRECTS = 4;
 /** Time that a silent socket gets to recover before the application is told of it, and before a refusal elsewhere ends the client, in ms. */
@@ -106,8 +107,12 @@ export class Palaver extends Emitter<ClientEvents> {
   #silent: SilentSocket | null = null;
   /** Whether a resume was sent beside a silent socket. The node then closes that socket with 4504, even if its reply gets lost. */
   #mayReplaceItself = false;
-  /** Error of a silent socket closed with 4504 during a resume. Ends the client only if the session is gone. */
-  #replacement: ConnectionLost | null = null;
+  /** Sign that a decision has ended the session, such as a close code. Ends the client only if the session is gone. */
+  #suspectedEnd: ConnectionLost | null = null;
+  /** Whether the node confirms the ends of sessions, so that a close code alone ends nothing. */
+  #doubtsCloseCodes = false;
+  /** Latest session, which a join names when it replaces that session. */
+  #previous: Join["previous"];
   #reconnector: Reconnector | null = null;
   /** Whether a node has failed the current join or resume, so that a load balancer should not select it by room again. */
   #needsOtherNode = false;
@@ -310,7 +315,11 @@ export class Palaver extends Emitter<ClientEvents> {
 
   /** Send a request on the socket that has the session, a `join` on the new one, and `leave` on both. */
   #send({ method, text }: EncodedRequest): void {
-    if (method === "leave") this.#leaseKeeper.setPeer("", "left");
+    if (method === "leave" || method === "disconnect") this.#doubtsCloseCodes = false;
+    if (method === "leave") {
+      this.#leaseKeeper.setPeer("", "left");
+      this.#suspectedEnd = new ConnectionLost(1000, "you left");
+    }
     const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
     for (const socket of sockets) if (socket?.readyState === OPEN) socket.send(text);
   }
@@ -408,7 +417,16 @@ export class Palaver extends Emitter<ClientEvents> {
         this.#mayReplaceItself = true;
         this.#announceSilence();
       }
-      return reply.catch(this.#credentials.rethrow);
+      return reply.catch(this.#credentials.rethrow).catch((error) => {
+        const { move, closeCode = 4503 } = error.data ?? {};
+        if (move) {
+          this.#ticket = null;
+          this.#onEvent("youMoved", move);
+        }
+        // The end of a temporary ban brings nobody back.
+        const hasEnded = error.reason === "session_ended" || (this.#previous && error.reason === "banned" && error.retry === "same");
+        throw hasEnded ? new ConnectionLost(move ? 4010 : closeCode, error.message) : error;
+      });
     };
     if (ticket) {
       const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
@@ -416,12 +434,12 @@ export class Palaver extends Emitter<ClientEvents> {
         return await join({ ...params, resume, producers: undefined, offer: undefined }); // a resumed session keeps its media
       } catch (error) {
         if (!(error instanceof RequestRefused) || error.retry !== "never" || this.#silent?.hasAnswered) throw error;
-        if (this.#replacement) throw this.#replacement;
+        if (this.#suspectedEnd) throw this.#suspectedEnd;
         // Another node may not know the ticket, which does not make it invalid at the node that issued it.
         if (this.url === this.#ticketIssuer && error.reason === "not_found") this.#ticket = null; // already used, or expired
       }
     }
-    return join(params);
+    return join({ ...params, previous: this.#previous });
   }
 
   async #open(open: (race: AbortController) => Promise<OpenSocket>): Promise<void> {
@@ -434,7 +452,7 @@ export class Palaver extends Emitter<ClientEvents> {
     this.#route.current = url;
     this.#socket = socket;
     socket.onmessage = ({ data }) => this.#onMessage(socket, data);
-    socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket);
+    socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket, this.#doubtsCloseCodes);
   }
 
   /** Whether a `join` awaits its reply. */
@@ -446,8 +464,11 @@ export class Palaver extends Emitter<ClientEvents> {
     return socket === this.#socket || socket === this.#silent?.socket;
   }
 
-  /** Close a socket, by default the current one, because it is lost or unusable. Then reconnect, or close the client if the loss is final. */
-  #dropSocket(code: number, text = "", socket = this.#socket): void {
+  /**
+   * Close a socket, by default the current one, because it is lost or unusable. Then reconnect, or close the client if the loss is final.
+   * With `isInDoubt`, a proxy may have chosen the code, so the client asks the node by a resume.
+   */
+  #dropSocket(code: number, text = "", socket = this.#socket, isInDoubt = false): void {
     if (!socket) return;
     const silent = socket === this.#silent?.socket ? this.#silent : null;
     const hadSession = silent !== null || (this.state === "joined" && !this.#silent);
@@ -457,10 +478,12 @@ export class Palaver extends Emitter<ClientEvents> {
     socket.close(code >= 4000 ? code : 1000);
     const error = new ConnectionLost(code, text);
     if (!hadSession && UNAUTHENTICATED.includes(code)) Object.assign(error, { reason: "timeout", final: false });
-    if (hadSession && code === 4504 && this.#mayReplaceItself) this.#replacement = error;
+    if (isInDoubt) Object.assign(error, { final: false });
+    const mayHaveEnded = hadSession && (isInDoubt ? SESSION_ENDS.includes(code) : code === 4504 && this.#mayReplaceItself);
+    if (mayHaveEnded) this.#suspectedEnd = new ConnectionLost(code, text);
     const isLost = (method: string) => (method === "heartbeat" ? hadSession : !silent && ["auth", "join"].includes(method));
     this.#requests.fail(error, isLost); // a resume sends the others again
-    if (this.state === "open" || (hadSession && error.final && error !== this.#replacement)) this.#end(error);
+    if (this.state === "open" || (hadSession && error.final && !mayHaveEnded)) this.#end(error);
     else if (silent) this.#announceSilence(silent);
     else if (hadSession) void this.#reconnect(error);
     else if (error.reason !== "timeout") this.#reconnector?.wake(); // a pending join handles the error; a pause is for this node only
@@ -589,6 +612,7 @@ export class Palaver extends Emitter<ClientEvents> {
       for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
         if (!this.#isInUse(socket)) return; // the previous message has closed the socket
         if (message.method === "socketReset") this.#onReset(socket, message.params.reason);
+        else if (message.method === "socketClosing") this.#dropSocket(message.params.code, message.params.reason, socket);
         else if (message.method !== undefined) this.#onEvent(message.method, message.params ?? {});
         else this.#requests.settle(message);
       }
@@ -608,6 +632,7 @@ export class Palaver extends Emitter<ClientEvents> {
       for (const { id, peer } of [...this.producers.values()])
         if (peer === params.peer) this.#onEvent("producerClosed", { id, peer, reason: params.reason });
     if (type === "youToken") void this.#credentials.handleExpiry(this, params.token);
+    if (type === "youKicked") this.#suspectedEnd = new ConnectionLost(params.banId ? 4503 : 4502, params.reason);
     // Deferred, because the event may be one of several in the reply to a resume.
     if (type === "youMoved") queueMicrotask(() => this.#followMove(params));
     if (!this.#room.apply(type, params) || this.#intercept(type, params)) return;
@@ -621,9 +646,11 @@ export class Palaver extends Emitter<ClientEvents> {
   }
 
   /** Leave the room, and join the destination of a move as a new session with the same name and attributes. */
-  #followMove({ room, token }: Events["youMoved"]): void {
+  #followMove({ room, roomEpoch, token }: Events["youMoved"]): void {
     const { name, attributes } = this.you ?? {};
     this.#joinParams = { ...this.#joinParams, room, ...(name && { name }), ...(attributes && { attributes }) };
+    // Only a client that follows late yields to a newer device.
+    this.#previous &&= { ...this.#previous, epoch: roomEpoch, ...(this.#ticket && { joinedAt: null }) };
     this.#ticket = null;
     this.#leaseKeeper.setPeer("", "left");
     this.#returnToSilent();
@@ -635,7 +662,8 @@ export class Palaver extends Emitter<ClientEvents> {
   #onJoined(reply: JoinResult): void {
     [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
     [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
-    [this.#mayReplaceItself, this.#replacement] = [false, null];
+    [this.#mayReplaceItself, this.#suspectedEnd, this.#doubtsCloseCodes] = [false, null, Boolean(reply.session.confirmsEnds)];
+    this.#previous = { ticket: this.#ticket, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
     this.#takeSilent()?.close(4003);
     this.#requests.fail(new ConnectionLost(4003), (method) => method === "heartbeat");
     this.#route.setClusterUrls(reply.nodes ?? []);

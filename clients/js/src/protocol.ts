@@ -581,6 +581,7 @@ export interface Join {
   dataPackets?: boolean | undefined;
   /** Whether a busy node may hold this join for 60 s, which saves both sides the retries. */
   keepWaiting?: boolean | undefined;
+  previous?: PreviousSession | null | undefined;
 }
 
 /** @deprecated Use `JoinSdpAnswer`. */
@@ -1255,6 +1256,14 @@ export interface PreparedView {
   chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
 
+/** Session that a client has lost, and replaces without its user's request. */
+export interface PreviousSession {
+  ticket: string;
+  epoch?: number | null | undefined;
+  /** `you.joinedAt` of the session. A later session stays. */
+  joinedAt?: number | null | undefined;
+}
+
 export interface ProducerAdded {
   id: string;
   peer: string;
@@ -1675,6 +1684,8 @@ export interface SessionInfo {
   ticket: string;
   pingMs: number;
   graceMs: number;
+  /** Whether a resume tells if a decision has ended the session. */
+  confirmsEnds?: boolean | undefined;
 }
 
 export interface SetRole {
@@ -2295,6 +2306,7 @@ export type ErrorReason =
   | "banned"
   | "room_not_open"
   | "room_over"
+  | "session_ended"
   | "limit"
   | "too_large"
   | "rate_limited"

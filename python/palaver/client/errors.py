@@ -37,9 +37,12 @@ class ClientError(PalaverError):
 class ConnectionLost(ClientError):
     """The socket was closed, or could not be opened (code 1006).
 
-    `reconnect` is false for codes 4500–4999 and protocol errors (protocol § 2).
+    `reconnect` is false for codes 4500–4999 and protocol errors (protocol § 2), unless the client asks the node first.
     """
 
+    reconnect: bool = True
+    is_remote = False
+    """Whether the code is from a CLOSE frame of the other side, which may be a proxy."""
     status: int | None = None
     """HTTP status of a server that refused the WebSocket handshake."""
     retry_after: float = 0.0
@@ -48,11 +51,8 @@ class ConnectionLost(ClientError):
     def __init__(self, code: int, reason: str = "") -> None:
         self.code = code
         self.reason = reason or _describe_code(code)
+        self.reconnect = not (4500 <= code <= 4999 or code in _FINAL)
         super().__init__(f"{self.reason} ({code})")
-
-    @property
-    def reconnect(self) -> bool:
-        return not (4500 <= self.code <= 4999 or self.code in _FINAL)
 
 
 class RequestRefused(ClientError):
@@ -60,6 +60,7 @@ class RequestRefused(ClientError):
 
     def __init__(self, method: str, code: int, message: str, data: dict[str, Any]) -> None:
         self.method = method
+        self.message = message
         self.code = code
         self.data = data
         self.reason = str(data.get("reason", "internal"))

@@ -28,7 +28,7 @@ from palaver.client.pending_requests import SOCKET_BOUND_METHODS, PendingRequest
 from palaver.client.reconnector import UNAUTHENTICATED, Reconnector, join_retry_seconds
 from palaver.client.room import Room
 from palaver.client.websocket import SessionSocket
-from palaver.protocol.close_codes import KEEPALIVE_METHOD, RESET_METHOD, CloseCode
+from palaver.protocol.close_codes import CLOSING_METHOD, KEEPALIVE_METHOD, RESET_METHOD, CloseCode
 from palaver.protocol.methods.session import KEEP_WAITING_SECONDS
 
 if TYPE_CHECKING:
@@ -64,7 +64,9 @@ RECONNECT_TIMEOUT_FACTOR = 2
 """Factor for the timeout of repeated connection attempts. A new attempt would start at the end of a busy node's queue."""
 READ_AFTER_STALL_SECONDS = 0.1
 """Time to read messages that arrived during a stall of the event loop, in seconds, before the node is considered silent."""
+SESSION_ENDS = frozenset({CloseCode.KICKED, CloseCode.BANNED, CloseCode.REPLACED, CloseCode.ROOM_CLOSED})
 SILENT_REASON = "the node does not respond"
+MOVED_REASON = "moved to another room"
 LOSSY_LABEL = "lossy"
 MAX_LOSSY_MESSAGE_BYTES = 16 * 1024
 """Maximum size of a message on the data channel, in bytes. Larger ones use the WebSocket, where errors get a reply."""
@@ -125,8 +127,12 @@ class Session:
         """Whether a node has failed the current join or resume, so that a load balancer should not select it by room again."""
         self._may_replace_itself = False
         """Whether a resume was sent beside a silent socket. The node closes that socket with 4504, even if its reply is lost."""
-        self._replacement: ConnectionLost | None = None
-        """Error of a silent socket closed with 4504 during a resume. Ends the client only if the session is gone."""
+        self._suspected_end: ConnectionLost | None = None
+        """Sign that a decision has ended the session, such as a close code. Ends the client only if the session is gone."""
+        self._doubts_close_codes = False
+        """Whether the node confirms the ends of sessions, so that a close code alone ends nothing."""
+        self._previous: dict[str, Any] | None = None
+        """Latest session, which a join names when it replaces that session."""
         self._sockets: set[SessionSocket] = set()
         self._requests = PendingRequests(traceparent, self._codec)
         self.peer_requests = PeerRequests(self.call)
@@ -249,8 +255,8 @@ class Session:
             except RequestRefused as error:
                 if error.retry != "never" or (self._silent is not None and self._silent.has_answered):
                     raise
-                if self._replacement is not None:
-                    raise self._replacement from None
+                if self._suspected_end is not None:
+                    raise self._suspected_end from None
                 if self.url == self._ticket_url and error.reason == "not_found":  # another node may not know the ticket
                     self._ticket = None  # the ticket was used already, or has expired
         await self._join(params | {"keepWaiting": True} if keep_waiting else params)
@@ -262,6 +268,8 @@ class Session:
             self._may_replace_itself = True
             self._announce_silence(self._silent)
         held_seconds = KEEP_WAITING_SECONDS if params.get("keepWaiting") else 0.0
+        if self._previous is not None and "resume" not in params:
+            params = params | {"previous": self._previous}
         try:
             await self.call_now("join", params, self._on_joined, seconds=self._join_seconds + held_seconds)
         except RequestTimeout:
@@ -269,6 +277,14 @@ class Session:
             raise
         except RequestRefused as error:
             self._credentials.check_refusal(error)
+            if move := error.data.get("move"):
+                self._ticket = None
+                self._emit(Event("youMoved", move))
+                await asyncio.sleep(0)  # `_follow_move` must precede the next attempt
+                raise ConnectionLost(CloseCode.STATE_GAP, MOVED_REASON) from None
+            is_temporary_ban = self._previous is not None and (error.reason, error.retry) == ("banned", "same")
+            if error.reason == "session_ended" or is_temporary_ban:  # the end of a ban brings nobody back
+                raise ConnectionLost(error.data.get("closeCode", CloseCode.BANNED), error.message) from None
             raise
 
     async def token(self) -> str:
@@ -368,7 +384,10 @@ class Session:
 
     def _on_joined(self, reply: dict[str, Any]) -> None:
         self._ticket, self._ticket_url = reply["session"]["ticket"], self.url
-        self._may_replace_itself, self._replacement = False, None
+        self._may_replace_itself, self._suspected_end = False, None
+        self._doubts_close_codes = self._may_reconnect and reply["session"].get("confirmsEnds", False)
+        joined_at = reply["you"].get("joinedAt")
+        self._previous = {"ticket": self._ticket, "epoch": reply["room"]["epoch"], "joinedAt": joined_at}
         self._needs_other_node, self._join_seconds = False, self._timeout
         if (previous := self._take_silent()) is not None:
             previous.socket.close(CloseCode.NO_PONG, SILENT_REASON)
@@ -467,8 +486,10 @@ class Session:
 
     def _send(self, request: PendingRequest) -> None:
         """Send a request on the socket that has the session, a `join` on the new one, and `leave` on both."""
+        self._doubts_close_codes &= request.method not in ("leave", "disconnect")
         if request.method == "leave":
             self._lease_keeper.set_peer("", "left")
+            self._suspected_end = ConnectionLost(CloseCode.NORMAL, "you left")
         if self._silent is not None and request.method != "join":
             self._silent.connection.socket.send(request.message, self._codec.binary)
         if self._socket is not None and (self._silent is None or request.method in ("join", "leave")):
@@ -496,6 +517,11 @@ class Session:
                     return
                 if message.method == RESET_METHOD:
                     self._on_reset(connection, ConnectionLost(CloseCode.STATE_GAP, (message.params or {})["reason"]))
+                elif message.method == CLOSING_METHOD and message.params:
+                    connection.socket.close()
+                    self._on_connection_lost(
+                        connection, ConnectionLost(message.params["code"], message.params["reason"])
+                    )
                 elif message.method != KEEPALIVE_METHOD:
                     self._handle_message(message)
         except (ValueError, KeyError, TypeError, AttributeError) as error:
@@ -520,6 +546,9 @@ class Session:
             self._credentials.update_token(event.get("token"))
             if self._credentials.is_due:
                 self._renew_credentials()
+        if event.name == "youKicked":
+            code = CloseCode.BANNED if event.get("banId") else CloseCode.KICKED
+            self._suspected_end = ConnectionLost(code, event.get("reason", ""))
         if self.room is not None and not is_applied:
             if event.name == "peerLeft":
                 params = {"peer": event["peer"], "reason": event.get("reason", "")}
@@ -544,6 +573,8 @@ class Session:
             return
         you = self.room.you
         self.join_params |= {"room": event["room"], "name": you.name or None, "attributes": you.attributes}
+        if self._previous is not None:  # only a client that follows late yields to a newer device
+            self._previous |= {"epoch": event.get("roomEpoch")} | ({"joinedAt": None} if self._ticket else {})
         self._ticket = None
         self._lease_keeper.set_peer("", "left")
         self._return_to_silent()
@@ -551,7 +582,7 @@ class Session:
             self._credentials = Credentials(token)  # a token function would return tokens for the previous room
         if self._socket is not None:
             self._socket.socket.send(self._codec.notification("leave", {}), self._codec.binary)
-        self._abandon_socket(CloseCode.NORMAL, "moved to another room", is_move=True)
+        self._abandon_socket(CloseCode.NORMAL, MOVED_REASON, is_move=True)
 
     # --- reconnecting ---
 
@@ -564,6 +595,10 @@ class Session:
     def _on_socket_closed(self, connection: SessionSocket, error: ConnectionLost) -> None:
         self._sockets.discard(connection)
         if connection in (self._socket, self._session_socket):
+            if error.is_remote and self._doubts_close_codes:
+                if error.code in SESSION_ENDS and connection is self._session_socket:
+                    self._suspected_end = ConnectionLost(error.code, error.reason)
+                error.reconnect = True
             self._on_connection_lost(connection, error)
 
     def _on_connection_lost(self, connection: SessionSocket, error: ConnectionLost, *, is_move: bool = False) -> None:
@@ -580,8 +615,8 @@ class Session:
         self._take_silent()
         self._stop_task("heartbeats")
         if error.code == CloseCode.REPLACED and self._may_replace_itself:
-            self._replacement = error
-        if not (is_move or error is self._replacement or (error.reconnect and self._may_reconnect)):
+            self._suspected_end = error
+        if not (is_move or error is self._suspected_end or (error.reconnect and self._may_reconnect)):
             self.end(error)
         elif silent is None:
             self._start_reconnecting(error)

@@ -228,6 +228,7 @@ class WebSocket(WSListener):
         code = int.from_bytes(payload[:2], "big") if len(payload) >= 2 else 1005
         if self._close_error is None:
             self._close_error = ConnectionLost(code, payload[2:].decode("utf-8", "replace"))
+            self._close_error.is_remote = True
             self._send_close(code if code != 1005 else CloseCode.NORMAL, "")
         if self._transport is not None:
             self._transport.disconnect()

@@ -32,9 +32,10 @@ BUSY_ATTEMPTS: Final = 4
 class RequestRefused(PalaverError):
     """Error reply to a request. `reason` is the protocol's error code, such as `not_found`."""
 
-    def __init__(self, message: str, reason: str) -> None:
+    def __init__(self, message: str, reason: str, data: dict[str, Any] | None = None) -> None:
         super().__init__(message)
         self.reason = reason
+        self.data = data or {}
 
 
 class RequestRefusedAsBusy(RequestRefused):
@@ -346,7 +347,7 @@ class InProcessClient(Outbox):
         elif error.data.get("busy"):
             reply.set_exception(RequestRefusedAsBusy(error.message, error.data.get("afterMs", 0) / 1000))
         else:
-            reply.set_exception(RequestRefused(error.message, str(error.data.get("reason", ""))))
+            reply.set_exception(RequestRefused(error.message, str(error.data.get("reason", "")), error.data))
 
     def _end(self, code: int, reason: str) -> None:
         self.is_open = self.is_clear = False

@@ -31,7 +31,7 @@ from palaver.gateway.keepalive import KeepaliveAction, keepalive_action
 from palaver.gateway.refusal import FIRST_MESSAGE, LIMIT_EXCEEDED
 from palaver.gateway.tls import TlsTransport
 from palaver.native import FrameParser, Outbox, SocketReader
-from palaver.protocol.close_codes import RESET_METHOD, CloseCode
+from palaver.protocol.close_codes import CLOSING_METHOD, RESET_METHOD, CloseCode
 from palaver.protocol.codec import BINARY, JSON, MSGPACK, TEXT, data_frame
 from palaver.protocol.request import Envelope
 from palaver.signaling.message import RateLimiter
@@ -387,6 +387,8 @@ class WebSocketConnection(Outbox):
             self._close_code = code
             self._table.loop.call_soon(self._finish_reset, reason)
         elif self._transition(ConnectionEvent.CLOSE):
+            if code >= CloseCode.BAD_TOKEN:
+                self._announce_close(code, reason)
             self._send_close(code if is_sendable(code) else CloseCode.INTERNAL_ERROR, reason)
             self._report_end_soon()
 
@@ -607,6 +609,7 @@ class WebSocketConnection(Outbox):
         was_open = self.is_open
         self._transition(ConnectionEvent.FAILURE)
         if was_open:
+            self._announce_close(code, reason)
             self._send_close(code, reason)
             self._report_end_soon()
 
@@ -652,10 +655,17 @@ class WebSocketConnection(Outbox):
             successor.pause_writing()
         while self.waiting_bytes:
             successor.push_frame(self.take_frames())
-        encode = msgspec.msgpack.encode if self.binary else msgspec.json.encode
-        notification = encode({"jsonrpc": "2.0", "method": RESET_METHOD, "params": {"reason": reason}})
-        successor.push_frame(data_frame(BINARY if self.binary else TEXT, notification))
+        successor._notify(RESET_METHOD, reason=reason)
         table.report_start(successor)
+
+    def _announce_close(self, code: int, reason: str) -> None:
+        if self.may_reset and self.authenticated:
+            self._notify(CLOSING_METHOD, code=code, reason=reason)
+
+    def _notify(self, method: str, **params: object) -> None:
+        encode = msgspec.msgpack.encode if self.binary else msgspec.json.encode
+        notification = encode({"jsonrpc": "2.0", "method": method, "params": params})
+        self.push_frame(data_frame(BINARY if self.binary else TEXT, notification))
 
     def _send_close(self, code: int, reason: str = "") -> None:
         """Queue the CLOSE frame, and limit the time of the closing handshake."""

@@ -307,7 +307,7 @@ class SignalingNode:
         if self.webhooks is not None:
             self.webhooks.is_shutting_down = True
             for room in rooms:
-                sessions.close_room(room, "the node shuts down")
+                sessions.close_room(room, "the node shuts down", is_final=False)
                 sessions.turns.finish_operation(room.id)
 
     async def _run_timers(self) -> None:

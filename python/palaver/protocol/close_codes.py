@@ -9,6 +9,8 @@ RESET_SUBPROTOCOL: Final = "palaver.reset"
 """Subprotocol that a client offers beside `palaver.v1` to get RESET_METHOD in place of a close with STATE_GAP."""
 RESET_METHOD: Final = "socketReset"
 """Notification that a socket has lost its session and is like a new one, on which the client can resume."""
+CLOSING_METHOD: Final = "socketClosing"
+"""Notification of a final close code, for clients that offer RESET_SUBPROTOCOL. Proxies may lose or replace the CLOSE frame."""
 KEEPALIVE_METHOD: Final = "socketKeepalive"
 """Notification by which a busy node shows that it is alive, while it does not read the client's socket."""
 

@@ -34,6 +34,7 @@ REASONS: Final[dict[str, tuple[int, Retry, str]]] = {
     "banned": (-32013, "never", "you are banned from this room"),
     "room_not_open": (-32017, "same", "the room is not open yet"),
     "room_over": (-32018, "never", "the room has expired"),
+    "session_ended": (-32019, "never", "a decision has ended the session: do not join again unasked"),
     "limit": (-32014, "never", "a limit has been reached"),
     "too_large": (-32015, "never", "the message or a part of it is too large"),
     "rate_limited": (-32016, "same", "too many requests"),

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.rooms.jobs import MAX_JOBS, ROOM_AGENT, Job, check_not_reserved, has_callers, is_agent, is_caller
 from palaver.rooms.participant import Participant
@@ -26,7 +25,8 @@ class AgentJobs:
     staffed: dict[str, Room]
     """Index of the rooms with jobs; see `RoomIndex.staffed`."""
     entropy: Callable[[int], bytes]
-    remove_participant: Callable[[SignalingSession, LeaveReason], None]
+    dismiss: Callable[[SignalingSession, LeaveReason, str], None]
+    """Function that removes an agent, and closes its socket with the given text."""
     close_if_empty: Callable[[Room, float], None]
     """Function that closes an empty room after its delay, of which the given number of seconds has passed."""
 
@@ -67,7 +67,7 @@ class AgentJobs:
         job.number = job.counted = room.next_number()  # all offers so far become void
         room.update_job(job, error=error)
         if (agent := room.find_participant(job.id)) is not None:
-            self._disconnect(agent, "timeout", "the job has failed")
+            self.dismiss(agent.session, "timeout", "the job has failed")
         self.close_if_empty(room, 0.0)
 
     def on_leave(self, room: Room, participant: Participant) -> None:
@@ -88,7 +88,7 @@ class AgentJobs:
 
     def _dismiss_agent(self, room: Room, job: str, reason: str) -> None:
         if (agent := room.find_participant(job)) is not None:
-            self._disconnect(agent, "closed", reason)
+            self.dismiss(agent.session, "closed", reason)
         room.jobs.pop(job, None)
         room.mark_changed("")
 
@@ -96,10 +96,4 @@ class AgentJobs:
         """Remove the agents without a job from a room without callers once its jobs have ended, so that the room can close."""
         if not room.jobs:
             for avatar in [*filter(is_agent, room.participants.values())]:
-                self._disconnect(avatar, "closed", NO_CALLERS)
-
-    def _disconnect(self, participant: Participant, reason: LeaveReason, text: str) -> None:
-        sink = participant.session.sink
-        self.remove_participant(participant.session, reason)
-        if sink is not None:
-            sink.close(CloseCode.ROOM_CLOSED, text)
+                self.dismiss(avatar.session, "closed", NO_CALLERS)

@@ -13,7 +13,6 @@ from zlib import crc32
 import msgspec
 from msgspec import Struct
 
-from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.events import Deletion, YouRole
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.types import Source
@@ -116,18 +115,12 @@ class DecisionMerger(Struct, frozen=True):
             by = WebhookActor(author, OPERATOR if author == OPERATOR else self.room.peer_of.get(author, ""))
             self.room.observe("decision_overruled", by=by, details=details)
 
-    def kick(self, participant: Participant) -> None:
-        sink = participant.session.sink
-        self.manager.end(participant.session, "kicked")
-        if sink is not None:
-            sink.close(CloseCode.KICKED, "kicked")
-
     # --- application of merged values ---
 
     def _set_kicks(self, entries: list[Entry]) -> None:
         for peer, _, _ in entries:
             if (participant := self.room.participants.get(peer)) is not None:
-                self.kick(participant)
+                self.manager.kick(participant.session)
 
     def _set_roles(self, entries: list[Entry]) -> None:
         room, now = self.room, self.manager.wall()
@@ -190,7 +183,7 @@ class DecisionMerger(Struct, frozen=True):
                 and (claims := recorder.session.claims)
                 and is_node_recorder(claims, room.id)
             ):
-                self.kick(recorder)
+                self.manager.kick(recorder.session)
 
     def _set_options(self, entries: list[Entry]) -> None:
         room, values = self.room, {OPTION_KEYS[name]: value for _, name, value in entries if name in OPTION_KEYS}

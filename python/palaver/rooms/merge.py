@@ -34,6 +34,7 @@ from palaver.rooms.replica import (
 )
 from palaver.rooms.rights import OWNER_ENABLED_SOURCES, RANK
 from palaver.rooms.room import RECORDING, LeaseTable, Room
+from palaver.rooms.session import REJOINED
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.standings import RETURN_SECONDS, Standings
 from palaver.rooms.term_history import is_unreplicated, last_common_seq, last_repeated
@@ -227,7 +228,7 @@ class _RoomMerger(Struct, frozen=True):
             self._merge_role(existing, role)
             return None
         if existing.peer != record.peer:
-            self.manager.replace_session(existing)
+            self.manager.replace_session(existing, is_own=remote.previous_ticket == REJOINED + local.ticket)
             return self._add_participant(record, role or record.role)
         self._update_participant(existing, record)
         self._merge_role(existing, role)
@@ -290,12 +291,10 @@ class _RoomMerger(Struct, frozen=True):
     def remove_participant(self, peer: str, reason: str) -> None:
         """Remove a peer that has left the remote copy. Unless it was kicked, a peer that is connected to this copy stays."""
         participant = self.room.participants.get(peer)
-        if participant is None or (reason != "kicked" and participant.session.state != "suspended"):
-            return
-        sink = participant.session.sink
-        self.manager.end(participant.session, "kicked" if reason == "kicked" else "left")
-        if sink is not None:
-            sink.close(CloseCode.KICKED, "kicked")
+        if participant is not None and reason == "kicked":
+            self.manager.kick(participant.session)
+        elif participant is not None and participant.session.state == "suspended":
+            self.manager.end(participant.session, "left")
 
     # --- media, leases and messages ---
 

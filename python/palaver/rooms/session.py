@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 
 _P = TypeVar("_P", SdpOffer, IceCandidate)
 
+REJOINED: Final = "~"
+"""Prefix of a `previous_ticket` that belongs to the client's previous session, and must not resume the new one."""
 RELAYED_EVENTS: Final[dict[str, type[Event]]] = {
     kind.method: kind for kind in (TransportOffer, TransportAnswer, TransportIce)
 }
@@ -366,6 +368,10 @@ class SignalingSession(RoomEventListener):
             for timer in (*self.timers, *self.token_timers):
                 timer.cancel()
             self.timers, self.token_timers = [], []
+
+    def has_holder(self, ticket: str) -> bool:
+        """Return whether the client with this ticket has the session, or has missed the reply to the join that created it."""
+        return ticket == self.ticket or ticket == self.previous_ticket.removeprefix(REJOINED)
 
     def confirm_ticket(self) -> None:
         """Invalidate the previous resume ticket. Called for each request, which proves that the client has the current ticket."""

@@ -30,13 +30,14 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ClaimOverrides, Claims, RoleDemotions, RoomConfigClaim
 from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, PreparedRoomSettings, Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
-from palaver.rooms.session import IdentityIndex, MessageSink, RoomLog, SignalingSession
+from palaver.rooms.session import REJOINED, IdentityIndex, MessageSink, RoomLog, SignalingSession
 from palaver.rooms.standings import Standings
 from palaver.rooms.term_history import is_unreplicated
 from palaver.rooms.timers import Timer, TimerQueue
 from palaver.rooms.turns import Steps, TurnScheduler, in_steps
 from palaver.settings import LiveSettings
 
+JOINED_AGAIN: Final = "the same identity joined again"
 RANDOM_BLOCK_BYTES: Final = 4096
 MAX_GRACE_EXTENSION_SECONDS: Final = 60.0
 """Maximum time by which overload prolongs a grace period, in seconds, so that a lasting overload does not keep the seats of
@@ -279,6 +280,8 @@ class JoinRequest(Struct, frozen=True):
     joined_at: int = 0
     """Time of the request, in milliseconds since the Unix epoch."""
     traits: dict[str, str] | None = None
+    previous_ticket: str = ""
+    """Ticket of the lost session that the client replaces by itself, if any."""
 
     @property
     def token_claims(self) -> Claims:
@@ -345,6 +348,9 @@ class SessionManager:
         self._on_closed = closed
         self.on_holder_left: Callable[[Room, Participant], None] = lambda room, participant: None
         """Called before a participant leaves a room with leases of their own accord."""
+        self.record_end: Callable[[SignalingSession, int, str], None] = lambda session, code, text: None
+        """Called with close code and close reason before a decision ends a session."""
+        self.record_closed: Callable[[Room, str], None] = lambda room, text: None
         self.epoch = 0
         """Highest epoch (incarnation number) used or seen. All rooms share it, so closed rooms need not be remembered."""
         self.event_ids = EventIdAllocator(self.wall)
@@ -372,7 +378,7 @@ class SessionManager:
         self.faults = FaultInjector(self.timers, clock, entropy)
         self.updates = ParticipantUpdateThrottle(self.delivery, self.rooms)
         self.room_timers = RoomTimers(self.delivery, self.close_room, self._discard_room)
-        self.jobs = AgentJobs(settings, self.index.staffed, entropy, self._remove_participant, self._close_if_empty)
+        self.jobs = AgentJobs(settings, self.index.staffed, entropy, self._dismiss_agent, self._close_if_empty)
         self.capacity = Capacity(
             rooms=self.rooms,
             sessions=self.sessions,
@@ -484,7 +490,8 @@ class SessionManager:
         room = self.rooms.get(request.room) or self._open(request.room, request.call, _preset_of(config))
         is_unlisted = self.capacity.joins_audience(room, claims, request.publishes)
         if (duplicate := room.find_participant(claims.identity)) is not None:
-            self.replace_session(duplicate)
+            is_own = bool(request.previous_ticket) and duplicate.session.has_holder(request.previous_ticket)
+            self.replace_session(duplicate, is_own=is_own)
         if not claims.job:  # an agent alone does not keep a room open that was opened in advance
             room.cancel_timer("empty")
         if config is not None:
@@ -505,6 +512,7 @@ class SessionManager:
         session.transition("join")
         session.room, session.participant = room, participant
         session.ticket, session.connected_at = self._new_ticket(), self.now()
+        session.previous_ticket = request.previous_ticket and REJOINED + request.previous_ticket
         room.standings.record_join(participant, claims)
         room.add(participant)
         self.index.add_session(session)
@@ -619,6 +627,22 @@ class SessionManager:
         if not room.participants:
             self._close_if_empty(room)
 
+    def kick(self, session: SignalingSession, code: int = CloseCode.KICKED, text: str = "kicked") -> None:
+        """End a session for good, and close its socket."""
+        sink = session.sink
+        self.record_end(session, CloseCode.KICKED if code == CloseCode.BAD_TOKEN else code, text)
+        self.end(session, "kicked")
+        if sink is not None:
+            sink.close(code, text)
+
+    def _dismiss_agent(self, session: SignalingSession, reason: LeaveReason, text: str) -> None:
+        sink = session.sink
+        if session.claims is not None and not session.claims.job:  # the end of a job keeps its agent out
+            self.record_end(session, CloseCode.ROOM_CLOSED, text)
+        self._remove_participant(session, reason)
+        if sink is not None:
+            sink.close(CloseCode.ROOM_CLOSED, text)
+
     def _close_if_empty(self, room: Room, waited: float = 0.0) -> None:
         """Close an empty room, now or after its delay. `waited` is the part of the delay that has passed, in seconds."""
         if room.participants or "empty" in room.timers or self.rooms.get(room.id) is not room:
@@ -633,13 +657,18 @@ class SessionManager:
         else:
             self._discard_room(room)
 
-    def close_room(self, room: Room, reason: str, by: str | None = None, cause: RemovalCause | None = None) -> int:
+    def close_room(
+        self, room: Room, reason: str, by: str | None = None, cause: RemovalCause | None = None, is_final: bool = True
+    ) -> int:
         """Disconnect all participants with close code 4506 and close the room. Return the number of participants.
 
         A large room is closed over several turns of the event loop. Its participants can do nothing from now on.
+        Unless `is_final`, their clients may join again by themselves.
         """
         if self.find_room(room.id) is not room:
             return 0
+        if is_final:
+            self.record_closed(room, reason)
         count = len(room.participants)
         self.turns.begin_operation(room.id, self._close_in_steps(room, reason, by, cause))
         return count
@@ -767,13 +796,15 @@ class SessionManager:
         if session.state != "gone":
             session.transition("end")
 
-    def replace_session(self, participant: Participant) -> None:
-        """End the session of a participant whose identity joins the room again."""
+    def replace_session(self, participant: Participant, *, is_own: bool = False) -> None:
+        """End the session of a participant whose identity joins the room again. `is_own`: the same client joins."""
         session = participant.session
+        if not is_own:
+            self.record_end(session, CloseCode.REPLACED, JOINED_AGAIN)
         sink, session.sink = session.sink, None
         self._remove_participant(session, "replaced")
         if sink is not None:
-            sink.close(CloseCode.REPLACED, "the same identity joined again")
+            sink.close(CloseCode.REPLACED, JOINED_AGAIN)
 
     def _session_of(self, room: str, identity: str) -> SignalingSession | None:
         """Return the session of an identity in a room, or None."""

@@ -417,7 +417,8 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     prepared: Annotated[
         Count,
         "Maximum number of prepared rooms and invitations together. Each entry takes about 1 KiB plus its content, in memory and "
-        "on disk. At the limit, new entries are refused until others expire or are withdrawn.",
+        "on disk. At the limit, new entries are refused until others expire or are withdrawn. A node keeps as many "
+        "records of expired entries, ended sessions and closed rooms.",
     ] = 100_000
 
 

@@ -98,6 +98,10 @@ class Principal(Struct, frozen=True):
         return self.rank >= RANK["moderator"]
 
 
+MOVED: Final = "moved"
+"""Reason of the kick that removes a moved participant from the previous room."""
+MAX_RECORDED_ENDS: Final = 100
+"""Maximum number of sessions whose end one ban or revocation records. Further viewers of a token meet only the ban itself."""
 OPERATOR: Final = Principal(observer.OPERATOR, observer.OPERATOR, OPERATOR_RANK)
 RANK_TOO_LOW: Final = "you can only remove participants with a lower role than your own"
 
@@ -542,6 +546,9 @@ class ModerationService:
             if room is not None and target is not None:
                 by = room.dispatcher.visible_actor(cause.by.sid or EXTERNAL_ACTOR)
                 room.notify(events.YouKicked(by, reason, ban_id), to=target.peer)
+        for session in sessions[:MAX_RECORDED_ENDS]:
+            if not (session.moves_by and reason == MOVED):  # the move has its own record
+                self.sessions.record_end(session, CloseCode.BANNED if ban_id else CloseCode.KICKED, reason or "kicked")
         counts = Counter(session.room for session in sessions)
         crowded = {room: None for room, count in counts.items() if room is not None and count > 1}
         for room in crowded:

@@ -14,6 +14,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from palaver.protocol import events
+from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.room_admin import KickUser
 from palaver.protocol.types import LIVEKIT_KIND, MAX_TOKEN_BYTES, CallKind
@@ -23,8 +24,9 @@ from palaver.rooms.rights import RANK, Claims, is_moderator
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.settings import LiveSettings
-from palaver.signaling.administration import OPERATOR, ModerationService, Principal
+from palaver.signaling.administration import MOVED, OPERATOR, ModerationService, Principal
 from palaver.signaling.media import StreamRouter
+from palaver.signaling.session_ends import SessionEnds
 from palaver.signaling.tokens import NO_RENEWAL_LIMIT, TokenVerifier, claims_to_renew, signing_key
 
 FOLLOW_SECONDS: Final = 10
@@ -44,6 +46,7 @@ class ParticipantMoves:
     """
 
     administration: ModerationService
+    ends: SessionEnds
     verifier: TokenVerifier
     streams: StreamRouter
     settings: LiveSettings
@@ -120,6 +123,7 @@ class ParticipantMoves:
     def begin(self, room: Room, target: Participant, event: events.YouMoved) -> None:
         """Tell a participant to move, and remove the participant if it is still in the room after FOLLOW_SECONDS."""
         room.notify(event, to=target.peer)
+        self.ends.record(target.session, CloseCode.KICKED, MOVED, event)
         target.session.expect_move(math.ceil(self.wall()) + FOLLOW_SECONDS)
         self.schedule(target.session)
 
@@ -132,7 +136,7 @@ class ParticipantMoves:
 
     def _remove(self, session: SignalingSession) -> None:
         if session.room is not None and session.participant is not None:
-            self.administration.kick(session.room, KickUser(session.participant.peer, reason="moved"), OPERATOR)
+            self.administration.kick(session.room, KickUser(session.participant.peer, reason=MOVED), OPERATOR)
 
 
 def _claims_at(destination: str, claims: Claims, participant: Participant) -> Claims:

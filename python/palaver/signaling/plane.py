@@ -65,6 +65,7 @@ from palaver.signaling.replicated_store import ReplicatedEntryStore
 from palaver.signaling.room_locks import RoomLocks
 from palaver.signaling.router import RoomQueryHandler, SignalingRouter
 from palaver.signaling.saved_rooms import SavedRooms
+from palaver.signaling.session_ends import SessionEnds
 from palaver.signaling.tokens import TokenVerifier
 from palaver.signaling.write_queue import DiskWriter, ResultFuture, WriteQueue
 
@@ -170,6 +171,8 @@ class SignalingPlane:
         self.writes = WriteQueue(disk_writer)
         self.rulings = BanStore(ledger, live, self.writes)
         self.register = ReplicatedEntryStore(getattr(ledger, "entries", None), live, wall, self.writes)
+        self.ends = SessionEnds(self.register, wall)
+        self.sessions.record_end, self.sessions.record_closed = self.ends.record, self.ends.record_closed
         self.invitations = Invitations(self.register, node, wall, entropy, live)
         self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
         self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)
@@ -213,12 +216,14 @@ class SignalingPlane:
             node=node,
             check_opening_hours=self.prepared.check_opening_hours,
             saved_rooms=self.saved_rooms,
+            ends=self.ends,
             forwarding=forwarding,
         )
         auth.check_entry = joins.check_entry
         self.administration.send_token = auth.token_expiry.send_changed_token
         self.moves = ParticipantMoves(
             administration=self.administration,
+            ends=self.ends,
             verifier=self.verifier,
             streams=self.streams,
             settings=live,

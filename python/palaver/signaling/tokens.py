@@ -863,10 +863,7 @@ class TokenExpiryManager:
             self.check_bans(claims, room.id)
         except ProtocolError as error:
             code = CloseCode.BANNED if error.reason == "banned" else CloseCode.BAD_TOKEN
-            sink = session.sink
-            self.sessions.end(session, "kicked")
-            if sink is not None:
-                sink.close(code, str(error))
+            self.sessions.kick(session, code, str(error))
             return
         renewal = self._replace_removed_key(claims_to_renew(claims, room), room)
         renewed = self.verifier.reissue(renewal) if self.verifier.can_renew(claims) else None

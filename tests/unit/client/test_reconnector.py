@@ -157,7 +157,7 @@ async def test_client_of_a_killed_node_skips_a_silent_node_and_resumes_at_the_ne
 async def test_client_reconnect_backoff_stays_within_its_limit_after_a_long_outage(rounds: int) -> None:
     attempts = asyncio.Queue()
     reconnector = Reconnector(NodeSelector("ws://node"), None, attempts.put_nowait, random.Random(1), rounds=rounds)
-    opening = asyncio.create_task(reconnector.open(ConnectionLost("gone"), Credentials("token").token))
+    opening = asyncio.create_task(reconnector.open(ConnectionLost(1006, "gone"), Credentials("token").token))
     attempt = asyncio.create_task(attempts.get())
     await asyncio.wait([opening, attempt], return_when=asyncio.FIRST_COMPLETED)
     assert opening.cancel(), opening.exception()

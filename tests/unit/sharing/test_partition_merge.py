@@ -212,7 +212,7 @@ def test_partition_merge_enforces_bans_and_kicks_of_either_side(side: str) -> No
             again = parted.cluster.connect_at(client.node.name, bearer=parted.cluster.token(identity))
             with pytest.raises(Refusal) as refused:
                 again.resume(client)
-            assert refused.value.reason == ("banned" if identity.startswith("bob") else "not_found")
+            assert refused.value.reason == ("banned" if identity.startswith("bob") else "session_ended")
         else:
             # A ban comes by a way of its own: before or after the room.
             assert client.closed[0] in ((4502, 4503) if identity.startswith("bob") else (4502,))

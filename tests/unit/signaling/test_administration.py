@@ -164,7 +164,7 @@ def test_kick_closes_the_session_notifies_the_room_and_prevents_resume(
     assert owner.take() == [left]
     bob.lose()
     stage.advance(60)
-    with pytest.raises(Refusal, match="not_found"):
+    with pytest.raises(Refusal, match="session_ended"):
         stage.connect(bearer=stage.token("bob")).resume(bob)
 
 

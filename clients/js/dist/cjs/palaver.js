@@ -27,6 +27,7 @@ const OFFER_RETRY_MS = 1000;
 const KEEP_WAITING_MS = 60_000;
 const PEER_REQUEST_MS = 10_000;
 const UNAUTHENTICATED = [4501, 4505];
+const SESSION_ENDS = [4502, 4503, 4504, 4506];
 const MAX_REDIRECTS = 4;
 const SILENCE_MS = 5000;
 class Palaver extends palaver_emitter_js_1.Emitter {
@@ -38,7 +39,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #socket = null;
     #silent = null;
     #mayReplaceItself = false;
-    #replacement = null;
+    #suspectedEnd = null;
+    #doubtsCloseCodes = false;
+    #previous;
     #reconnector = null;
     #needsOtherNode = false;
     #joinMs = REQUEST_MS;
@@ -181,8 +184,12 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         return reply;
     }
     #send({ method, text }) {
-        if (method === "leave")
+        if (method === "leave" || method === "disconnect")
+            this.#doubtsCloseCodes = false;
+        if (method === "leave") {
             this.#leaseKeeper.setPeer("", "left");
+            this.#suspectedEnd = new palaver_errors_js_1.ConnectionLost(1000, "you left");
+        }
         const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
         for (const socket of sockets)
             if (socket?.readyState === OPEN)
@@ -277,7 +284,15 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                 this.#mayReplaceItself = true;
                 this.#announceSilence();
             }
-            return reply.catch(this.#credentials.rethrow);
+            return reply.catch(this.#credentials.rethrow).catch((error) => {
+                const { move, closeCode = 4503 } = error.data ?? {};
+                if (move) {
+                    this.#ticket = null;
+                    this.#onEvent("youMoved", move);
+                }
+                const hasEnded = error.reason === "session_ended" || (this.#previous && error.reason === "banned" && error.retry === "same");
+                throw hasEnded ? new palaver_errors_js_1.ConnectionLost(move ? 4010 : closeCode, error.message) : error;
+            });
         };
         if (ticket) {
             const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
@@ -287,13 +302,13 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             catch (error) {
                 if (!(error instanceof palaver_errors_js_1.RequestRefused) || error.retry !== "never" || this.#silent?.hasAnswered)
                     throw error;
-                if (this.#replacement)
-                    throw this.#replacement;
+                if (this.#suspectedEnd)
+                    throw this.#suspectedEnd;
                 if (this.url === this.#ticketIssuer && error.reason === "not_found")
                     this.#ticket = null;
             }
         }
-        return join(params);
+        return join({ ...params, previous: this.#previous });
     }
     async #open(open) {
         this.#opening = new AbortController();
@@ -305,7 +320,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         this.#route.current = url;
         this.#socket = socket;
         socket.onmessage = ({ data }) => this.#onMessage(socket, data);
-        socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket);
+        socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket, this.#doubtsCloseCodes);
     }
     get #isJoining() {
         return this.#requests.messages.some(({ method }) => method === "join");
@@ -313,7 +328,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #isInUse(socket) {
         return socket === this.#socket || socket === this.#silent?.socket;
     }
-    #dropSocket(code, text = "", socket = this.#socket) {
+    #dropSocket(code, text = "", socket = this.#socket, isInDoubt = false) {
         if (!socket)
             return;
         const silent = socket === this.#silent?.socket ? this.#silent : null;
@@ -328,11 +343,14 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         const error = new palaver_errors_js_1.ConnectionLost(code, text);
         if (!hadSession && UNAUTHENTICATED.includes(code))
             Object.assign(error, { reason: "timeout", final: false });
-        if (hadSession && code === 4504 && this.#mayReplaceItself)
-            this.#replacement = error;
+        if (isInDoubt)
+            Object.assign(error, { final: false });
+        const mayHaveEnded = hadSession && (isInDoubt ? SESSION_ENDS.includes(code) : code === 4504 && this.#mayReplaceItself);
+        if (mayHaveEnded)
+            this.#suspectedEnd = new palaver_errors_js_1.ConnectionLost(code, text);
         const isLost = (method) => (method === "heartbeat" ? hadSession : !silent && ["auth", "join"].includes(method));
         this.#requests.fail(error, isLost);
-        if (this.state === "open" || (hadSession && error.final && error !== this.#replacement))
+        if (this.state === "open" || (hadSession && error.final && !mayHaveEnded))
             this.#end(error);
         else if (silent)
             this.#announceSilence(silent);
@@ -470,6 +488,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                     return;
                 if (message.method === "socketReset")
                     this.#onReset(socket, message.params.reason);
+                else if (message.method === "socketClosing")
+                    this.#dropSocket(message.params.code, message.params.reason, socket);
                 else if (message.method !== undefined)
                     this.#onEvent(message.method, message.params ?? {});
                 else
@@ -495,6 +515,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                     this.#onEvent("producerClosed", { id, peer, reason: params.reason });
         if (type === "youToken")
             void this.#credentials.handleExpiry(this, params.token);
+        if (type === "youKicked")
+            this.#suspectedEnd = new palaver_errors_js_1.ConnectionLost(params.banId ? 4503 : 4502, params.reason);
         if (type === "youMoved")
             queueMicrotask(() => this.#followMove(params));
         if (!this.#room.apply(type, params) || this.#intercept(type, params))
@@ -505,9 +527,10 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #intercept(type, params) {
         return this.#peerRequests.handleEvent(type, params, this.peers) || this.#leaseKeeper.handleEvent(type, params);
     }
-    #followMove({ room, token }) {
+    #followMove({ room, roomEpoch, token }) {
         const { name, attributes } = this.you ?? {};
         this.#joinParams = { ...this.#joinParams, room, ...(name && { name }), ...(attributes && { attributes }) };
+        this.#previous &&= { ...this.#previous, epoch: roomEpoch, ...(this.#ticket && { joinedAt: null }) };
         this.#ticket = null;
         this.#leaseKeeper.setPeer("", "left");
         this.#returnToSilent();
@@ -520,7 +543,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #onJoined(reply) {
         [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
-        [this.#mayReplaceItself, this.#replacement] = [false, null];
+        [this.#mayReplaceItself, this.#suspectedEnd, this.#doubtsCloseCodes] = [false, null, Boolean(reply.session.confirmsEnds)];
+        this.#previous = { ticket: this.#ticket, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
         this.#takeSilent()?.close(4003);
         this.#requests.fail(new palaver_errors_js_1.ConnectionLost(4003), (method) => method === "heartbeat");
         this.#route.setClusterUrls(reply.nodes ?? []);

@@ -511,6 +511,7 @@ export interface Join {
     dataPackets?: boolean | undefined;
     /** Whether a busy node may hold this join for 60 s, which saves both sides the retries. */
     keepWaiting?: boolean | undefined;
+    previous?: PreviousSession | null | undefined;
 }
 /** @deprecated Use `JoinSdpAnswer`. */
 export interface JoinAnswer {
@@ -1122,6 +1123,13 @@ export interface PreparedView {
     /** Group that may chat. `participants`, the default, excludes observers. */
     chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
+/** Session that a client has lost, and replaces without its user's request. */
+export interface PreviousSession {
+    ticket: string;
+    epoch?: number | null | undefined;
+    /** `you.joinedAt` of the session. A later session stays. */
+    joinedAt?: number | null | undefined;
+}
 export interface ProducerAdded {
     id: string;
     peer: string;
@@ -1498,6 +1506,8 @@ export interface SessionInfo {
     ticket: string;
     pingMs: number;
     graceMs: number;
+    /** Whether a resume tells if a decision has ended the session. */
+    confirmsEnds?: boolean | undefined;
 }
 export interface SetRole {
     peer: string;
@@ -2209,6 +2219,6 @@ export interface Events {
     trace: Trace & EventHead;
 }
 /** Reasons for which a node refuses a request. */
-export type ErrorReason = "parse_error" | "invalid_request" | "method_not_found" | "invalid_params" | "internal" | "unauthenticated" | "token_expired" | "token_revoked" | "token_invalid" | "forbidden" | "wrong_state" | "not_found" | "conflict" | "held" | "invitation_over" | "room_locked" | "room_full" | "banned" | "room_not_open" | "room_over" | "limit" | "too_large" | "rate_limited" | "codec_unsupported" | "bad_sdp" | "stale_generation" | "media_unavailable" | "node_draining" | "unavailable" | "timeout";
+export type ErrorReason = "parse_error" | "invalid_request" | "method_not_found" | "invalid_params" | "internal" | "unauthenticated" | "token_expired" | "token_revoked" | "token_invalid" | "forbidden" | "wrong_state" | "not_found" | "conflict" | "held" | "invitation_over" | "room_locked" | "room_full" | "banned" | "room_not_open" | "room_over" | "session_ended" | "limit" | "too_large" | "rate_limited" | "codec_unsupported" | "bad_sdp" | "stale_generation" | "media_unavailable" | "node_draining" | "unavailable" | "timeout";
 /** Values of `ExceededLimit.name`. Later releases may add names. */
 export type LimitName = "agents" | "allowedIdentities" | "attributeBytes" | "bans" | "batch" | "bodyBytes" | "consumers" | "dataBytes" | "earlyCandidates" | "eventStreams" | "faults" | "invitations" | "leases" | "listedParticipants" | "lockExceptions" | "maxPeers" | "mediaTransports" | "messagesPerSecond" | "nesting" | "paramsBytes" | "pendingRequests" | "prepared" | "producers" | "roomBans" | "roomParticipants" | "rooms" | "sdpBytes" | "sdpLines" | "sdpSections" | "sessions" | "timeoutMs" | "tokenBytes" | "tokenSeconds" | "transports";

@@ -67,7 +67,7 @@ from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
-from palaver.protocol.methods.session import Empty, Join, JoinResult, Resume
+from palaver.protocol.methods.session import Empty, Join, JoinResult, PreviousSession, Resume
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
 from palaver.rooms.term_history import TAKEOVER_SEQ_GAP
 from palaver.sdp import SdpError
@@ -248,14 +248,19 @@ class LiveKitParticipant(ClientEventListener):
         self._auto_subscribe = request.connection_settings.auto_subscribe or not has_settings
         try:
             if not request.reconnect:
-                await self._join(room, claims_of(self._token).ticket, request)
+                await self._join(room, claims_of(self._token).ticket, state, request)
             elif state is None or not await self._resume(room, state, request.participant_sid):
                 self._request_rejoin()
                 return False
         except RequestRefused as error:
             if HTTP_STATUS.get(error.reason) == HTTPStatus.UNAUTHORIZED or isinstance(error, RequestRefusedAsBusy):
                 raise
-            if not request.reconnect:
+            if move := error.data.get("move"):
+                self._socket.send(SignalResponse(refresh_token=move["token"]))
+                self._request_rejoin()
+            elif error.reason == "session_ended":
+                self._send_leave(LEAVE_REASONS[error.data["closeCode"]], LeaveRequest.DISCONNECT)
+            elif not request.reconnect:
                 is_banned = error.reason == "banned"
                 reason = DisconnectReason.PARTICIPANT_REMOVED if is_banned else DisconnectReason.JOIN_FAILURE
                 self._send_leave(reason, LeaveRequest.DISCONNECT)
@@ -270,7 +275,7 @@ class LiveKitParticipant(ClientEventListener):
         self.refresh_token()
         return True
 
-    async def _join(self, room: str, ticket: str, request: rtc.JoinRequest) -> None:
+    async def _join(self, room: str, ticket: str, state: ResumeState | None, request: rtc.JoinRequest) -> None:
         given = with_metadata(request.participant_attributes, request.metadata)
         attributes = {name: value for name, value in given.items() if value}
         traits = traits_of(request.client_info)
@@ -279,9 +284,10 @@ class LiveKitParticipant(ClientEventListener):
             with contextlib.suppress(RequestRefused):
                 joined = await self.client.join(Join(room, token=self._token, resume=Resume(ticket, 0), traits=traits))
         if joined is None:
-            joined = await self._join_patiently(
-                Join(room, token=self._token, attributes=attributes or None, traits=traits, data_packets=True)
-            )
+            join = Join(room, token=self._token, attributes=attributes or None, traits=traits, data_packets=True)
+            if state is not None:  # only an SDK's own full reconnect has a refreshed token
+                join.previous = PreviousSession(state.ticket, state.epoch)
+            joined = await self._join_patiently(join)
         view = RoomView(joined, traits=traits)
         self._open_view(view)
         broken = self.publications.broken_encoders

@@ -39,6 +39,7 @@ const KEEP_WAITING_MS = 60_000;
 const PEER_REQUEST_MS = 10_000;
 /** Close codes of a socket that has been without a session for too long, or for too many requests. A bad token gets an error reply. */
 const UNAUTHENTICATED = [4501, 4505];
+const SESSION_ENDS = [4502, 4503, 4504, 4506];
 /** Maximum number of redirects during the first join, which ends redirect loops. */
 const MAX_REDIRECTS = 4;
 /** Time that a silent socket gets to recover before the application is told of it, and before a refusal elsewhere ends the client, in ms. */
@@ -57,8 +58,12 @@ export class Palaver extends Emitter {
     #silent = null;
     /** Whether a resume was sent beside a silent socket. The node then closes that socket with 4504, even if its reply gets lost. */
     #mayReplaceItself = false;
-    /** Error of a silent socket closed with 4504 during a resume. Ends the client only if the session is gone. */
-    #replacement = null;
+    /** Sign that a decision has ended the session, such as a close code. Ends the client only if the session is gone. */
+    #suspectedEnd = null;
+    /** Whether the node confirms the ends of sessions, so that a close code alone ends nothing. */
+    #doubtsCloseCodes = false;
+    /** Latest session, which a join names when it replaces that session. */
+    #previous;
     #reconnector = null;
     /** Whether a node has failed the current join or resume, so that a load balancer should not select it by room again. */
     #needsOtherNode = false;
@@ -245,8 +250,12 @@ export class Palaver extends Emitter {
     }
     /** Send a request on the socket that has the session, a `join` on the new one, and `leave` on both. */
     #send({ method, text }) {
-        if (method === "leave")
+        if (method === "leave" || method === "disconnect")
+            this.#doubtsCloseCodes = false;
+        if (method === "leave") {
             this.#leaseKeeper.setPeer("", "left");
+            this.#suspectedEnd = new ConnectionLost(1000, "you left");
+        }
         const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
         for (const socket of sockets)
             if (socket?.readyState === OPEN)
@@ -349,7 +358,16 @@ export class Palaver extends Emitter {
                 this.#mayReplaceItself = true;
                 this.#announceSilence();
             }
-            return reply.catch(this.#credentials.rethrow);
+            return reply.catch(this.#credentials.rethrow).catch((error) => {
+                const { move, closeCode = 4503 } = error.data ?? {};
+                if (move) {
+                    this.#ticket = null;
+                    this.#onEvent("youMoved", move);
+                }
+                // The end of a temporary ban brings nobody back.
+                const hasEnded = error.reason === "session_ended" || (this.#previous && error.reason === "banned" && error.retry === "same");
+                throw hasEnded ? new ConnectionLost(move ? 4010 : closeCode, error.message) : error;
+            });
         };
         if (ticket) {
             const resume = { ticket, lastSeq: this.#seq, epoch: this.room?.epoch };
@@ -359,14 +377,14 @@ export class Palaver extends Emitter {
             catch (error) {
                 if (!(error instanceof RequestRefused) || error.retry !== "never" || this.#silent?.hasAnswered)
                     throw error;
-                if (this.#replacement)
-                    throw this.#replacement;
+                if (this.#suspectedEnd)
+                    throw this.#suspectedEnd;
                 // Another node may not know the ticket, which does not make it invalid at the node that issued it.
                 if (this.url === this.#ticketIssuer && error.reason === "not_found")
                     this.#ticket = null; // already used, or expired
             }
         }
-        return join(params);
+        return join({ ...params, previous: this.#previous });
     }
     async #open(open) {
         this.#opening = new AbortController();
@@ -378,7 +396,7 @@ export class Palaver extends Emitter {
         this.#route.current = url;
         this.#socket = socket;
         socket.onmessage = ({ data }) => this.#onMessage(socket, data);
-        socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket);
+        socket.onclose = ({ code, reason }) => this.#isInUse(socket) && this.#dropSocket(code, reason, socket, this.#doubtsCloseCodes);
     }
     /** Whether a `join` awaits its reply. */
     get #isJoining() {
@@ -387,8 +405,11 @@ export class Palaver extends Emitter {
     #isInUse(socket) {
         return socket === this.#socket || socket === this.#silent?.socket;
     }
-    /** Close a socket, by default the current one, because it is lost or unusable. Then reconnect, or close the client if the loss is final. */
-    #dropSocket(code, text = "", socket = this.#socket) {
+    /**
+     * Close a socket, by default the current one, because it is lost or unusable. Then reconnect, or close the client if the loss is final.
+     * With `isInDoubt`, a proxy may have chosen the code, so the client asks the node by a resume.
+     */
+    #dropSocket(code, text = "", socket = this.#socket, isInDoubt = false) {
         if (!socket)
             return;
         const silent = socket === this.#silent?.socket ? this.#silent : null;
@@ -403,11 +424,14 @@ export class Palaver extends Emitter {
         const error = new ConnectionLost(code, text);
         if (!hadSession && UNAUTHENTICATED.includes(code))
             Object.assign(error, { reason: "timeout", final: false });
-        if (hadSession && code === 4504 && this.#mayReplaceItself)
-            this.#replacement = error;
+        if (isInDoubt)
+            Object.assign(error, { final: false });
+        const mayHaveEnded = hadSession && (isInDoubt ? SESSION_ENDS.includes(code) : code === 4504 && this.#mayReplaceItself);
+        if (mayHaveEnded)
+            this.#suspectedEnd = new ConnectionLost(code, text);
         const isLost = (method) => (method === "heartbeat" ? hadSession : !silent && ["auth", "join"].includes(method));
         this.#requests.fail(error, isLost); // a resume sends the others again
-        if (this.state === "open" || (hadSession && error.final && error !== this.#replacement))
+        if (this.state === "open" || (hadSession && error.final && !mayHaveEnded))
             this.#end(error);
         else if (silent)
             this.#announceSilence(silent);
@@ -552,6 +576,8 @@ export class Palaver extends Emitter {
                     return; // the previous message has closed the socket
                 if (message.method === "socketReset")
                     this.#onReset(socket, message.params.reason);
+                else if (message.method === "socketClosing")
+                    this.#dropSocket(message.params.code, message.params.reason, socket);
                 else if (message.method !== undefined)
                     this.#onEvent(message.method, message.params ?? {});
                 else
@@ -577,6 +603,8 @@ export class Palaver extends Emitter {
                     this.#onEvent("producerClosed", { id, peer, reason: params.reason });
         if (type === "youToken")
             void this.#credentials.handleExpiry(this, params.token);
+        if (type === "youKicked")
+            this.#suspectedEnd = new ConnectionLost(params.banId ? 4503 : 4502, params.reason);
         // Deferred, because the event may be one of several in the reply to a resume.
         if (type === "youMoved")
             queueMicrotask(() => this.#followMove(params));
@@ -590,9 +618,11 @@ export class Palaver extends Emitter {
         return this.#peerRequests.handleEvent(type, params, this.peers) || this.#leaseKeeper.handleEvent(type, params);
     }
     /** Leave the room, and join the destination of a move as a new session with the same name and attributes. */
-    #followMove({ room, token }) {
+    #followMove({ room, roomEpoch, token }) {
         const { name, attributes } = this.you ?? {};
         this.#joinParams = { ...this.#joinParams, room, ...(name && { name }), ...(attributes && { attributes }) };
+        // Only a client that follows late yields to a newer device.
+        this.#previous &&= { ...this.#previous, epoch: roomEpoch, ...(this.#ticket && { joinedAt: null }) };
         this.#ticket = null;
         this.#leaseKeeper.setPeer("", "left");
         this.#returnToSilent();
@@ -605,7 +635,8 @@ export class Palaver extends Emitter {
     #onJoined(reply) {
         [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
-        [this.#mayReplaceItself, this.#replacement] = [false, null];
+        [this.#mayReplaceItself, this.#suspectedEnd, this.#doubtsCloseCodes] = [false, null, Boolean(reply.session.confirmsEnds)];
+        this.#previous = { ticket: this.#ticket, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
         this.#takeSilent()?.close(4003);
         this.#requests.fail(new ConnectionLost(4003), (method) => method === "heartbeat");
         this.#route.setClusterUrls(reply.nodes ?? []);

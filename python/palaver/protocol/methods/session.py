@@ -50,6 +50,14 @@ class Resume(Params):
     epoch: Annotated[Count | None, Meta(description="Epoch of the room to which `lastSeq` belongs.")] = None
 
 
+class PreviousSession(Params):
+    """Session that a client has lost, and replaces without its user's request."""
+
+    ticket: Name
+    epoch: Count | None = None
+    joined_at: Annotated[Count | None, Meta(description="`you.joinedAt` of the session. A later session stays.")] = None
+
+
 class JoinOffer(Params):
     transport: Name
     sdp: Sdp
@@ -79,6 +87,7 @@ class Join(Params):
     keep_waiting: Annotated[
         bool, Meta(description="Whether a busy node may hold this join for 60 s, which saves both sides the retries.")
     ] = False
+    previous: PreviousSession | None = None
 
 
 Nodes = Annotated[
@@ -92,6 +101,9 @@ class SessionInfo(Result):
     ticket: str
     ping_ms: int
     grace_ms: int
+    confirms_ends: Annotated[bool, Meta(description="Whether a resume tells if a decision has ended the session.")] = (
+        False
+    )
 
 
 class OwnPeerInfo(Result):

@@ -30,6 +30,7 @@ from palaver.protocol.methods.session import (
     Leave,
     NotModifiedResult,
     OwnPeerInfo,
+    PreviousSession,
     Resume,
     RoomInfo,
     RoomInfoResult,
@@ -47,8 +48,8 @@ from palaver.rooms.rights import (
     token_identity,
 )
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock, is_node_recorder
-from palaver.rooms.session import SignalingSession
-from palaver.rooms.session_manager import JoinRequest, SessionManager
+from palaver.rooms.session import REJOINED, SignalingSession
+from palaver.rooms.session_manager import JOINED_AGAIN, JoinRequest, SessionManager
 from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import (
@@ -72,6 +73,7 @@ from palaver.signaling.ports import (
 )
 from palaver.signaling.router import HandlerMethod
 from palaver.signaling.saved_rooms import SavedRooms
+from palaver.signaling.session_ends import SessionEnd, SessionEnds
 from palaver.signaling.write_queue import completed
 
 JOINS_IN_FLIGHT: Final = 4
@@ -123,6 +125,7 @@ class SessionHandler:
     check_opening_hours: Callable[[str], PreparedRoomSettings | None]
     """Function that returns the prepared settings of a room, if any. Raises ProtocolError room_not_open or room_over."""
     saved_rooms: SavedRooms
+    ends: SessionEnds
     forwarding: ClientForwarder | None = None
     _joining: Counter[str] = field(default_factory=Counter, init=False)
     """Number of pending joins by identity, which wait for a media node or for the application's authorization."""
@@ -195,12 +198,19 @@ class SessionHandler:
             message.work += len(missed)
         room.media.announce_failed_transports(participant)  # a snapshot does not contain failed transports
         room.set_traits(participant, params.traits)
+        end = self.ends.find(room.id, claims.identity, resume.ticket) if participant.session.moves_by else None
+        if end is not None and end.move is not None:
+            self.ends.record(participant.session, end.code, end.text, end.move)  # for the new ticket
+            if missed is None:
+                room.notify(end.move, to=participant.peer)
         return result
 
     def _recover_join(self, message: Message, params: Join, claims: Claims, session: SignalingSession) -> JoinResult:
         """Return the result of a join that had succeeded, but whose reply was lost with the room's previous owner."""
         self.auth.check_bans(claims, params.room)
         self._resume_session(message, claims, params.room, Resume(session.ticket, session.joined_seq))
+        if params.previous is not None:  # this reply may get lost, too
+            session.previous_ticket = REJOINED + params.previous.ticket
         return self._join_result(message)
 
     def _join_as_new_participant(
@@ -236,6 +246,7 @@ class SessionHandler:
             bool(params.producers),
             int(self.wall() * 1000),
             params.traits,
+            "" if params.previous is None else params.previous.ticket,
         )
         join_policy = self.join_policy
         is_preapproved = earlier_session is not None or (
@@ -366,6 +377,8 @@ class SessionHandler:
         still change the grants, so producers are not checked yet.
         """
         self.auth.check_bans(request.claims, request.room)
+        if params.previous is not None:
+            self._refuse_ended(message, request.claims, request.room, params.previous)
         if request.claims.grants.recorder:
             _refuse_ended_recording(self.sessions.rooms.get(request.room), request)
         check_attributes(request.all_attributes)
@@ -373,6 +386,20 @@ class SessionHandler:
             self.publishing.check_all(request, params.producers, params.offer)
         self._check_room_access(message, request)
         self._check_place(request)
+
+    def _refuse_ended(self, message: Message, claims: Claims, name: str, previous: PreviousSession) -> None:
+        """Raise ProtocolError session_ended if a decision has ended a lost session, or if a newer device has its place."""
+        room = self.sessions.rooms.get(name)
+        is_same_room = room is not None and room.log.epoch == previous.epoch  # only another copy may have been closed
+        end = self.ends.find(name, claims.identity, previous.ticket, None if is_same_room else previous.epoch)
+        if end is None and room is not None and previous.joined_at is not None:
+            seat = room.find_participant(claims.identity)
+            if seat and seat.joined_at > previous.joined_at and not seat.session.has_holder(previous.ticket):
+                end = SessionEnd(CloseCode.REPLACED, JOINED_AGAIN)
+        if end is not None:
+            if end.move is None:  # clients of earlier releases obey only a close code
+                message.close_after_reply = (end.code, end.text)
+            raise end.as_error() from None
 
     def _check_room_access(self, message: Message, request: JoinRequest) -> None:
         """Raise ProtocolError room_not_open, room_over, invitation_over or room_locked if the client may not enter.
@@ -563,6 +590,7 @@ class SessionHandler:
                 message.session, claims.identity, room, resume.ticket, resume.last_seq, resume.epoch
             )
         except ProtocolError:
+            self._refuse_ended(message, claims, room, PreviousSession(resume.ticket, resume.epoch))
             if self.directory.may_be_elsewhere():
                 reason = "the session may exist on a node that is unreachable right now"
                 raise ProtocolError("unavailable", reason, after_ms=RETRY_ELSEWHERE_MS, retry="elsewhere") from None
@@ -580,7 +608,7 @@ class SessionHandler:
         limits = self.settings.limits
         return JoinResult(
             session=SessionInfo(
-                session.session_id, session.ticket, self.settings.gateway.ping_ms, self.settings.rooms.grace_ms
+                session.session_id, session.ticket, self.settings.gateway.ping_ms, self.settings.rooms.grace_ms, True
             ),
             you=OwnPeerInfo(
                 participant.peer,

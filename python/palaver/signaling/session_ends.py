@@ -1,0 +1,81 @@
+"""Records of why sessions have ended, at all nodes and on their disks, so that no client undoes an end by reconnecting.
+
+Only decisions are recorded: joins, leaves and timeouts write nothing. A closed room has one record for all its sessions, also
+for those that had expired before. The records are tombstones of the entry store, which keeps them for KEEP_ENDED_SECONDS
+and bounds them by `limits.prepared`, the oldest first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from hashlib import blake2b
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from palaver.protocol.close_codes import CloseCode
+from palaver.protocol.errors import ProtocolError, optional_data
+from palaver.protocol.events import YouMoved
+from palaver.rooms.room import Room
+from palaver.rooms.session import SignalingSession
+from palaver.signaling.replicated_store import KEEP_ENDED_SECONDS, ReplicatedEntryStore, VersionedEntry
+
+ENTRY_KIND: Final = "session ends"
+MAX_ENDS: Final = 8
+"""Maximum number of ends in the record of one identity in one room, so that no client can displace the records of others."""
+
+
+class SessionEnd(Struct, frozen=True, omit_defaults=True):
+    """Close code and close reason that a client may have missed, as part of a stored entry. A new field needs a default."""
+
+    code: int
+    text: str
+    move: YouMoved | None = None
+    tickets: tuple[bytes, ...] = ()
+    """Digests of the session's resume tickets."""
+    epoch: int = 0
+    """Epoch of a closed room."""
+
+    def as_error(self) -> ProtocolError:
+        return ProtocolError("session_ended", self.text, closeCode=self.code, **optional_data(move=self.move))
+
+
+@dataclass(eq=False, repr=False)
+class SessionEnds:
+    """Keeper of the records of ended sessions and closed rooms."""
+
+    store: ReplicatedEntryStore
+    wall: Callable[[], float]
+
+    def record(self, session: SignalingSession, code: int, text: str, move: YouMoved | None = None) -> None:
+        """Record the end of a session that is still in its room. Encoders and players cannot resume, and need no record."""
+        if (participant := session.participant) is not None and not participant.media_session:
+            id = f"{session.room_id}\n{participant.identity}"
+            tickets = tuple(_digest(ticket) for ticket in (session.ticket, session.previous_ticket) if ticket)
+            self._write(id, [SessionEnd(int(code), text, move, tickets), *self._read(id)][:MAX_ENDS])
+
+    def record_closed(self, room: Room, text: str) -> None:
+        self._write(room.id, [SessionEnd(CloseCode.ROOM_CLOSED, text, epoch=room.log.epoch)])
+
+    def find(self, room: str, identity: str, ticket: str, epoch: int | None = None) -> SessionEnd | None:
+        """Return what has ended the session of a ticket, or else its room of this `epoch`. None if nothing is recorded."""
+        digest = _digest(ticket)
+        ends = [end for end in self._read(f"{room}\n{identity}") if digest in end.tickets]
+        ends += [end for end in self._read(room) if epoch is not None and epoch <= end.epoch]
+        return ends[0] if ends else None
+
+    def _read(self, id: str) -> list[SessionEnd]:
+        entry = self.store.get(ENTRY_KIND, id)
+        if entry is None or entry.end + KEEP_ENDED_SECONDS <= self.wall():
+            return []
+        return msgspec.msgpack.decode(entry.body, type=list[SessionEnd])
+
+    def _write(self, id: str, ends: list[SessionEnd]) -> None:
+        self.store.write_behind([VersionedEntry(ENTRY_KIND, id, 0, self.wall(), True, msgspec.msgpack.encode(ends))])
+        self.store.sweep()  # nothing else does at a standalone node
+
+
+def _digest(ticket: str) -> bytes:
+    return blake2b(ticket.encode(), digest_size=8).digest()
