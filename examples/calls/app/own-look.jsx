@@ -3,11 +3,7 @@ import { createRoot } from "react-dom/client";
 import { Tile, useCall } from "palaver-rtc/react";
 
 function Call({ query }) {
-  const token = async () => {
-    const answer = await fetch(`/token?${query}`);
-    if (!answer.ok) throw new Error(`/token answers with HTTP ${answer.status}`);
-    return answer.text();
-  };
+  const token = () => fetch(`/token?${query}`).then((answer) => (answer.ok ? answer.text() : Promise.reject(Error(`HTTP ${answer.status}`))));
   const { state, error, participants, you, toggle } = useCall({ url: "ws://127.0.0.1:7880/v1", room: "garden", token });
   return <main>
     <p role="status">{error?.message ?? state}</p>
