@@ -5,12 +5,12 @@ import { $, showText, showTrack } from "./demo-dom.js";
 import { addDeviceSelectors } from "./demo-settings.js";
 import { explainDevice } from "./demo-words.js";
 import { createMeter } from "./palaver-audio-level.js";
-import { DEVICES } from "./palaver-devices.js";
+import { DEVICES, rememberSwitch } from "./palaver-devices.js";
 
 /** @typedef {import("./palaver-devices.js").Device} Device */
 
 export class Lobby {
-  /** Whether the preview was started. Before that, no device is shown as off. */ #isOpen = false;
+  /** Whether the preview was started. */ #isOpen = false;
   /** Whether a call has replaced the preview. */ #isInCall = false;
   #meter = createMeter($("level"));
 
@@ -40,22 +40,26 @@ export class Lobby {
     $("mirror").srcObject = null;
   }
 
-  /** Reset the lobby after a call. The devices stay closed until the user starts the preview again. */
+  /** Reset the lobby after a call. The switches stay as they were, and the devices closed until the user starts the preview again. */
   reset() {
     this.#isOpen = this.#isInCall = false;
     showText($("lobby-problem"), "");
-    this.devices.close();
-    this.devices.wanted = new Set(DEVICES);
+    this.#draw();
   }
 
   /** @param {Device} source */
   #toggle(source) {
-    if (this.devices.tracks[source]) this.devices.close([source]);
-    else void this.devices.open([source]);
+    const { wanted } = this.devices;
+    rememberSwitch(source, !wanted.has(source));
+    if (wanted.has(source)) return this.devices.close([source]);
+    wanted.add(source);
+    void this.open();
+    this.#draw();
   }
 
   /** @param {Device} source */
   #reopen(source) {
+    if (!this.devices.wanted.has(source)) return;
     this.devices.close([source]);
     void this.devices.open([source]);
   }
@@ -64,13 +68,13 @@ export class Lobby {
     if (this.#isInCall) return;
     const { microphone, camera } = this.devices.tracks;
     $("look").hidden = this.#isOpen;
-    $("lobby-buttons").hidden = $("lobby-devices").hidden = !this.#isOpen;
+    $("lobby-devices").hidden = !this.#isOpen;
     $("lobby-off").hidden = !this.#isOpen || Boolean(camera);
     this.#meter(microphone);
     showTrack($("mirror"), camera);
     for (const source of DEVICES) {
       const button = $(`lobby-${source}`);
-      const isOn = Boolean(this.devices.tracks[source]);
+      const isOn = this.devices.wanted.has(source);
       button.dataset.on = String(isOn);
       button.setAttribute("aria-pressed", String(isOn));
     }

@@ -27,7 +27,7 @@ import { DEVICES } from "./palaver-devices.js";
 
 export class MeetingController extends CallController {
   /** @type {(() => void)[]} */ #cleanups = [];
-  #redraw = () => this.call?.state.changed();
+  #redraw = () => (this.call?.state.changed(), drawAbsence(this.view.absence));
 
   /** @param {import("./palaver-call-controller.js").Where} options whose `call` applies if you create the room
    * @param {import("./palaver-devices.js").Devices} devices @param {import("./palaver.js").Palaver} client before it joins
@@ -41,6 +41,8 @@ export class MeetingController extends CallController {
     client.on("youMoved", ({ room }) => showNotice(translate("notice.moved", { room })));
     client.on("state", ({ state }) => this.#showState(state));
     this.on("call", ({ call, publisher }) => this.#setUp(call, publisher, records));
+    this.on("view", ({ absence }) => drawAbsence(absence));
+    for (const id of ["turn-on", "stay-off"]) $(id).onclick = () => this.confirmDevices(id === "turn-on");
     addEventListener("languagechosen", this.#redraw);
     openPanel(null);
   }
@@ -106,6 +108,17 @@ export class MeetingController extends CallController {
   #tearDown() {
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
   }
+}
+
+/** Show or hide the question after an absence. The question does not take the focus, so the key that wakes a laptop cannot answer.
+ * @param {import("./palaver-call-controller.js").View["absence"]} absence */
+function drawAbsence(absence) {
+  if (!absence && $("absence").contains(document.activeElement)) $("room-name").focus();
+  $("absence").hidden = !absence;
+  if (!absence) return;
+  const question = translate(`absence.${absence.reason}`);
+  if ($("question").textContent !== question) $("question").textContent = question; // screen readers read each change aloud
+  $("turn-on").textContent = translate("absence.turnOn", { devices: absence.sources.map((name) => translate(`device.${name}`)).join(", ") });
 }
 
 /** Return the state to show while signaling works. The page must not say "Connected" while nothing can be heard.

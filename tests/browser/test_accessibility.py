@@ -36,7 +36,7 @@ LOOK = """async () => {
 
 async def door(meeting: Meeting) -> Views:
     anna = await meeting.join("anna", auto=False)
-    await expect(anna.page.locator("#lobby-buttons")).to_be_visible()
+    await expect(anna.page.locator("#lobby-devices")).to_be_visible()
     yield "with a link", anna.page
     await anna.click("other-token")
     yield "without a link", anna.page

@@ -109,7 +109,9 @@ async def test_call_element_uses_a_microphone_chosen_while_its_device_preview_is
     assert await page.evaluate(f"{microphone}.getSettings().deviceId") == other
 
 
-async def test_call_element_keeps_the_chosen_camera_and_speaker_across_toggling_and_reload(meeting: Meeting) -> None:
+async def test_call_element_keeps_the_chosen_camera_and_speaker_across_toggling_reload_and_a_missing_microphone(
+    meeting: Meeting,
+) -> None:
     node = await meeting.node()
     attributes = {"url": node.url, "token": node.token("anna", room=ROOM), "auto": "", "microphone": "off"}
     async with (
@@ -136,6 +138,15 @@ async def test_call_element_keeps_the_chosen_camera_and_speaker_across_toggling_
         await expect_choice()
         await page.reload()
         await page.evaluate(PUT_ELEMENT, attributes)
+        await expect_choice()
+        await page.get_by_role("button", name="Microphone off").click()
+        await expect(page.locator("palaver-tile[part~=muted]")).to_have_count(0)
+        await page.get_by_role("button", name="Leave").click()
+        await page.evaluate("document.querySelector('palaver-call').devices.choose('microphone', 'unplugged')")
+        await page.get_by_role("button", name="Join").click()
+        await expect(page.get_by_role("button", name="Microphone", exact=True)).to_have_attribute(
+            "aria-pressed", "true"
+        )
         await expect_choice()
 
         for replacement in OTHER_CAMERA, CANVAS:

@@ -2,11 +2,34 @@
 
 from __future__ import annotations
 
+import asyncio
+import os
+import signal
+
+import pytest
 from playwright.async_api import expect
 
-from harness.browser import WebSocketProxy
-from harness.meeting_page import MODES, NODE_MODE_IN_CI, SILENT, Meeting, join_url, wait_for_mutual_video
+from harness.browser import (
+    CLOCKS,
+    KEPT,
+    RECEIVED,
+    WebSocketProxy,
+    chromium,
+    headless_shell_path,
+    participant,
+)
+from harness.meeting_page import (
+    MODES,
+    NODE_MODE_IN_CI,
+    PUT_ELEMENT,
+    ROOM,
+    SILENT,
+    Meeting,
+    join_url,
+    wait_for_mutual_video,
+)
 from harness.node import running_node
+from palaver.client import connect
 from palaver.signaling.ports import Direction, MediaUnavailable, SdpWithConsumerMids, SfuTransportId
 
 FAILING = """{
@@ -43,9 +66,9 @@ async def test_a_failed_peer_connection_is_renegotiated(meeting: Meeting, mode: 
 
 
 @NODE_MODE_IN_CI
-async def test_the_session_resumes_and_video_continues_after_a_lost_socket(meeting: Meeting, mode: str) -> None:
+async def test_video_continues_after_a_resume_but_waits_for_a_click_after_a_sleep(meeting: Meeting, mode: str) -> None:
     wire = WebSocketProxy()
-    anna, ben = await meeting.two_participants(mode, wire=wire)
+    anna, ben = await meeting.two_participants(mode, wire=wire, scripts=[CLOCKS])
     peer = await ben.tile("anna").get_attribute("data-peer")
     await wire.cut()
     await wire.wait_for_connections(2)
@@ -54,6 +77,18 @@ async def test_the_session_resumes_and_video_continues_after_a_lost_socket(meeti
     assert "resume" in [one for one in wire.sent if one["method"] == "join"][1]["params"]
     assert await ben.tile("anna").get_attribute("data-peer") == peer
     await wait_for_mutual_video(anna, ben)
+
+    wire.gate.clear()
+    await wire.cut()
+    await anna.page.evaluate("skip(3_600_000, 0)")
+    wire.gate.set()
+    await expect(anna.page.get_by_role("alert")).to_contain_text("You were away for a while.")
+    await ben.wait_for_tile("anna", microphone="off", camera="off", peer=str(peer))
+    await anna.wait_for_video("ben")
+    await anna.page.get_by_role("button", name="Turn on: Microphone, Camera").click()
+    await ben.wait_for_video("anna")
+    await ben.wait_for_tile("anna", microphone="on")
+    await expect(anna.page.get_by_text("You were away")).to_be_hidden()
 
 
 async def test_room_changes_during_a_disconnect_are_shown_after_the_resume(meeting: Meeting) -> None:
@@ -101,3 +136,74 @@ async def test_participants_rejoin_after_a_server_restart(meeting: Meeting, mode
     await meeting.enter_context(running_node(again))
     await wait_for_mutual_video(anna, ben)
     await ben.wait_for_tile("anna", microphone="off", camera="on")
+
+
+@NODE_MODE_IN_CI
+async def test_page_and_element_send_nothing_before_a_click_if_the_room_starts_again_with_other_people(
+    meeting: Meeting, mode: str
+) -> None:
+    wire, small = WebSocketProxy(), {"width": 390, "height": 760}
+    async with running_node(demo=True) as node:
+        anna = await meeting.open(join_url(node, "anna", mode), "anna", wire=wire, viewport=small)
+        await anna.wait_until_connected(1)
+        erik = (await meeting.open(node.http, viewport=small)).page
+        await erik.evaluate(PUT_ELEMENT, {"url": node.url, "token": node.token("erik", room=ROOM), "auto": ""})
+        await anna.wait_for_tile("erik", microphone="on", camera="on")
+        await anna.click("screen")
+        await expect(anna.page.locator("#screen")).to_have_attribute("aria-pressed", "true")
+        wire.gate.clear()
+        again = node.settings
+    node = await meeting.enter_context(running_node(again))
+    await expect(erik.get_by_role("status")).to_have_text("Nobody else is here yet.")
+    await expect(erik.get_by_role("alert")).to_be_hidden()
+
+    # Erik has returned before the strangers, and Anna returns after them.
+    async with connect(node.url, node.token("dora", room=ROOM)) as dora:
+        await dora.join(ROOM)
+        await expect(erik.get_by_role("alert")).to_contain_text("The call has started again with other people.")
+    cleo = await meeting.open(join_url(node, "cleo", mode), "cleo", [KEPT, SILENT], viewport=small)
+    await cleo.wait_until_connected(2)
+    wire.gate.set()
+    await expect(anna.page.get_by_role("alert")).to_contain_text("The call has started again with other people.")
+    await anna.wait_for_video("cleo")
+    await cleo.click("camera")
+    for name in ("anna", "erik"):
+        await cleo.wait_for_tile(name, microphone="off", camera="off")
+    assert await cleo.page.evaluate(RECEIVED) == 0
+
+    await erik.get_by_role("button", name="Turn on: Microphone, Camera").click()
+    await cleo.wait_for_video("erik")
+    assert await cleo.page.evaluate(RECEIVED) > 0
+    await erik.get_by_role("button", name="Leave").click()
+    await anna.page.get_by_role("button", name="Turn on: Microphone, Camera, Screen").click()
+    await expect(cleo.page.locator(".screen video")).not_to_have_js_property("videoWidth", 0)
+    await cleo.wait_for_tile("anna", microphone="on", camera="on")
+    await expect(anna.page.locator("#notice .notice:not(.short)")).to_have_count(0)
+
+
+@pytest.mark.release
+@MODES
+async def test_a_stopped_browser_sends_nothing_when_it_resumes_its_session(meeting: Meeting, mode: str) -> None:
+    node = await meeting.node(rooms={"grace_ms": 120_000})
+    stopped = await meeting.enter_context(chromium(headless_shell_path()))
+    anna = await meeting.enter_context(participant(stopped, join_url(node, "anna", mode), "anna"))
+    await anna.wait_until_connected(1)
+    ben = await meeting.join("ben", mode, [KEPT, SILENT])
+    await wait_for_mutual_video(anna, ben)
+    peer = str(await ben.tile("anna").get_attribute("data-peer"))
+    devtools = await stopped.new_browser_cdp_session()
+    pids = [process["id"] for process in (await devtools.send("SystemInfo.getProcessInfo"))["processInfo"]]
+    try:
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        await asyncio.sleep(31)  # the shortest absence, which the media connections are most likely to survive
+        before = await ben.page.evaluate(RECEIVED)
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
+    await expect(anna.page.get_by_role("alert")).to_contain_text("You were away for a while.")
+    await ben.wait_for_tile("anna", microphone="off", camera="off", peer=peer)
+    await anna.wait_for_video("ben")
+    assert await ben.page.evaluate(RECEIVED) in (0, before)  # a new connection counts from zero
+    await anna.click("turn-on")
+    await ben.wait_for_video("anna")

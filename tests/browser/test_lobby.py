@@ -22,7 +22,9 @@ HEARS_ONESELF = """async () => {
 
 
 @pytest.mark.full_chromium
-async def test_device_choices_of_the_lobby_preview_apply_to_the_call(meeting: Meeting) -> None:
+async def test_device_choices_of_the_lobby_preview_apply_to_the_call_and_outlast_leaving_and_reloading(
+    meeting: Meeting,
+) -> None:
     anna = await meeting.join("anna", "p2p", auto=False)
     page = anna.page
     await expect(page.locator("#lobby-camera")).to_have_attribute("aria-pressed", "true")
@@ -41,6 +43,18 @@ async def test_device_choices_of_the_lobby_preview_apply_to_the_call(meeting: Me
     await anna.wait_for_tile("anna", microphone="on", camera="off")
     await anna.click("camera")
     await anna.wait_for_tile("anna", microphone="on", camera="on")
+
+    await anna.click("microphone")
+    await anna.wait_for_tile("anna", microphone="off")
+    await anna.click("leave")
+    await expect(page.locator("#lobby-microphone")).to_be_visible()
+    await expect(page.locator("#lobby-microphone")).to_have_attribute("aria-pressed", "false")
+    await anna.click("join")
+    await anna.wait_for_tile("anna", camera="on", microphone="off")
+    await page.reload()
+    await microphones.select_option(index=0)
+    await anna.click("join")
+    await anna.wait_for_tile("anna", camera="on", microphone="off")
     assert anna.problems == []
 
 

@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 from playwright.async_api import Page, expect
 
-from harness.browser import WebSocketProxy
+from harness.browser import CLOCKS, WebSocketProxy
 from harness.large_meeting import join_with_camera, received_cameras
 from harness.meeting_page import ROOM, Meeting
 from harness.npm import CLIENT, installed, needs_npm
@@ -49,7 +49,7 @@ async def app(meeting: Meeting, bundle: str, path: str, wire: WebSocketProxy | N
     return (await meeting.open(f"{server}/{path}?{query}", wire=wire)).page
 
 
-async def test_devices_chosen_in_the_preview_carry_over_into_a_call_built_with_react_hooks(
+async def test_react_hooks_send_the_devices_of_the_preview_and_ask_again_after_an_absence(
     meeting: Meeting, bundle: str
 ) -> None:
     node = await meeting.node()
@@ -62,6 +62,19 @@ async def test_devices_chosen_in_the_preview_carry_over_into_a_call_built_with_r
     await expect(tile.get_by_text("muted")).to_be_hidden()
     await expect(page.get_by_role("status")).to_have_text("joined")
     await expect(page.locator("palaver-tile[part~=camera]")).to_have_count(0)
+
+    ben = await meeting.join("ben", canPublish=False)
+    await ben.wait_for_tile("anna", microphone="on", camera="off")
+    await page.evaluate(CLOCKS + "skip(40_000, 40_000)")
+    await ben.wait_for_tile("anna", microphone="off")
+    await page.get_by_role("button", name="away: microphone").click()
+    await ben.wait_for_audio("anna")
+    await page.evaluate("skip(40_000, 40_000)")
+    await ben.wait_for_tile("anna", microphone="off", camera="off")
+    await page.get_by_role("button", name="Video").click()  # all that a program without the question has
+    await ben.wait_for_video("anna")
+    await ben.wait_for_tile("anna", microphone="off")
+    await expect(page.get_by_role("button", name="away")).to_have_count(0)
 
 
 async def test_react_guest_with_a_single_use_invitation_requests_admission_joins_and_can_reload(

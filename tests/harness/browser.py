@@ -65,6 +65,21 @@ KEPT = """{
     };
 }"""
 
+# Lets a test move both clocks of the page, as a stopped browser finds them, or only the wall clock, as after a laptop's sleep.
+CLOCKS = """globalThis.skip = (wallMs, monotonicMs) => {
+    for (const [clock, ms] of [[Date, wallMs], [performance, monotonicMs]]) {
+        const now = clock.now.bind(clock);
+        clock.now = () => now() + ms;
+    }
+};"""
+# Returns the number of video frames and audio packets that a page with `KEPT` has received on its open connections.
+RECEIVED = """async () => {
+    const reports = await Promise.all(kept.filter((pc) => pc.signalingState !== "closed").map((pc) => pc.getStats()));
+    const streams = reports.flatMap((report) => [...report.values()]).filter(({ type }) => type === "inbound-rtp");
+    return streams.reduce((sum, { kind, framesReceived = 0, packetsReceived }) =>
+        sum + (kind === "video" ? framesReceived : packetsReceived), 0);
+}"""
+
 _TILE = "document.querySelector(`.tile[data-identity=${CSS.escape(identity)}] video`)"
 _SCREEN = _TILE.replace(".tile", ".screen")
 # Resolves when the video differs from its first frame. Both are drawn to a canvas.

@@ -13,13 +13,15 @@ interface Given {
 function Own({ url, token, newer = token }: Given) {
   const { devices, on, toggle } = useDevices();
   const [current, setCurrent] = useState("");
-  const { state, participants } = useCall({ url, token: current, name: "Anna", devices });
+  const { state, participants, absence, confirmDevices, toggle: toggleSent } = useCall({ url, token: current, name: "Anna", devices });
   return <main>
     <p role="status">{state}</p>
     <button onClick={() => toggle("camera")}>{on.camera ? "Hide" : "Show"}</button>
     {!current && <Preview devices={devices} auto />}
     <button onClick={() => setCurrent(token)}>Enter</button>
     <button onClick={() => setCurrent(newer)}>Renew</button>
+    <button onClick={() => toggleSent("camera")}>Video</button>
+    {absence && <button onClick={() => confirmDevices(true)}>{absence.reason}: {absence.sources.join(" ")}</button>}
     {participants.map((who) => <Tile key={who.peer} who={who} />)}
   </main>;
 }

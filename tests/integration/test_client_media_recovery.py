@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import Any
 
 import pytest
@@ -17,8 +18,9 @@ from harness.media_room import (
     subscribe_and_wait,
     wait_for_producer,
 )
+from harness.node import running_node
 from harness.waiting import wait_until
-from palaver.client import RequestTimeout, connect
+from palaver.client import Client, RequestTimeout, connect
 from palaver.rtc.patterns import TestPicture, TestTone
 
 
@@ -66,6 +68,36 @@ async def test_python_client_publishes_its_tracks_again_after_a_lost_session() -
         await wait_until(lambda: bool(bob.media.subscriptions) is False, "the old producer is closed")
         await wait_until(lambda: camera.id in bob.room.producers, "the producer is back")
         await subscribe_and_wait(bob, camera)
+
+
+async def test_python_client_can_pause_its_camera_before_it_is_sent_to_the_strangers_of_a_restarted_room() -> None:
+    async with contextlib.AsyncExitStack() as stack:
+
+        async def join(identity: str) -> Client:
+            client = await stack.enter_async_context(connect(node.url, node.token(identity, "r"), addresses=LOOPBACK))
+            await client.join("r")
+            return client
+
+        async def pause_after_absence() -> str | None:
+            reason = await alice.wait_for_absence()
+            await camera.pause()
+            return reason
+
+        async with running_node() as node:
+            bob, alice = await join("bob"), await join("alice")
+            camera, settings = await alice.publish(TestPicture()), node.settings
+            pausing = asyncio.create_task(pause_after_absence())
+            await bob.leave()
+        async with running_node(settings) as node:
+            cleo = await join("cleo")
+            assert await pausing == "strangers"
+            await wait_for_producer(cleo, camera.id)
+            sink = Sink((await cleo.subscribe(camera.id)).track)
+            await subscribe_and_wait(alice, await cleo.publish(TestPicture()))
+            assert sink.frames == 0
+            await camera.resume()
+            await sink.wait_for_frames()
+            await stack.aclose()
 
 
 async def test_python_client_can_subscribe_from_the_event_of_a_producer_it_missed_while_its_session_was_lost() -> None:

@@ -1,10 +1,11 @@
 /** Controller of a whole call, from the waiting room to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
 
+import { watchAbsence } from "./palaver-absence.js";
 import type { CallState, Participant } from "./palaver-call-state.js";
 import { prepareConnections, type Call, type ReceiveOptions, type Source } from "./palaver-call.js";
 import { Chat, type ChatMessage } from "./palaver-chat.js";
 import { DevicePublisher } from "./palaver-device-publisher.js";
-import { DEVICES, Devices, type Device, type DeviceOptions } from "./palaver-devices.js";
+import { DEVICES, Devices, rememberSwitch, type Device, type DeviceOptions } from "./palaver-devices.js";
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError } from "./palaver-errors.js";
 import { WaitingGuests, type Guest } from "./palaver-guests.js";
@@ -42,12 +43,14 @@ export interface View extends Pick<CallState, "participants" | "recorded" | "aud
   guests: readonly Guest[];
   /** Available microphones, cameras and speakers. */
   options: DeviceOptions;
+  /** Question for the user, after the call has turned `sources` off by itself. Ends with `confirmDevices`, or when a source is turned on. */
+  absence: { reason: "away" | "strangers"; sources: (Device | "screen")[] } | null;
 }
 
 /** Initial view, used before a call and for server-side rendering. */
 export const INITIAL_VIEW: View = {
   state: "idle", error: null, problem: null, participants: [], you: null, tiles: [], screens: [], recorded: false,
-  audience: 0, messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
+  audience: 0, messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] }, absence: null,
 };
 
 interface CallControllerEvents {
@@ -83,6 +86,7 @@ export class CallController extends Emitter<CallControllerEvents> {
       devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDeviceError(missing, error) })),
       devices.on("options", (options) => this.#update({ options })),
       devices.watch(),
+      watchAbsence(client, (reason) => this.#onAbsence(reason)),
       client.on("youRole", () => this.#update({})), // new grants change `maySend`, which is not part of the view
       client.on("state", ({ state, error = null }) => {
         if (state === "closed") this.#end(this.#hasLeft ? null : error);
@@ -96,8 +100,10 @@ export class CallController extends Emitter<CallControllerEvents> {
     return this.#media?.call ?? null;
   }
 
+  /** Devices that are sent, or before the join those that will be. */
   get #activeDevices(): Device[] {
-    return DEVICES.filter((device) => this.view.you?.on[device]);
+    const you = this.call?.state.participants[0];
+    return DEVICES.filter((device) => (you ? you.on[device] : this.#options[device] !== false && this.devices.wanted.has(device)));
   }
 
   /** Join the room without waiting for the devices to open. Never rejects: a failure appears as `view.error`. */
@@ -120,10 +126,24 @@ export class CallController extends Emitter<CallControllerEvents> {
     if (state !== this.view.state || causeOf(problem) !== causeOf(this.view.problem)) this.#update({ state, problem });
   }
 
+  #onAbsence(reason: "away" | "strangers"): void {
+    const sources = [...this.#activeDevices, ...(this.call?.local.has("screen") ? (["screen"] as const) : [])];
+    if (this.#media) this.#media.publisher.turnOff();
+    else this.devices.close();
+    if (sources.length > 0) this.#update({ absence: { reason, sources } });
+  }
+
+  /** Answer the question `view.absence`: turn its sources on again, or leave them off. The browser asks again which screen to share. */
+  async confirmDevices(turnOn: boolean): Promise<void> {
+    const sources = (turnOn && this.view.absence?.sources) || [];
+    this.#update({ absence: null });
+    await (this.#media ? Promise.all(sources.map((source) => this.toggle(source))) : this.devices.open(sources as Device[]));
+  }
+
   #onState(state: State): void {
     if (state === "joined" && !this.#media) {
       this.#update({ problem: null });
-      this.#startCall(DEVICES.filter((device) => this.#options[device] !== false && this.devices.wanted.has(device)));
+      this.#startCall(this.#activeDevices);
     }
     this.#update({ state });
   }
@@ -134,12 +154,14 @@ export class CallController extends Emitter<CallControllerEvents> {
     const publisher = this.makePublisher(call);
     this.#media = { call, publisher };
     call.on("problem", ({ error }) => {
-      if (error.reason === "other_call") this.#restartCall();
+      if (error.reason === "other_call") this.#startCall(this.#stopCall()); // the room was recreated with the other kind of call
       else this.#update({ problem: error });
     });
     call.on("state", ({ participants, recorded, audience }) => {
       if (participants === this.view.participants && recorded === this.view.recorded && audience === this.view.audience) return;
-      this.#update({ ...groupParticipants(participants), recorded, audience });
+      for (const device of DEVICES) if (call.local.has(device)) rememberSwitch(device, participants[0]?.on[device] === true);
+      const absence = Object.values(participants[0]?.on ?? {}).includes(true) ? null : this.view.absence;
+      this.#update({ ...groupParticipants(participants), recorded, audience, absence });
     });
     this.emit("call", this.#media);
     call.start({ videos: this.#options.videos ?? "auto" });
@@ -153,13 +175,6 @@ export class CallController extends Emitter<CallControllerEvents> {
 
   protected makePublisher(call: Call): DevicePublisher {
     return new DevicePublisher(call, this.devices);
-  }
-
-  /** Replace the media call after the room was recreated with the other kind of call. */
-  #restartCall(): void {
-    const wanted = this.#activeDevices;
-    this.#stopCall();
-    this.#startCall(wanted);
   }
 
   /** Return whether your token and role allow you to send a source. */
@@ -184,13 +199,12 @@ export class CallController extends Emitter<CallControllerEvents> {
   }
 
   /**
-   * End the media call and close the devices, but remember for the next call which devices were on. Without a media call, do nothing, so
-   * that a preview keeps its devices.
+   * End the media call and close the devices, but remember and return which devices were on. Without a media call, do nothing, so that a
+   * preview keeps its devices.
    */
-  #stopCall(): void {
-    if (!this.#media) return;
-    const { devices } = this;
-    const wanted = this.#activeDevices;
+  #stopCall(): Device[] {
+    if (!this.#media) return [];
+    const [devices, wanted] = [this.devices, this.#activeDevices];
     this.#media.publisher.end();
     this.#media.call.close();
     this.#media = null;
@@ -199,6 +213,7 @@ export class CallController extends Emitter<CallControllerEvents> {
       for (const device of wanted) devices.wanted.add(device);
       devices.emit("change", {});
     });
+    return wanted;
   }
 
   #end(error: View["error"]): void {

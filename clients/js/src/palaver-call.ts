@@ -423,7 +423,8 @@ export class Call extends Emitter<CallEvents> {
     const local = this.local.get(source);
     if (!local) return;
     this.#removeLocal(local);
-    if (local.producer) await this.client.call("closeProducer", { id: local.producer }).catch((error) => this.problem(error));
+    const id = local.producer; // unknown to the node if the session is new
+    if (id) await this.client.call("closeProducer", { id }).catch((error) => error.reason !== "not_found" && this.problem(error));
   }
 
   /** Return round-trip time, loss and bitrate of sent media and of each peer's media, measured since the previous `stats()`. */
@@ -457,6 +458,7 @@ export class Call extends Emitter<CallEvents> {
   /** Announce a local track as a producer in the room. If the node refuses, the track is removed from the call. */
   async produce(local: Local, params: Pick<CreateProducer, "transport" | "mid" | "label" | "encodings">): Promise<void> {
     if (this.closed) return;
+    if (local.held) [local.muted, local.track.enabled] = [true, false]; // the end of a session must not undo a moderator's mute
     local.producer = newId();
     const { source, kind, muted: paused, producer: id } = local;
     try {

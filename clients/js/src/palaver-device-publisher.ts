@@ -72,6 +72,13 @@ export class DevicePublisher {
     });
   }
 
+  /** Stop sending at once, ahead of queued operations. Devices that are still opening stay off. */
+  turnOff(): void {
+    this.devices.close(DEVICES.filter((source) => !this.call.local.has(source)));
+    for (const source of DEVICES) this.#mute(source).catch(() => {}); // the producer may have ended with its session
+    void this.#stopSharing();
+  }
+
   end(): void {
     this.#isEnded = true;
     for (const cleanup of this.cleanups) cleanup();

@@ -25,6 +25,9 @@ const BROWSER_KINDS = { microphone: "audioinput", camera: "videoinput", speaker:
 /** Key of the chosen devices in localStorage. */
 const STORAGE_KEY = "palaver.devices";
 
+/** Store the position of a device's switch for this tab, so that a reload or another call does not turn the device on. */
+export const rememberSwitch = (source: Device, isOn: boolean): boolean => store(`palaver.off.${source}`, isOn ? "" : "off", "sessionStorage");
+
 interface DeviceEvents {
   /** A track was opened or closed. */
   change: object;
@@ -45,7 +48,7 @@ export class Devices extends Emitter<DeviceEvents> {
   chosen: Partial<Record<DeviceKind, string>> = loadChoices();
   options: DeviceOptions = { microphone: [], camera: [], speaker: [] };
   /** Devices that are switched on, whether or not their tracks are open yet. A track that arrives for any other device is stopped. */
-  wanted = new Set(DEVICES);
+  wanted = new Set(DEVICES.filter((source) => !load(`palaver.off.${source}`, "sessionStorage")));
   /** Return the label for the nth device of a kind while the browser hides the real name. */
   nameOf = (kind: DeviceKind, n: number): string => `${kind} ${n}`;
   #queue: Promise<void> = Promise.resolve();
@@ -146,9 +149,9 @@ export class Devices extends Emitter<DeviceEvents> {
       });
     };
     const chosen = { ...this.chosen };
-    // If a chosen device is not connected, use the default one. (Chromium ignores an `ideal` microphone, so the request is `exact`.)
+    // Use the default for a missing device, once `#open` asks for it alone. (Chromium ignores an `ideal` microphone, hence `exact`.)
     const stream = await request(chosen).catch((error) =>
-      error.name === "OverconstrainedError" ? request({}) : Promise.reject(error));
+      error.name === "OverconstrainedError" && sources.length === 1 ? request({}) : Promise.reject(error));
     if (sources.some((source) => chosen[source] !== this.chosen[source])) { // the user has chosen another device meanwhile
       for (const track of stream.getTracks()) track.stop();
       return this.#getUserMedia(sources);

@@ -55,11 +55,11 @@ input, .plain { font: inherit; padding: 0.5rem 1rem; border: 1px solid color-mix
 [part=recorded]::before { content: "● "; color: #f0645a }
 
 [part=guests] { display: grid; gap: 0.4rem; max-height: 8.5rem; overflow: auto; padding: 3px }
-[part=guest] { display: flex; flex-wrap: wrap; align-items: center; gap: 0.5rem; padding: 0.4rem 0.5rem 0.4rem 1rem;
+[part=guest], [part=absence] { display: flex; flex-wrap: wrap; align-items: center; gap: 0.5rem; padding: 0.4rem 0.5rem 0.4rem 1rem;
   border-radius: var(--palaver-radius, 0.5rem); background: color-mix(in srgb, currentColor 12%, transparent) }
-[part=guest] > span { flex: 1 1 10rem }
+[part=guest] > span, [part=absence] > span { flex: 1 1 10rem }
 [part=guest] > button { padding: 0.35rem 0.9rem }
-.narrow [part=guest] > span { flex-basis: 100% }
+.narrow :is([part=guest], [part=absence]) > span { flex-basis: 100% }
 
 .frame > [part=stage] { flex: 0 1 auto; display: grid; grid-template-columns: minmax(0, 1fr); gap: 0.75rem; min-height: 0 }
 .beside { grid-template-columns: minmax(0, 1fr) 19rem !important; grid-template-rows: minmax(min(20rem, 60vh), 1fr) }
@@ -133,6 +133,10 @@ const WORDS: Record<string, string> = {
   waiting: "Waiting for the server. {reason}",
   busy: "The server is busy. You will be let in automatically.",
   room_not_open: "The call opens at {time}. You join by yourself then.",
+  away: "You were away for a while. Nobody can see or hear you now.",
+  strangers: "The call has started again with other people. Nobody can see or hear you now.",
+  turn_on: "Turn on: {devices}",
+  stay_off: "Stay off",
   alone: "Nobody else is here yet.",
   recorded: "This call is recorded.",
   audience: "Audience: {count}",
@@ -333,7 +337,10 @@ export class PalaverCall extends ElementBase {
     Object.assign(bar, { role: "group", ariaLabel: words["controls"], tabIndex: -1 });
     const status = make("p", "status");
     status.setAttribute("role", "status");
-    this.#frame = make("div", "frame", "", this.#guests.element, make("p", "recorded", words["recorded"]), make("p", "audience"),
+    const answers = ["turn_on", "stay_off"].map((name, n) =>
+      Object.assign(textButton(name.replace("_", "-"), words[name], !n), { onclick: () => this.#controller?.confirmDevices(!n) }));
+    const absence = make("div", "absence", "", Object.assign(make("span", "question"), { role: "alert" }), ...answers);
+    this.#frame = make("div", "frame", "", absence, this.#guests.element, make("p", "recorded", words["recorded"]), make("p", "audience"),
       make("div", "stage", "", this.#tiles.element, panel), make("div", "lobby", "", form), status, bar);
     this.#frame.className = "frame";
     this.attachShadow({ mode: "open" }).append(this.#frame);
@@ -355,7 +362,7 @@ export class PalaverCall extends ElementBase {
 
   #draw(): void {
     if (!this.#frame) return;
-    const { state, recorded, audience, guests, messages, options } = this.view;
+    const { state, recorded, audience, guests, messages, options, absence } = this.view;
     const [isIdle, isJoined] = [["idle", "closed"].includes(state), ["joined", "reconnecting"].includes(state)];
     const token = this.#token ?? this.getAttribute("token") ?? "";
     const asksName = !this.hasAttribute("name") && (!token || (typeof token === "string" && isInvitation(token)));
@@ -366,12 +373,15 @@ export class PalaverCall extends ElementBase {
     this.#part("recorded").hidden = !recorded;
     this.#part("audience").hidden = !audience;
     this.#part("audience").textContent = fill(this.#words["audience"] ?? "{count}", { count: audience.toLocaleString() });
+    const devices = absence?.sources.map((source) => this.#words[source]).join(", ") ?? "";
+    this.#setText("question", this.#words[absence?.reason ?? ""]);
+    this.#setText('"button turn-on"', fill(this.#words["turn_on"], { devices }));
+    this.#setHidden(this.#part("absence"), !absence);
     this.#guests.draw(guests);
     this.#guests.element.hidden ||= !isJoined;
     this.#chat.draw(messages, this.#panel === "chat");
     this.#selectors.draw(options);
-    const text = this.#statusText();
-    if (this.#part("status").textContent !== text) this.#part("status").textContent = text;
+    this.#setText("status", this.#statusText());
     this.#drawControls();
     this.#part("stage").hidden = !isJoined;
     this.#tiles.draw(this.view.tiles, this.view.screens);
@@ -380,12 +390,16 @@ export class PalaverCall extends ElementBase {
     this.#setHidden(this.#part("controls"), isIdle);
   }
 
-  /** Show or hide the join form or the control bar. If the hidden element had the focus, move the focus to the other one. */
+  #setText(part: string, text = ""): void {
+    if (this.#part(part).textContent !== text) this.#part(part).textContent = text; // screen readers read each change aloud
+  }
+
+  /** Show or hide a part with buttons. If the hidden part had the focus, move the focus to the control bar, or from there to the form. */
   #setHidden(element: HTMLElement, isHidden: boolean): void {
     const hadFocus = isHidden && !element.hidden && element.contains(this.shadowRoot?.activeElement ?? null);
     element.hidden = isHidden;
     if (!hadFocus) return;
-    const next = element === this.#part("door") ? this.#part("controls") : this.#part("door").querySelector("button");
+    const next = element !== this.#part("controls") ? this.#part("controls") : this.#part("door").querySelector("button");
     queueMicrotask(() => next?.focus());
   }
 

@@ -82,6 +82,7 @@ export function useDevices(): DevicesInReact {
 export interface CallInReact extends View {
   /** Turn your microphone or camera on or off, or start or stop sharing your screen. */
   toggle: CallController["toggle"];
+  confirmDevices: CallController["confirmDevices"];
   leave: CallController["leave"];
   /** Send a message to the chat. */
   say: (text: string) => Promise<void>;
@@ -138,6 +139,7 @@ export function useCall(options: CallRequest): CallInReact {
   }, [token, controller]);
   const actions = useMemo<Omit<CallInReact, keyof View | "client" | "call">>(() => ({
     toggle: async (source) => controller?.toggle(source),
+    confirmDevices: async (turnOn) => controller?.confirmDevices(turnOn),
     leave: async () => controller?.leave(),
     say: async (text) => controller?.chat.say(text),
     admit: async (identity) => controller?.guests.admit(identity),

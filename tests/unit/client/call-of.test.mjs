@@ -34,3 +34,14 @@ test("a call reports a problem if its room is recreated with SFU instead of peer
   client.emit("snapshot", { fresh: true });
   assert.deepEqual(problems, ["other_call"]);
 });
+
+test("a track that a moderator has muted is announced as paused in a new session, which has no such mute", async () => {
+  const [client, announced] = [new Client("p2p"), []];
+  client.call = async (_method, { paused }) => (announced.push(paused), { paused: paused || announced.length === 1 });
+  const [call, microphone] = [callOf(client), { kind: "audio", enabled: true }];
+  call.start();
+  await call.publish({ microphone });
+  client.emit("snapshot", { fresh: true });
+  call.close();
+  assert.deepEqual([announced.slice(0, 2), microphone.enabled], [[false, true], false]);
+});

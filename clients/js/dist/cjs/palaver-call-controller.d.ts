@@ -42,6 +42,11 @@ export interface View extends Pick<CallState, "participants" | "recorded" | "aud
     guests: readonly Guest[];
     /** Available microphones, cameras and speakers. */
     options: DeviceOptions;
+    /** Question for the user, after the call has turned `sources` off by itself. Ends with `confirmDevices`, or when a source is turned on. */
+    absence: {
+        reason: "away" | "strangers";
+        sources: (Device | "screen")[];
+    } | null;
 }
 /** Initial view, used before a call and for server-side rendering. */
 export declare const INITIAL_VIEW: View;
@@ -71,6 +76,8 @@ export declare class CallController extends Emitter<CallControllerEvents> {
     join(): Promise<void>;
     /** Replace the token by a newer one for the same identity and room, in any state of the call. */
     setToken(token: Where["token"]): void;
+    /** Answer the question `view.absence`: turn its sources on again, or leave them off. The browser asks again which screen to share. */
+    confirmDevices(turnOn: boolean): Promise<void>;
     protected makeCall(): ReturnType<typeof callOf>;
     protected makePublisher(call: Call): DevicePublisher;
     /** Return whether your token and role allow you to send a source. */

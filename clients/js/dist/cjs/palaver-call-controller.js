@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.CallController = exports.INITIAL_VIEW = void 0;
 exports.splitByCamera = splitByCamera;
+const palaver_absence_js_1 = require("./palaver-absence.js");
 const palaver_call_js_1 = require("./palaver-call.js");
 const palaver_chat_js_1 = require("./palaver-chat.js");
 const palaver_device_publisher_js_1 = require("./palaver-device-publisher.js");
@@ -13,7 +14,7 @@ const palaver_media_js_1 = require("./palaver-media.js");
 const palaver_js_1 = require("./palaver.js");
 exports.INITIAL_VIEW = {
     state: "idle", error: null, problem: null, participants: [], you: null, tiles: [], screens: [], recorded: false,
-    audience: 0, messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
+    audience: 0, messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] }, absence: null,
 };
 class CallController extends palaver_emitter_js_1.Emitter {
     devices;
@@ -40,6 +41,7 @@ class CallController extends palaver_emitter_js_1.Emitter {
             devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDeviceError(missing, error) })),
             devices.on("options", (options) => this.#update({ options })),
             devices.watch(),
+            (0, palaver_absence_js_1.watchAbsence)(client, (reason) => this.#onAbsence(reason)),
             client.on("youRole", () => this.#update({})),
             client.on("state", ({ state, error = null }) => {
                 if (state === "closed")
@@ -55,7 +57,8 @@ class CallController extends palaver_emitter_js_1.Emitter {
         return this.#media?.call ?? null;
     }
     get #activeDevices() {
-        return palaver_devices_js_1.DEVICES.filter((device) => this.view.you?.on[device]);
+        const you = this.call?.state.participants[0];
+        return palaver_devices_js_1.DEVICES.filter((device) => (you ? you.on[device] : this.#options[device] !== false && this.devices.wanted.has(device)));
     }
     async join() {
         const { room, token, name, attributes, call } = this.#options;
@@ -73,10 +76,24 @@ class CallController extends palaver_emitter_js_1.Emitter {
         if (state !== this.view.state || causeOf(problem) !== causeOf(this.view.problem))
             this.#update({ state, problem });
     }
+    #onAbsence(reason) {
+        const sources = [...this.#activeDevices, ...(this.call?.local.has("screen") ? ["screen"] : [])];
+        if (this.#media)
+            this.#media.publisher.turnOff();
+        else
+            this.devices.close();
+        if (sources.length > 0)
+            this.#update({ absence: { reason, sources } });
+    }
+    async confirmDevices(turnOn) {
+        const sources = (turnOn && this.view.absence?.sources) || [];
+        this.#update({ absence: null });
+        await (this.#media ? Promise.all(sources.map((source) => this.toggle(source))) : this.devices.open(sources));
+    }
     #onState(state) {
         if (state === "joined" && !this.#media) {
             this.#update({ problem: null });
-            this.#startCall(palaver_devices_js_1.DEVICES.filter((device) => this.#options[device] !== false && this.devices.wanted.has(device)));
+            this.#startCall(this.#activeDevices);
         }
         this.#update({ state });
     }
@@ -86,14 +103,18 @@ class CallController extends palaver_emitter_js_1.Emitter {
         this.#media = { call, publisher };
         call.on("problem", ({ error }) => {
             if (error.reason === "other_call")
-                this.#restartCall();
+                this.#startCall(this.#stopCall());
             else
                 this.#update({ problem: error });
         });
         call.on("state", ({ participants, recorded, audience }) => {
             if (participants === this.view.participants && recorded === this.view.recorded && audience === this.view.audience)
                 return;
-            this.#update({ ...groupParticipants(participants), recorded, audience });
+            for (const device of palaver_devices_js_1.DEVICES)
+                if (call.local.has(device))
+                    (0, palaver_devices_js_1.rememberSwitch)(device, participants[0]?.on[device] === true);
+            const absence = Object.values(participants[0]?.on ?? {}).includes(true) ? null : this.view.absence;
+            this.#update({ ...groupParticipants(participants), recorded, audience, absence });
         });
         this.emit("call", this.#media);
         call.start({ videos: this.#options.videos ?? "auto" });
@@ -105,11 +126,6 @@ class CallController extends palaver_emitter_js_1.Emitter {
     }
     makePublisher(call) {
         return new palaver_device_publisher_js_1.DevicePublisher(call, this.devices);
-    }
-    #restartCall() {
-        const wanted = this.#activeDevices;
-        this.#stopCall();
-        this.#startCall(wanted);
     }
     maySend(source) {
         const { role = "observer", grants = {} } = this.client.you ?? {};
@@ -129,9 +145,8 @@ class CallController extends palaver_emitter_js_1.Emitter {
     }
     #stopCall() {
         if (!this.#media)
-            return;
-        const { devices } = this;
-        const wanted = this.#activeDevices;
+            return [];
+        const [devices, wanted] = [this.devices, this.#activeDevices];
         this.#media.publisher.end();
         this.#media.call.close();
         this.#media = null;
@@ -141,6 +156,7 @@ class CallController extends palaver_emitter_js_1.Emitter {
                 devices.wanted.add(device);
             devices.emit("change", {});
         });
+        return wanted;
     }
     #end(error) {
         if (this.view.state === "closed")

@@ -295,8 +295,9 @@ class Call extends palaver_emitter_js_1.Emitter {
         if (!local)
             return;
         this.#removeLocal(local);
-        if (local.producer)
-            await this.client.call("closeProducer", { id: local.producer }).catch((error) => this.problem(error));
+        const id = local.producer;
+        if (id)
+            await this.client.call("closeProducer", { id }).catch((error) => error.reason !== "not_found" && this.problem(error));
     }
     async stats() {
         const owners = new Map();
@@ -326,6 +327,8 @@ class Call extends palaver_emitter_js_1.Emitter {
     async produce(local, params) {
         if (this.closed)
             return;
+        if (local.held)
+            [local.muted, local.track.enabled] = [true, false];
         local.producer = (0, palaver_requests_js_1.newId)();
         const { source, kind, muted: paused, producer: id } = local;
         try {

@@ -70,6 +70,12 @@ class DevicePublisher {
             await this.#reopen(source);
         });
     }
+    turnOff() {
+        this.devices.close(palaver_devices_js_1.DEVICES.filter((source) => !this.call.local.has(source)));
+        for (const source of palaver_devices_js_1.DEVICES)
+            this.#mute(source).catch(() => { });
+        void this.#stopSharing();
+    }
     end() {
         this.#isEnded = true;
         for (const cleanup of this.cleanups)

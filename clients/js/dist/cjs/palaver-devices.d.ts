@@ -12,6 +12,8 @@ export interface DeviceOption {
     isChosen: boolean;
 }
 export type DeviceOptions = Readonly<Record<DeviceKind, readonly DeviceOption[]>>;
+/** Store the position of a device's switch for this tab, so that a reload or another call does not turn the device on. */
+export declare const rememberSwitch: (source: Device, isOn: boolean) => boolean;
 interface DeviceEvents {
     /** A track was opened or closed. */
     change: object;

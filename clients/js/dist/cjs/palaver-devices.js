@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Devices = exports.DEVICE_KINDS = exports.DEVICES = void 0;
+exports.Devices = exports.rememberSwitch = exports.DEVICE_KINDS = exports.DEVICES = void 0;
 exports.mediaDevices = mediaDevices;
 const palaver_emitter_js_1 = require("./palaver-emitter.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
@@ -11,11 +11,13 @@ exports.DEVICES = ["microphone", "camera"];
 exports.DEVICE_KINDS = [...exports.DEVICES, "speaker"];
 const BROWSER_KINDS = { microphone: "audioinput", camera: "videoinput", speaker: "audiooutput" };
 const STORAGE_KEY = "palaver.devices";
+const rememberSwitch = (source, isOn) => (0, palaver_storage_js_1.store)(`palaver.off.${source}`, isOn ? "" : "off", "sessionStorage");
+exports.rememberSwitch = rememberSwitch;
 class Devices extends palaver_emitter_js_1.Emitter {
     tracks = {};
     chosen = loadChoices();
     options = { microphone: [], camera: [], speaker: [] };
-    wanted = new Set(exports.DEVICES);
+    wanted = new Set(exports.DEVICES.filter((source) => !(0, palaver_storage_js_1.load)(`palaver.off.${source}`, "sessionStorage")));
     nameOf = (kind, n) => `${kind} ${n}`;
     #queue = Promise.resolve();
     #displaced = { microphone: new Set(), camera: new Set() };
@@ -103,7 +105,7 @@ class Devices extends palaver_emitter_js_1.Emitter {
             });
         };
         const chosen = { ...this.chosen };
-        const stream = await request(chosen).catch((error) => error.name === "OverconstrainedError" ? request({}) : Promise.reject(error));
+        const stream = await request(chosen).catch((error) => error.name === "OverconstrainedError" && sources.length === 1 ? request({}) : Promise.reject(error));
         if (sources.some((source) => chosen[source] !== this.chosen[source])) {
             for (const track of stream.getTracks())
                 track.stop();

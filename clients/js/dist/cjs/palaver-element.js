@@ -45,11 +45,11 @@ input, .plain { font: inherit; padding: 0.5rem 1rem; border: 1px solid color-mix
 [part=recorded]::before { content: "● "; color: #f0645a }
 
 [part=guests] { display: grid; gap: 0.4rem; max-height: 8.5rem; overflow: auto; padding: 3px }
-[part=guest] { display: flex; flex-wrap: wrap; align-items: center; gap: 0.5rem; padding: 0.4rem 0.5rem 0.4rem 1rem;
+[part=guest], [part=absence] { display: flex; flex-wrap: wrap; align-items: center; gap: 0.5rem; padding: 0.4rem 0.5rem 0.4rem 1rem;
   border-radius: var(--palaver-radius, 0.5rem); background: color-mix(in srgb, currentColor 12%, transparent) }
-[part=guest] > span { flex: 1 1 10rem }
+[part=guest] > span, [part=absence] > span { flex: 1 1 10rem }
 [part=guest] > button { padding: 0.35rem 0.9rem }
-.narrow [part=guest] > span { flex-basis: 100% }
+.narrow :is([part=guest], [part=absence]) > span { flex-basis: 100% }
 
 .frame > [part=stage] { flex: 0 1 auto; display: grid; grid-template-columns: minmax(0, 1fr); gap: 0.75rem; min-height: 0 }
 .beside { grid-template-columns: minmax(0, 1fr) 19rem !important; grid-template-rows: minmax(min(20rem, 60vh), 1fr) }
@@ -118,6 +118,10 @@ const WORDS = {
     waiting: "Waiting for the server. {reason}",
     busy: "The server is busy. You will be let in automatically.",
     room_not_open: "The call opens at {time}. You join by yourself then.",
+    away: "You were away for a while. Nobody can see or hear you now.",
+    strangers: "The call has started again with other people. Nobody can see or hear you now.",
+    turn_on: "Turn on: {devices}",
+    stay_off: "Stay off",
     alone: "Nobody else is here yet.",
     recorded: "This call is recorded.",
     audience: "Audience: {count}",
@@ -298,7 +302,9 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
         Object.assign(bar, { role: "group", ariaLabel: words["controls"], tabIndex: -1 });
         const status = (0, palaver_dom_js_1.make)("p", "status");
         status.setAttribute("role", "status");
-        this.#frame = (0, palaver_dom_js_1.make)("div", "frame", "", this.#guests.element, (0, palaver_dom_js_1.make)("p", "recorded", words["recorded"]), (0, palaver_dom_js_1.make)("p", "audience"), (0, palaver_dom_js_1.make)("div", "stage", "", this.#tiles.element, panel), (0, palaver_dom_js_1.make)("div", "lobby", "", form), status, bar);
+        const answers = ["turn_on", "stay_off"].map((name, n) => Object.assign(textButton(name.replace("_", "-"), words[name], !n), { onclick: () => this.#controller?.confirmDevices(!n) }));
+        const absence = (0, palaver_dom_js_1.make)("div", "absence", "", Object.assign((0, palaver_dom_js_1.make)("span", "question"), { role: "alert" }), ...answers);
+        this.#frame = (0, palaver_dom_js_1.make)("div", "frame", "", absence, this.#guests.element, (0, palaver_dom_js_1.make)("p", "recorded", words["recorded"]), (0, palaver_dom_js_1.make)("p", "audience"), (0, palaver_dom_js_1.make)("div", "stage", "", this.#tiles.element, panel), (0, palaver_dom_js_1.make)("div", "lobby", "", form), status, bar);
         this.#frame.className = "frame";
         this.attachShadow({ mode: "open" }).append(this.#frame);
         for (const styles of [palaver_dom_js_1.CONTROL_STYLES, palaver_preview_js_1.PREVIEW_STYLES, STYLES])
@@ -319,7 +325,7 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
     #draw() {
         if (!this.#frame)
             return;
-        const { state, recorded, audience, guests, messages, options } = this.view;
+        const { state, recorded, audience, guests, messages, options, absence } = this.view;
         const [isIdle, isJoined] = [["idle", "closed"].includes(state), ["joined", "reconnecting"].includes(state)];
         const token = this.#token ?? this.getAttribute("token") ?? "";
         const asksName = !this.hasAttribute("name") && (!token || (typeof token === "string" && (0, palaver_credentials_js_1.isInvitation)(token)));
@@ -332,13 +338,15 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
         this.#part("recorded").hidden = !recorded;
         this.#part("audience").hidden = !audience;
         this.#part("audience").textContent = (0, palaver_dom_js_1.fill)(this.#words["audience"] ?? "{count}", { count: audience.toLocaleString() });
+        const devices = absence?.sources.map((source) => this.#words[source]).join(", ") ?? "";
+        this.#setText("question", this.#words[absence?.reason ?? ""]);
+        this.#setText('"button turn-on"', (0, palaver_dom_js_1.fill)(this.#words["turn_on"], { devices }));
+        this.#setHidden(this.#part("absence"), !absence);
         this.#guests.draw(guests);
         this.#guests.element.hidden ||= !isJoined;
         this.#chat.draw(messages, this.#panel === "chat");
         this.#selectors.draw(options);
-        const text = this.#statusText();
-        if (this.#part("status").textContent !== text)
-            this.#part("status").textContent = text;
+        this.#setText("status", this.#statusText());
         this.#drawControls();
         this.#part("stage").hidden = !isJoined;
         this.#tiles.draw(this.view.tiles, this.view.screens);
@@ -346,12 +354,16 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
         this.#part("lobby").hidden = !isPreviewed && !isIdle;
         this.#setHidden(this.#part("controls"), isIdle);
     }
+    #setText(part, text = "") {
+        if (this.#part(part).textContent !== text)
+            this.#part(part).textContent = text;
+    }
     #setHidden(element, isHidden) {
         const hadFocus = isHidden && !element.hidden && element.contains(this.shadowRoot?.activeElement ?? null);
         element.hidden = isHidden;
         if (!hadFocus)
             return;
-        const next = element === this.#part("door") ? this.#part("controls") : this.#part("door").querySelector("button");
+        const next = element !== this.#part("controls") ? this.#part("controls") : this.#part("door").querySelector("button");
         queueMicrotask(() => next?.focus());
     }
     #statusText() {

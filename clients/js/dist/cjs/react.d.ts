@@ -30,6 +30,7 @@ export declare function useDevices(): DevicesInReact;
 export interface CallInReact extends View {
     /** Turn your microphone or camera on or off, or start or stop sharing your screen. */
     toggle: CallController["toggle"];
+    confirmDevices: CallController["confirmDevices"];
     leave: CallController["leave"];
     /** Send a message to the chat. */
     say: (text: string) => Promise<void>;

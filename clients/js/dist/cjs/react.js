@@ -76,6 +76,7 @@ function useCall(options) {
     }, [token, controller]);
     const actions = (0, react_1.useMemo)(() => ({
         toggle: async (source) => controller?.toggle(source),
+        confirmDevices: async (turnOn) => controller?.confirmDevices(turnOn),
         leave: async () => controller?.leave(),
         say: async (text) => controller?.chat.say(text),
         admit: async (identity) => controller?.guests.admit(identity),

@@ -1,8 +1,9 @@
 /** Controller of a whole call, from the waiting room to leaving. Shared by the React hook, `<palaver-call>` and the meeting page. */
+import { watchAbsence } from "./palaver-absence.js";
 import { prepareConnections } from "./palaver-call.js";
 import { Chat } from "./palaver-chat.js";
 import { DevicePublisher } from "./palaver-device-publisher.js";
-import { DEVICES, Devices } from "./palaver-devices.js";
+import { DEVICES, Devices, rememberSwitch } from "./palaver-devices.js";
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError } from "./palaver-errors.js";
 import { WaitingGuests } from "./palaver-guests.js";
@@ -11,7 +12,7 @@ import { Palaver } from "./palaver.js";
 /** Initial view, used before a call and for server-side rendering. */
 export const INITIAL_VIEW = {
     state: "idle", error: null, problem: null, participants: [], you: null, tiles: [], screens: [], recorded: false,
-    audience: 0, messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] },
+    audience: 0, messages: [], guests: [], options: { microphone: [], camera: [], speaker: [] }, absence: null,
 };
 /**
  * Controller that joins a room once, runs the media call, chat and waiting room, and exposes their state as `view`. Joining again needs a
@@ -43,6 +44,7 @@ export class CallController extends Emitter {
             devices.on("problem", ({ error, missing }) => this.#update({ problem: error.reason ? error : noDeviceError(missing, error) })),
             devices.on("options", (options) => this.#update({ options })),
             devices.watch(),
+            watchAbsence(client, (reason) => this.#onAbsence(reason)),
             client.on("youRole", () => this.#update({})), // new grants change `maySend`, which is not part of the view
             client.on("state", ({ state, error = null }) => {
                 if (state === "closed")
@@ -57,8 +59,10 @@ export class CallController extends Emitter {
     get call() {
         return this.#media?.call ?? null;
     }
+    /** Devices that are sent, or before the join those that will be. */
     get #activeDevices() {
-        return DEVICES.filter((device) => this.view.you?.on[device]);
+        const you = this.call?.state.participants[0];
+        return DEVICES.filter((device) => (you ? you.on[device] : this.#options[device] !== false && this.devices.wanted.has(device)));
     }
     /** Join the room without waiting for the devices to open. Never rejects: a failure appears as `view.error`. */
     async join() {
@@ -78,10 +82,25 @@ export class CallController extends Emitter {
         if (state !== this.view.state || causeOf(problem) !== causeOf(this.view.problem))
             this.#update({ state, problem });
     }
+    #onAbsence(reason) {
+        const sources = [...this.#activeDevices, ...(this.call?.local.has("screen") ? ["screen"] : [])];
+        if (this.#media)
+            this.#media.publisher.turnOff();
+        else
+            this.devices.close();
+        if (sources.length > 0)
+            this.#update({ absence: { reason, sources } });
+    }
+    /** Answer the question `view.absence`: turn its sources on again, or leave them off. The browser asks again which screen to share. */
+    async confirmDevices(turnOn) {
+        const sources = (turnOn && this.view.absence?.sources) || [];
+        this.#update({ absence: null });
+        await (this.#media ? Promise.all(sources.map((source) => this.toggle(source))) : this.devices.open(sources));
+    }
     #onState(state) {
         if (state === "joined" && !this.#media) {
             this.#update({ problem: null });
-            this.#startCall(DEVICES.filter((device) => this.#options[device] !== false && this.devices.wanted.has(device)));
+            this.#startCall(this.#activeDevices);
         }
         this.#update({ state });
     }
@@ -92,14 +111,18 @@ export class CallController extends Emitter {
         this.#media = { call, publisher };
         call.on("problem", ({ error }) => {
             if (error.reason === "other_call")
-                this.#restartCall();
+                this.#startCall(this.#stopCall()); // the room was recreated with the other kind of call
             else
                 this.#update({ problem: error });
         });
         call.on("state", ({ participants, recorded, audience }) => {
             if (participants === this.view.participants && recorded === this.view.recorded && audience === this.view.audience)
                 return;
-            this.#update({ ...groupParticipants(participants), recorded, audience });
+            for (const device of DEVICES)
+                if (call.local.has(device))
+                    rememberSwitch(device, participants[0]?.on[device] === true);
+            const absence = Object.values(participants[0]?.on ?? {}).includes(true) ? null : this.view.absence;
+            this.#update({ ...groupParticipants(participants), recorded, audience, absence });
         });
         this.emit("call", this.#media);
         call.start({ videos: this.#options.videos ?? "auto" });
@@ -111,12 +134,6 @@ export class CallController extends Emitter {
     }
     makePublisher(call) {
         return new DevicePublisher(call, this.devices);
-    }
-    /** Replace the media call after the room was recreated with the other kind of call. */
-    #restartCall() {
-        const wanted = this.#activeDevices;
-        this.#stopCall();
-        this.#startCall(wanted);
     }
     /** Return whether your token and role allow you to send a source. */
     maySend(source) {
@@ -138,14 +155,13 @@ export class CallController extends Emitter {
         await this.client.leave();
     }
     /**
-     * End the media call and close the devices, but remember for the next call which devices were on. Without a media call, do nothing, so
-     * that a preview keeps its devices.
+     * End the media call and close the devices, but remember and return which devices were on. Without a media call, do nothing, so that a
+     * preview keeps its devices.
      */
     #stopCall() {
         if (!this.#media)
-            return;
-        const { devices } = this;
-        const wanted = this.#activeDevices;
+            return [];
+        const [devices, wanted] = [this.devices, this.#activeDevices];
         this.#media.publisher.end();
         this.#media.call.close();
         this.#media = null;
@@ -155,6 +171,7 @@ export class CallController extends Emitter {
                 devices.wanted.add(device);
             devices.emit("change", {});
         });
+        return wanted;
     }
     #end(error) {
         if (this.view.state === "closed")

@@ -349,8 +349,9 @@ export class Call extends Emitter {
         if (!local)
             return;
         this.#removeLocal(local);
-        if (local.producer)
-            await this.client.call("closeProducer", { id: local.producer }).catch((error) => this.problem(error));
+        const id = local.producer; // unknown to the node if the session is new
+        if (id)
+            await this.client.call("closeProducer", { id }).catch((error) => error.reason !== "not_found" && this.problem(error));
     }
     /** Return round-trip time, loss and bitrate of sent media and of each peer's media, measured since the previous `stats()`. */
     async stats() {
@@ -383,6 +384,8 @@ export class Call extends Emitter {
     async produce(local, params) {
         if (this.closed)
             return;
+        if (local.held)
+            [local.muted, local.track.enabled] = [true, false]; // the end of a session must not undo a moderator's mute
         local.producer = newId();
         const { source, kind, muted: paused, producer: id } = local;
         try {

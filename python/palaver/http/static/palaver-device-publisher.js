@@ -76,6 +76,13 @@ export class DevicePublisher {
             await this.#reopen(source);
         });
     }
+    /** Stop sending at once, ahead of queued operations. Devices that are still opening stay off. */
+    turnOff() {
+        this.devices.close(DEVICES.filter((source) => !this.call.local.has(source)));
+        for (const source of DEVICES)
+            this.#mute(source).catch(() => { }); // the producer may have ended with its session
+        void this.#stopSharing();
+    }
     end() {
         this.#isEnded = true;
         for (const cleanup of this.cleanups)

@@ -10,6 +10,8 @@ export const DEVICE_KINDS = [...DEVICES, "speaker"];
 const BROWSER_KINDS = { microphone: "audioinput", camera: "videoinput", speaker: "audiooutput" };
 /** Key of the chosen devices in localStorage. */
 const STORAGE_KEY = "palaver.devices";
+/** Store the position of a device's switch for this tab, so that a reload or another call does not turn the device on. */
+export const rememberSwitch = (source, isOn) => store(`palaver.off.${source}`, isOn ? "" : "off", "sessionStorage");
 /** Manager of the local microphone, camera and speaker. Opens and closes tracks, and remembers the user's choice of devices. */
 export class Devices extends Emitter {
     tracks = {};
@@ -17,7 +19,7 @@ export class Devices extends Emitter {
     chosen = loadChoices();
     options = { microphone: [], camera: [], speaker: [] };
     /** Devices that are switched on, whether or not their tracks are open yet. A track that arrives for any other device is stopped. */
-    wanted = new Set(DEVICES);
+    wanted = new Set(DEVICES.filter((source) => !load(`palaver.off.${source}`, "sessionStorage")));
     /** Return the label for the nth device of a kind while the browser hides the real name. */
     nameOf = (kind, n) => `${kind} ${n}`;
     #queue = Promise.resolve();
@@ -119,8 +121,8 @@ export class Devices extends Emitter {
             });
         };
         const chosen = { ...this.chosen };
-        // If a chosen device is not connected, use the default one. (Chromium ignores an `ideal` microphone, so the request is `exact`.)
-        const stream = await request(chosen).catch((error) => error.name === "OverconstrainedError" ? request({}) : Promise.reject(error));
+        // Use the default for a missing device, once `#open` asks for it alone. (Chromium ignores an `ideal` microphone, hence `exact`.)
+        const stream = await request(chosen).catch((error) => error.name === "OverconstrainedError" && sources.length === 1 ? request({}) : Promise.reject(error));
         if (sources.some((source) => chosen[source] !== this.chosen[source])) { // the user has chosen another device meanwhile
             for (const track of stream.getTracks())
                 track.stop();
