@@ -1,8 +1,9 @@
-"""Totals of a MetricsTracker. In palaver-rtc, this is the only module of the core that needs msgspec, so it is imported on first use."""
+"""Totals of a MetricsTracker. In palaver-rtc, this module imports msgspec, and is therefore imported on first use."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 
@@ -22,7 +23,7 @@ class GossipSummary:
 
 
 # The package palaver-core omits the rest of this file.
-if not TYPE_CHECKING:  # programs encode the summary with msgspec, and expect its keys in camel case
+if not TYPE_CHECKING and find_spec("msgspec"):  # programs that encode the summary expect its keys in camel case
     from msgspec import defstruct
 
     _fields, _namespace = GossipSummary.__annotations__.items(), {"__doc__": GossipSummary.__doc__}

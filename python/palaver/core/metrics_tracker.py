@@ -120,7 +120,7 @@ class MetricsTracker:
             counts.pop(node_id, None)
 
     def get_summary(self) -> GossipSummary:
-        """Return the totals over all members. In palaver-rtc, this needs the package msgspec."""
+        """Return the totals over all members."""
         from palaver.core.gossip_summary import GossipSummary
 
         worst = sorted(self._suspicions.items(), key=lambda item: (-item[1], item[0]))[:5]

@@ -34,7 +34,7 @@ cluster, ada, ben = Cluster(), ProductionNode("ada"), ProductionNode("ben")
 cluster.add_node(ada)
 cluster.add_node(ben)
 cluster.gossip_round()
-print(len(ada.membership), list(ada.metrics.gossip_counts) == [ben.node_id])
+print(len(ada.membership), list(ada.metrics.gossip_counts) == [ben.node_id], ada.metrics.get_summary().suspicions)
 try:
     from palaver.cluster import DiagnosticTool
 except ImportError as error:
@@ -52,6 +52,6 @@ def test_gossip_core_imports_and_works_without_third_party_packages(tmp_path: Pa
     )
     assert said.stdout.splitlines() == [
         "True a None None",
-        "2 True",
+        "2 True 0",
         "DiagnosticTool needs the package msgspec: install palaver-rtc with its dependencies",
     ]
