@@ -97,6 +97,8 @@ STARVING_TESTS = """
 import subprocess, time
 from pathlib import Path
 
+zombies = []  # a child keeps its counters until it is reaped, so that a monitor that is itself late still reads them
+
 def count_run(name):
     with open(name, "a") as runs:
         runs.write("x")
@@ -109,7 +111,7 @@ def starve_a_child():
         time.sleep(0.05)
     for child in children:
         child.kill()
-        child.wait()
+    zombies.extend(children)
 
 @pytest.fixture(scope="module")
 def shared():
