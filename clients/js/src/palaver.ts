@@ -316,10 +316,8 @@ export class Palaver extends Emitter<ClientEvents> {
   /** Send a request on the socket that has the session, a `join` on the new one, and `leave` on both. */
   #send({ method, text }: EncodedRequest): void {
     if (method === "leave" || method === "disconnect") this.#doubtsCloseCodes = false;
-    if (method === "leave") {
-      this.#leaseKeeper.setPeer("", "left");
-      this.#suspectedEnd = new ConnectionLost(1000, "you left");
-    }
+    if (method === "leave") this.#leaseKeeper.setPeer("", "left");
+    if (method === "leave") this.#suspectedEnd = new ConnectionLost(1000, "you left");
     const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
     for (const socket of sockets) if (socket?.readyState === OPEN) socket.send(text);
   }
@@ -464,10 +462,7 @@ export class Palaver extends Emitter<ClientEvents> {
     return socket === this.#socket || socket === this.#silent?.socket;
   }
 
-  /**
-   * Close a socket, by default the current one, because it is lost or unusable. Then reconnect, or close the client if the loss is final.
-   * With `isInDoubt`, a proxy may have chosen the code, so the client asks the node by a resume.
-   */
+  /** Close a socket, by default the current one, because it is lost or unusable. Then reconnect, or close the client if the loss is final. */
   #dropSocket(code: number, text = "", socket = this.#socket, isInDoubt = false): void {
     if (!socket) return;
     const silent = socket === this.#silent?.socket ? this.#silent : null;
@@ -478,7 +473,7 @@ export class Palaver extends Emitter<ClientEvents> {
     socket.close(code >= 4000 ? code : 1000);
     const error = new ConnectionLost(code, text);
     if (!hadSession && UNAUTHENTICATED.includes(code)) Object.assign(error, { reason: "timeout", final: false });
-    if (isInDoubt) Object.assign(error, { final: false });
+    if (isInDoubt) Object.assign(error, { final: false }); // a proxy may have chosen the code, so ask the node by a resume
     const mayHaveEnded = hadSession && (isInDoubt ? SESSION_ENDS.includes(code) : code === 4504 && this.#mayReplaceItself);
     if (mayHaveEnded) this.#suspectedEnd = new ConnectionLost(code, text);
     const isLost = (method: string) => (method === "heartbeat" ? hadSession : !silent && ["auth", "join"].includes(method));
@@ -632,7 +627,6 @@ export class Palaver extends Emitter<ClientEvents> {
       for (const { id, peer } of [...this.producers.values()])
         if (peer === params.peer) this.#onEvent("producerClosed", { id, peer, reason: params.reason });
     if (type === "youToken") void this.#credentials.handleExpiry(this, params.token);
-    if (type === "youKicked") this.#suspectedEnd = new ConnectionLost(params.banId ? 4503 : 4502, params.reason);
     // Deferred, because the event may be one of several in the reply to a resume.
     if (type === "youMoved") queueMicrotask(() => this.#followMove(params));
     if (!this.#room.apply(type, params) || this.#intercept(type, params)) return;
@@ -663,7 +657,7 @@ export class Palaver extends Emitter<ClientEvents> {
     [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
     [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
     [this.#mayReplaceItself, this.#suspectedEnd, this.#doubtsCloseCodes] = [false, null, Boolean(reply.session.confirmsEnds)];
-    this.#previous = { ticket: this.#ticket, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
+    this.#previous = { ticket: this.#ticket, lastSeq: 0, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
     this.#takeSilent()?.close(4003);
     this.#requests.fail(new ConnectionLost(4003), (method) => method === "heartbeat");
     this.#route.setClusterUrls(reply.nodes ?? []);

@@ -66,7 +66,6 @@ READ_AFTER_STALL_SECONDS = 0.1
 """Time to read messages that arrived during a stall of the event loop, in seconds, before the node is considered silent."""
 SESSION_ENDS = frozenset({CloseCode.KICKED, CloseCode.BANNED, CloseCode.REPLACED, CloseCode.ROOM_CLOSED})
 SILENT_REASON = "the node does not respond"
-MOVED_REASON = "moved to another room"
 LOSSY_LABEL = "lossy"
 MAX_LOSSY_MESSAGE_BYTES = 16 * 1024
 """Maximum size of a message on the data channel, in bytes. Larger ones use the WebSocket, where errors get a reply."""
@@ -281,7 +280,7 @@ class Session:
                 self._ticket = None
                 self._emit(Event("youMoved", move))
                 await asyncio.sleep(0)  # `_follow_move` must precede the next attempt
-                raise ConnectionLost(CloseCode.STATE_GAP, MOVED_REASON) from None
+                raise ConnectionLost(CloseCode.STATE_GAP, error.message) from None
             is_temporary_ban = self._previous is not None and (error.reason, error.retry) == ("banned", "same")
             if error.reason == "session_ended" or is_temporary_ban:  # the end of a ban brings nobody back
                 raise ConnectionLost(error.data.get("closeCode", CloseCode.BANNED), error.message) from None
@@ -386,8 +385,8 @@ class Session:
         self._ticket, self._ticket_url = reply["session"]["ticket"], self.url
         self._may_replace_itself, self._suspected_end = False, None
         self._doubts_close_codes = self._may_reconnect and reply["session"].get("confirmsEnds", False)
-        joined_at = reply["you"].get("joinedAt")
-        self._previous = {"ticket": self._ticket, "epoch": reply["room"]["epoch"], "joinedAt": joined_at}
+        epoch, joined_at = reply["room"]["epoch"], reply["you"].get("joinedAt")
+        self._previous = {"ticket": self._ticket, "lastSeq": 0, "epoch": epoch, "joinedAt": joined_at}
         self._needs_other_node, self._join_seconds = False, self._timeout
         if (previous := self._take_silent()) is not None:
             previous.socket.close(CloseCode.NO_PONG, SILENT_REASON)
@@ -517,11 +516,9 @@ class Session:
                     return
                 if message.method == RESET_METHOD:
                     self._on_reset(connection, ConnectionLost(CloseCode.STATE_GAP, (message.params or {})["reason"]))
-                elif message.method == CLOSING_METHOD and message.params:
+                elif message.method == CLOSING_METHOD and (params := message.params):
                     connection.socket.close()
-                    self._on_connection_lost(
-                        connection, ConnectionLost(message.params["code"], message.params["reason"])
-                    )
+                    self._on_connection_lost(connection, ConnectionLost(params["code"], params["reason"]))
                 elif message.method != KEEPALIVE_METHOD:
                     self._handle_message(message)
         except (ValueError, KeyError, TypeError, AttributeError) as error:
@@ -546,9 +543,6 @@ class Session:
             self._credentials.update_token(event.get("token"))
             if self._credentials.is_due:
                 self._renew_credentials()
-        if event.name == "youKicked":
-            code = CloseCode.BANNED if event.get("banId") else CloseCode.KICKED
-            self._suspected_end = ConnectionLost(code, event.get("reason", ""))
         if self.room is not None and not is_applied:
             if event.name == "peerLeft":
                 params = {"peer": event["peer"], "reason": event.get("reason", "")}
@@ -582,7 +576,7 @@ class Session:
             self._credentials = Credentials(token)  # a token function would return tokens for the previous room
         if self._socket is not None:
             self._socket.socket.send(self._codec.notification("leave", {}), self._codec.binary)
-        self._abandon_socket(CloseCode.NORMAL, MOVED_REASON, is_move=True)
+        self._abandon_socket(CloseCode.NORMAL, "moved to another room", is_move=True)
 
     # --- reconnecting ---
 

@@ -387,8 +387,6 @@ class WebSocketConnection(Outbox):
             self._close_code = code
             self._table.loop.call_soon(self._finish_reset, reason)
         elif self._transition(ConnectionEvent.CLOSE):
-            if code >= CloseCode.BAD_TOKEN:
-                self._announce_close(code, reason)
             self._send_close(code if is_sendable(code) else CloseCode.INTERNAL_ERROR, reason)
             self._report_end_soon()
 
@@ -609,7 +607,6 @@ class WebSocketConnection(Outbox):
         was_open = self.is_open
         self._transition(ConnectionEvent.FAILURE)
         if was_open:
-            self._announce_close(code, reason)
             self._send_close(code, reason)
             self._report_end_soon()
 
@@ -658,10 +655,6 @@ class WebSocketConnection(Outbox):
         successor._notify(RESET_METHOD, reason=reason)
         table.report_start(successor)
 
-    def _announce_close(self, code: int, reason: str) -> None:
-        if self.may_reset and self.authenticated:
-            self._notify(CLOSING_METHOD, code=code, reason=reason)
-
     def _notify(self, method: str, **params: object) -> None:
         encode = msgspec.msgpack.encode if self.binary else msgspec.json.encode
         notification = encode({"jsonrpc": "2.0", "method": method, "params": params})
@@ -674,6 +667,8 @@ class WebSocketConnection(Outbox):
         table.counters.count_close(code)
         if code in (CloseCode.TOO_BIG, CloseCode.RATE_LIMITED) and self.authenticated:
             table.limit_log.warn(str(code), reason, self.address, LIMIT_EXCEEDED)
+        if self.may_reset and self.authenticated and (code >= CloseCode.BAD_TOKEN or 1002 <= code <= CloseCode.TOO_BIG):
+            self._notify(CLOSING_METHOD, code=code, reason=reason)
         self.push_frame(close_frame(code, reason))
         table.wheel.set(self, table.clock() + table.close_seconds)
 

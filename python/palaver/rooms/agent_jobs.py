@@ -26,7 +26,6 @@ class AgentJobs:
     """Index of the rooms with jobs; see `RoomIndex.staffed`."""
     entropy: Callable[[int], bytes]
     dismiss: Callable[[SignalingSession, LeaveReason, str], None]
-    """Function that removes an agent, and closes its socket with the given text."""
     close_if_empty: Callable[[Room, float], None]
     """Function that closes an empty room after its delay, of which the given number of seconds has passed."""
 

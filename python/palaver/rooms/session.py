@@ -371,7 +371,7 @@ class SignalingSession(RoomEventListener):
 
     def has_holder(self, ticket: str) -> bool:
         """Return whether the client with this ticket has the session, or has missed the reply to the join that created it."""
-        return ticket == self.ticket or ticket == self.previous_ticket.removeprefix(REJOINED)
+        return bool(ticket) and ticket in (self.ticket, self.previous_ticket.removeprefix(REJOINED))
 
     def confirm_ticket(self) -> None:
         """Invalidate the previous resume ticket. Called for each request, which proves that the client has the current ticket."""

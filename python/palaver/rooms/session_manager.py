@@ -490,8 +490,7 @@ class SessionManager:
         room = self.rooms.get(request.room) or self._open(request.room, request.call, _preset_of(config))
         is_unlisted = self.capacity.joins_audience(room, claims, request.publishes)
         if (duplicate := room.find_participant(claims.identity)) is not None:
-            is_own = bool(request.previous_ticket) and duplicate.session.has_holder(request.previous_ticket)
-            self.replace_session(duplicate, is_own=is_own)
+            self.replace_session(duplicate, is_own=duplicate.session.has_holder(request.previous_ticket))
         if not claims.job:  # an agent alone does not keep a room open that was opened in advance
             room.cancel_timer("empty")
         if config is not None:

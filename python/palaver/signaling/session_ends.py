@@ -9,14 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from hashlib import blake2b
 from typing import Final
 
 import msgspec
 from msgspec import Struct
 
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.errors import ProtocolError, optional_data
 from palaver.protocol.events import YouMoved
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
@@ -33,13 +31,9 @@ class SessionEnd(Struct, frozen=True, omit_defaults=True):
     code: int
     text: str
     move: YouMoved | None = None
-    tickets: tuple[bytes, ...] = ()
-    """Digests of the session's resume tickets."""
+    tickets: tuple[str, ...] = ()
     epoch: int = 0
     """Epoch of a closed room."""
-
-    def as_error(self) -> ProtocolError:
-        return ProtocolError("session_ended", self.text, closeCode=self.code, **optional_data(move=self.move))
 
 
 @dataclass(eq=False, repr=False)
@@ -53,7 +47,7 @@ class SessionEnds:
         """Record the end of a session that is still in its room. Encoders and players cannot resume, and need no record."""
         if (participant := session.participant) is not None and not participant.media_session:
             id = f"{session.room_id}\n{participant.identity}"
-            tickets = tuple(_digest(ticket) for ticket in (session.ticket, session.previous_ticket) if ticket)
+            tickets = session.ticket, session.previous_ticket
             self._write(id, [SessionEnd(int(code), text, move, tickets), *self._read(id)][:MAX_ENDS])
 
     def record_closed(self, room: Room, text: str) -> None:
@@ -61,8 +55,7 @@ class SessionEnds:
 
     def find(self, room: str, identity: str, ticket: str, epoch: int | None = None) -> SessionEnd | None:
         """Return what has ended the session of a ticket, or else its room of this `epoch`. None if nothing is recorded."""
-        digest = _digest(ticket)
-        ends = [end for end in self._read(f"{room}\n{identity}") if digest in end.tickets]
+        ends = [end for end in self._read(f"{room}\n{identity}") if ticket in end.tickets]
         ends += [end for end in self._read(room) if epoch is not None and epoch <= end.epoch]
         return ends[0] if ends else None
 
@@ -75,7 +68,3 @@ class SessionEnds:
     def _write(self, id: str, ends: list[SessionEnd]) -> None:
         self.store.write_behind([VersionedEntry(ENTRY_KIND, id, 0, self.wall(), True, msgspec.msgpack.encode(ends))])
         self.store.sweep()  # nothing else does at a standalone node
-
-
-def _digest(ticket: str) -> bytes:
-    return blake2b(ticket.encode(), digest_size=8).digest()

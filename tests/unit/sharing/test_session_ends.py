@@ -25,17 +25,14 @@ def away(stage: Stage, client: Client) -> dict[str, Any]:
     client.join(token=stage.token("ada"))
     reply = client.call("join", room="room")
     client.lose()
-    return {"ticket": client.ticket, "epoch": reply["room"]["epoch"], "joinedAt": reply["you"]["joinedAt"]}
+    epoch, joined_at = reply["room"]["epoch"], reply["you"]["joinedAt"]
+    return {"ticket": client.ticket, "lastSeq": 0, "epoch": epoch, "joinedAt": joined_at}
 
 
 def refusal(stage: Stage, client: Client, **params: Any) -> dict[str, Any]:
     with pytest.raises(Refusal) as refused:
         client.join(token=stage.token("ada"), **params)
     return dict(refused.value.data)
-
-
-def resume_of(previous: dict[str, Any]) -> dict[str, Any]:
-    return {**previous, "lastSeq": 0}
 
 
 def close(plane: SignalingPlane) -> None:
@@ -75,7 +72,7 @@ def test_every_node_refuses_resume_and_rejoin_with_the_end_after_a_failover(clus
     cluster.kill(owner)
     cluster.advance(PAST_GRACE_SECONDS if name == "move" else 2.0)
     for node in cluster.others(owner):
-        for params in ({"resume": resume_of(previous)}, {"previous": previous}):
+        for params in ({"resume": previous}, {"previous": previous}):
             client = cluster.connect_at(node)
             data = refusal(cluster, client, **params)
             assert (data["reason"], data["closeCode"]) == ("session_ended", code)
@@ -95,7 +92,7 @@ def test_joins_leaves_timeouts_and_own_rejoins_write_no_record(cluster: Cluster)
         client = cluster.connect_at("c")
         client.join(token=cluster.token("ada"), previous=previous)
         client.lose()
-        assert refusal(cluster, cluster.connect_at("a"), resume=resume_of(previous))["reason"] == "not_found"
+        assert refusal(cluster, cluster.connect_at("a"), resume=previous)["reason"] == "not_found"
     cluster.advance(PAST_GRACE_SECONDS)
     assert not any(node.plane.register.records() for node in cluster.nodes.values())
 
@@ -116,9 +113,9 @@ def test_room_that_has_reached_its_maximum_duration_stays_closed_after_a_restart
     stage.advance(6.0)
     stage = Stage(ledger=stage.ledger)
     stage.advance(KEEP_ENDED_SECONDS)
-    assert refusal(stage, stage.connect(), resume=resume_of(previous))["closeCode"] == 4506
+    assert refusal(stage, stage.connect(), resume=previous)["closeCode"] == 4506
     stage.advance(6.0)
-    assert refusal(stage, stage.connect(), resume=resume_of(previous))["reason"] == "not_found"
+    assert refusal(stage, stage.connect(), resume=previous)["reason"] == "not_found"
 
 
 def test_resume_with_a_snapshot_repeats_a_move_and_its_new_ticket_leads_there_too() -> None:
@@ -126,7 +123,7 @@ def test_resume_with_a_snapshot_repeats_a_move_and_its_new_ticket_leads_there_to
     previous = away(stage, stage.connect())
     move(stage.plane)
     client = stage.connect()
-    resume = resume_of(previous) | {"epoch": previous["epoch"] + 1}
+    resume = previous | {"epoch": previous["epoch"] + 1}
     ticket = client.call("join", room="room", token=stage.token("ada"), resume=resume)["session"]["ticket"]
     assert [event["room"] for event in client.take("youMoved")] == ["shed"]
     stage.advance(FOLLOW_SECONDS + 2)
@@ -141,7 +138,7 @@ def test_records_are_bounded_and_one_identity_displaces_no_others() -> None:
         stage.advance(SWEEP_SECONDS)
         stage.enter("eve")
     assert refusal(stage, stage.connect(), previous=previous)["closeCode"] == 4504
-    assert sum(len(entry.body) for entry in stage.plane.register.records()) < 1000
+    assert sum(len(entry.body) for entry in stage.plane.register.records()) < 2000
     for number in range(MAX_EXCESS_ENTRIES + 10):
         stage.plane.sessions.close_room(stage.plane.sessions.open_room(str(number), "p2p", None, 1), "")
     assert len(list(stage.plane.register.records())) < 20

@@ -186,10 +186,10 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #send({ method, text }) {
         if (method === "leave" || method === "disconnect")
             this.#doubtsCloseCodes = false;
-        if (method === "leave") {
+        if (method === "leave")
             this.#leaseKeeper.setPeer("", "left");
+        if (method === "leave")
             this.#suspectedEnd = new palaver_errors_js_1.ConnectionLost(1000, "you left");
-        }
         const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
         for (const socket of sockets)
             if (socket?.readyState === OPEN)
@@ -515,8 +515,6 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                     this.#onEvent("producerClosed", { id, peer, reason: params.reason });
         if (type === "youToken")
             void this.#credentials.handleExpiry(this, params.token);
-        if (type === "youKicked")
-            this.#suspectedEnd = new palaver_errors_js_1.ConnectionLost(params.banId ? 4503 : 4502, params.reason);
         if (type === "youMoved")
             queueMicrotask(() => this.#followMove(params));
         if (!this.#room.apply(type, params) || this.#intercept(type, params))
@@ -544,7 +542,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
         [this.#mayReplaceItself, this.#suspectedEnd, this.#doubtsCloseCodes] = [false, null, Boolean(reply.session.confirmsEnds)];
-        this.#previous = { ticket: this.#ticket, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
+        this.#previous = { ticket: this.#ticket, lastSeq: 0, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
         this.#takeSilent()?.close(4003);
         this.#requests.fail(new palaver_errors_js_1.ConnectionLost(4003), (method) => method === "heartbeat");
         this.#route.setClusterUrls(reply.nodes ?? []);

@@ -511,7 +511,8 @@ export interface Join {
     dataPackets?: boolean | undefined;
     /** Whether a busy node may hold this join for 60 s, which saves both sides the retries. */
     keepWaiting?: boolean | undefined;
-    previous?: PreviousSession | null | undefined;
+    /** Lost session that the client replaces unasked. */
+    previous?: Resume | null | undefined;
 }
 /** @deprecated Use `JoinSdpAnswer`. */
 export interface JoinAnswer {
@@ -1123,13 +1124,6 @@ export interface PreparedView {
     /** Group that may chat. `participants`, the default, excludes observers. */
     chat?: "everybody" | "moderators" | "participants" | null | undefined;
 }
-/** Session that a client has lost, and replaces without its user's request. */
-export interface PreviousSession {
-    ticket: string;
-    epoch?: number | null | undefined;
-    /** `you.joinedAt` of the session. A later session stays. */
-    joinedAt?: number | null | undefined;
-}
 export interface ProducerAdded {
     id: string;
     peer: string;
@@ -1317,6 +1311,8 @@ export interface Resume {
     lastSeq: number;
     /** Epoch of the room to which `lastSeq` belongs. */
     epoch?: number | null | undefined;
+    /** `you.joinedAt` of the session. A later one stays. */
+    joinedAt?: number | null | undefined;
 }
 export interface RevokeInvitation {
     id: string;
@@ -1506,7 +1502,7 @@ export interface SessionInfo {
     ticket: string;
     pingMs: number;
     graceMs: number;
-    /** Whether a resume tells if a decision has ended the session. */
+    /** Whether a resume tells why the session has ended. */
     confirmsEnds?: boolean | undefined;
 }
 export interface SetRole {

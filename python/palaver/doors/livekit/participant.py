@@ -67,7 +67,7 @@ from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
-from palaver.protocol.methods.session import Empty, Join, JoinResult, PreviousSession, Resume
+from palaver.protocol.methods.session import Empty, Join, JoinResult, Resume
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
 from palaver.rooms.term_history import TAKEOVER_SEQ_GAP
 from palaver.sdp import SdpError
@@ -286,7 +286,7 @@ class LiveKitParticipant(ClientEventListener):
         if joined is None:
             join = Join(room, token=self._token, attributes=attributes or None, traits=traits, data_packets=True)
             if state is not None:  # only an SDK's own full reconnect has a refreshed token
-                join.previous = PreviousSession(state.ticket, state.epoch)
+                join.previous = Resume(state.ticket, state.last_seq, state.epoch)
             joined = await self._join_patiently(join)
         view = RoomView(joined, traits=traits)
         self._open_view(view)

@@ -252,10 +252,10 @@ export class Palaver extends Emitter {
     #send({ method, text }) {
         if (method === "leave" || method === "disconnect")
             this.#doubtsCloseCodes = false;
-        if (method === "leave") {
+        if (method === "leave")
             this.#leaseKeeper.setPeer("", "left");
+        if (method === "leave")
             this.#suspectedEnd = new ConnectionLost(1000, "you left");
-        }
         const sockets = method === "join" || !this.#silent ? [this.#socket] : [this.#silent.socket, method === "leave" ? this.#socket : null];
         for (const socket of sockets)
             if (socket?.readyState === OPEN)
@@ -405,10 +405,7 @@ export class Palaver extends Emitter {
     #isInUse(socket) {
         return socket === this.#socket || socket === this.#silent?.socket;
     }
-    /**
-     * Close a socket, by default the current one, because it is lost or unusable. Then reconnect, or close the client if the loss is final.
-     * With `isInDoubt`, a proxy may have chosen the code, so the client asks the node by a resume.
-     */
+    /** Close a socket, by default the current one, because it is lost or unusable. Then reconnect, or close the client if the loss is final. */
     #dropSocket(code, text = "", socket = this.#socket, isInDoubt = false) {
         if (!socket)
             return;
@@ -425,7 +422,7 @@ export class Palaver extends Emitter {
         if (!hadSession && UNAUTHENTICATED.includes(code))
             Object.assign(error, { reason: "timeout", final: false });
         if (isInDoubt)
-            Object.assign(error, { final: false });
+            Object.assign(error, { final: false }); // a proxy may have chosen the code, so ask the node by a resume
         const mayHaveEnded = hadSession && (isInDoubt ? SESSION_ENDS.includes(code) : code === 4504 && this.#mayReplaceItself);
         if (mayHaveEnded)
             this.#suspectedEnd = new ConnectionLost(code, text);
@@ -603,8 +600,6 @@ export class Palaver extends Emitter {
                     this.#onEvent("producerClosed", { id, peer, reason: params.reason });
         if (type === "youToken")
             void this.#credentials.handleExpiry(this, params.token);
-        if (type === "youKicked")
-            this.#suspectedEnd = new ConnectionLost(params.banId ? 4503 : 4502, params.reason);
         // Deferred, because the event may be one of several in the reply to a resume.
         if (type === "youMoved")
             queueMicrotask(() => this.#followMove(params));
@@ -636,7 +631,7 @@ export class Palaver extends Emitter {
         [this.#needsOtherNode, this.#joinMs] = [false, REQUEST_MS];
         [this.#ticket, this.#ticketIssuer] = [reply.session.ticket, this.url];
         [this.#mayReplaceItself, this.#suspectedEnd, this.#doubtsCloseCodes] = [false, null, Boolean(reply.session.confirmsEnds)];
-        this.#previous = { ticket: this.#ticket, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
+        this.#previous = { ticket: this.#ticket, lastSeq: 0, epoch: reply.room.epoch, joinedAt: reply.you.joinedAt ?? null };
         this.#takeSilent()?.close(4003);
         this.#requests.fail(new ConnectionLost(4003), (method) => method === "heartbeat");
         this.#route.setClusterUrls(reply.nodes ?? []);

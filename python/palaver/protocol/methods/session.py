@@ -48,14 +48,7 @@ class Resume(Params):
     ticket: Name
     last_seq: Count
     epoch: Annotated[Count | None, Meta(description="Epoch of the room to which `lastSeq` belongs.")] = None
-
-
-class PreviousSession(Params):
-    """Session that a client has lost, and replaces without its user's request."""
-
-    ticket: Name
-    epoch: Count | None = None
-    joined_at: Annotated[Count | None, Meta(description="`you.joinedAt` of the session. A later session stays.")] = None
+    joined_at: Annotated[Count | None, Meta(description="`you.joinedAt` of the session. A later one stays.")] = None
 
 
 class JoinOffer(Params):
@@ -87,7 +80,7 @@ class Join(Params):
     keep_waiting: Annotated[
         bool, Meta(description="Whether a busy node may hold this join for 60 s, which saves both sides the retries.")
     ] = False
-    previous: PreviousSession | None = None
+    previous: Annotated[Resume | None, Meta(description="Lost session that the client replaces unasked.")] = None
 
 
 Nodes = Annotated[
@@ -101,9 +94,7 @@ class SessionInfo(Result):
     ticket: str
     ping_ms: int
     grace_ms: int
-    confirms_ends: Annotated[bool, Meta(description="Whether a resume tells if a decision has ended the session.")] = (
-        False
-    )
+    confirms_ends: Annotated[bool, Meta(description="Whether a resume tells why the session has ended.")] = False
 
 
 class OwnPeerInfo(Result):

@@ -12,7 +12,7 @@ from msgspec import Raw
 from msgspec.structs import replace
 
 from palaver.protocol.close_codes import CloseCode
-from palaver.protocol.errors import ProtocolError
+from palaver.protocol.errors import ProtocolError, optional_data
 from palaver.protocol.joins import JoinAuthorizationRequest
 from palaver.protocol.methods.session import (
     EMPTY,
@@ -30,7 +30,6 @@ from palaver.protocol.methods.session import (
     Leave,
     NotModifiedResult,
     OwnPeerInfo,
-    PreviousSession,
     Resume,
     RoomInfo,
     RoomInfoResult,
@@ -387,7 +386,7 @@ class SessionHandler:
         self._check_room_access(message, request)
         self._check_place(request)
 
-    def _refuse_ended(self, message: Message, claims: Claims, name: str, previous: PreviousSession) -> None:
+    def _refuse_ended(self, message: Message, claims: Claims, name: str, previous: Resume) -> None:
         """Raise ProtocolError session_ended if a decision has ended a lost session, or if a newer device has its place."""
         room = self.sessions.rooms.get(name)
         is_same_room = room is not None and room.log.epoch == previous.epoch  # only another copy may have been closed
@@ -399,7 +398,7 @@ class SessionHandler:
         if end is not None:
             if end.move is None:  # clients of earlier releases obey only a close code
                 message.close_after_reply = (end.code, end.text)
-            raise end.as_error() from None
+            raise ProtocolError("session_ended", end.text, closeCode=end.code, **optional_data(move=end.move)) from None
 
     def _check_room_access(self, message: Message, request: JoinRequest) -> None:
         """Raise ProtocolError room_not_open, room_over, invitation_over or room_locked if the client may not enter.
@@ -590,7 +589,7 @@ class SessionHandler:
                 message.session, claims.identity, room, resume.ticket, resume.last_seq, resume.epoch
             )
         except ProtocolError:
-            self._refuse_ended(message, claims, room, PreviousSession(resume.ticket, resume.epoch))
+            self._refuse_ended(message, claims, room, resume)
             if self.directory.may_be_elsewhere():
                 reason = "the session may exist on a node that is unreachable right now"
                 raise ProtocolError("unavailable", reason, after_ms=RETRY_ELSEWHERE_MS, retry="elsewhere") from None
