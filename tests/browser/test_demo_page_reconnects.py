@@ -196,7 +196,7 @@ async def test_a_stopped_browser_sends_nothing_when_it_resumes_its_session(meeti
     try:
         for pid in pids:
             os.kill(pid, signal.SIGSTOP)
-        await asyncio.sleep(31)  # the shortest absence, which the media connections are most likely to survive
+        await asyncio.sleep(36)  # the shortest absence, which the media connections are most likely to survive
         before = await ben.page.evaluate(RECEIVED)
     finally:
         for pid in pids:

@@ -2,8 +2,8 @@
 
 import type { Palaver } from "./palaver.js";
 
-/** Lengths of an absence, in ms: standing still until connections expire (RFC 7675 § 5.1), or reconnecting for longer than a reboot. */
-const [SUSPENDED_MS, OFFLINE_MS] = [30_000, 120_000];
+/** Lengths of an absence, in ms: standing still until the others have dropped the connections, or reconnecting beyond a reboot. */
+const [SUSPENDED_MS, OFFLINE_MS] = [35_000, 120_000];
 
 /**
  * Call `listener` after a long absence (`away`), and when the room has started again with other people (`strangers`). The call comes before

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from palaver.client.publication import Publication
     from palaver.client.subscription import Subscription
 
-SUSPENDED_SECONDS, OFFLINE_SECONDS = 30.0, 120.0
+SUSPENDED_SECONDS, OFFLINE_SECONDS = 35.0, 120.0
 """Time that a program must stand still, or else reconnect, for an absence, in seconds."""
 
 

@@ -1,7 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.watchAbsence = watchAbsence;
-const [SUSPENDED_MS, OFFLINE_MS] = [30_000, 120_000];
+const [SUSPENDED_MS, OFFLINE_MS] = [35_000, 120_000];
 function watchAbsence(client, listener) {
     let [wall, monotonic, awayMs, isRestarted, hadAudience] = [Date.now(), performance.now(), 0, false, false];
     let { room, you, peers } = client;
