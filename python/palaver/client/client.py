@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import random
-import time
 from collections.abc import Callable, Generator, Mapping, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal
 
+from palaver.client.absence import wait_for_absence
 from palaver.client.codec import Encoding, new_id
 from palaver.client.credentials import Token
 from palaver.client.errors import ClientError, TokenUnavailable
@@ -26,9 +25,6 @@ if TYPE_CHECKING:
     from palaver.client.peer_call import PeerCall
     from palaver.client.publication import Publication
     from palaver.client.subscription import Subscription
-
-SUSPENDED_SECONDS, OFFLINE_SECONDS = 35.0, 120.0
-"""Time that a program must stand still, or else reconnect, for an absence, in seconds."""
 
 
 class Client:
@@ -145,31 +141,7 @@ class Client:
 
     async def wait_for_absence(self) -> Literal["away", "strangers"] | None:
         """Return after a long absence or in a room restarted with other people, before tracks are sent again; None if closed."""
-        room, changed, known = self.room, asyncio.Event(), set[str]()
-        offline, is_restarted, is_webinar = 0.0, False, False
-        with contextlib.ExitStack() as listeners:
-            for name in ("resumed", "rejoined", "peerJoined"):
-                listeners.callback(self.on(name, lambda event: changed.set()))
-            while self.state != "closed":
-                known = {peer.identity for peer in room.peers.values()}.union(known if len(known) < 10_000 else ())
-                id, you, epoch, peers = room.id, room.you.id, room.epoch, set(room.peers)
-                wall, monotonic, is_webinar = time.time(), time.monotonic(), is_webinar or room.audience > 0
-                changed.clear()
-                with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(changed.wait(), 0.5)
-                elapsed, is_joined = time.monotonic() - monotonic, self.state == "joined"
-                if is_unsure := time.time() - wall > SUSPENDED_SECONDS:
-                    with contextlib.suppress(ClientError):  # a socket survives a step of the wall clock, but no sleep
-                        is_unsure = changed.is_set() or not (is_joined and await self.call("heartbeat", seconds=1, t=0))
-                if is_unsure or elapsed > SUSPENDED_SECONDS or (is_joined and offline > OFFLINE_SECONDS):
-                    return "away"
-                offline = 0.0 if is_joined else offline + elapsed
-                is_new = room.you.id != you and room.epoch != epoch and peers.isdisjoint(room.peers)
-                is_restarted = room.id == id and not is_webinar and (is_restarted or is_new)
-                if is_restarted and any(peer.identity not in known for peer in room.peers.values()):
-                    return "strangers"
-                is_restarted &= bool(known) and not room.peers
-        return None
+        return await wait_for_absence(self._session, self.room)
 
     async def leave(self, *, keeps_seat: bool = False) -> None:
         """Leave the room, end all media and disconnect. Never raise because of the network.

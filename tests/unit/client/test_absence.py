@@ -37,7 +37,7 @@ def join_reply(room: str = "garden", you: str = "me", epoch: int = 1, audience: 
 def test_python_client_reports_the_shared_absences(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     case, jumps = CASES[name], {"wall": 0, "monotonic": 0}
 
-    async def heartbeat(method: str, **params: Any) -> dict[str, Any]:
+    async def heartbeat(method: str, params: Any, seconds: float) -> dict[str, Any]:
         if case["steps"][-1].get("isSocketDead"):
             raise ConnectionLost(1006)
         return {"serverTime": 0}
@@ -45,8 +45,8 @@ def test_python_client_reports_the_shared_absences(name: str, monkeypatch: pytes
     async def scene() -> None:
         now, client = asyncio.get_running_loop().time, Client("ws://127.0.0.1/v1", "token")
         clocks = SimpleNamespace(time=lambda: now() + jumps["wall"], monotonic=lambda: now() + jumps["monotonic"])
-        monkeypatch.setattr("palaver.client.client.time", clocks)
-        monkeypatch.setattr(client, "call", heartbeat)
+        monkeypatch.setattr("palaver.client.absence.time", clocks)
+        monkeypatch.setattr(client._session, "call", heartbeat)
         monkeypatch.setattr(skipping_event_loop, "SETTLE_SECONDS", 0)
         session, room = client._session, Room(join_reply(**case.get("start", {"peers": ["ben 1"]})))
         session.room, session.state = room, "joined"

@@ -1,4 +1,4 @@
-/** Detection of the returns to a room after which no device may send without its user's consent. */
+/** Detection of the returns to a room after which no device may send without its user's consent. The rules are those of absence.py. */
 import type { Palaver } from "./palaver.js";
 /**
  * Call `listener` after a long absence (`away`), and when the room has started again with other people (`strangers`). The call comes before

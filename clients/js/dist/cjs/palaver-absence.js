@@ -1,42 +1,77 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.watchAbsence = watchAbsence;
-const [SUSPENDED_MS, OFFLINE_MS] = [35_000, 120_000];
+const SUSPENDED_MS = 35_000;
+const OFFLINE_MS = 120_000;
+const CHECK_MS = 500;
+const MAX_KNOWN = 10_000;
 function watchAbsence(client, listener) {
-    let [wall, monotonic, awayMs, isRestarted, hadAudience] = [Date.now(), performance.now(), 0, false, false];
-    let { room, you, peers } = client;
-    const known = new Set([...peers.values()].map(({ identity }) => identity));
-    const settle = () => void (awayMs > OFFLINE_MS && listener("away"), (awayMs = 0));
-    const checkClocks = () => {
-        const [wallMs, monotonicMs] = [Date.now() - wall, performance.now() - monotonic];
-        [wall, monotonic] = [wall + wallMs, monotonic + monotonicMs];
-        if (Math.max(wallMs, monotonicMs) > SUSPENDED_MS)
-            awayMs = Infinity;
-        else if (client.state === "reconnecting")
-            awayMs += monotonicMs;
-        if (monotonicMs > SUSPENDED_MS)
-            settle();
-        else if (wallMs > SUSPENDED_MS)
-            client.call("heartbeat", { t: wall }, { timeoutMs: 1000 }).then(() => (awayMs = 0), settle);
+    const timer = new AbsenceTimer(client, () => listener("away"));
+    const hasStrangers = strangerDetector(client);
+    const checkPeople = () => hasStrangers() && listener("strangers");
+    const onJoined = () => {
+        timer.check();
+        timer.finish();
+        checkPeople();
     };
-    const checkPeople = () => {
+    const interval = setInterval(() => timer.check(), CHECK_MS);
+    const cleanups = [
+        () => clearInterval(interval),
+        client.on("snapshot", onJoined),
+        client.on("peerJoined", checkPeople),
+        client.on("state", ({ state }) => (state === "closed" ? end() : state === "joined" && onJoined())),
+    ];
+    const end = () => cleanups.forEach((cleanup) => cleanup());
+    return end;
+}
+class AbsenceTimer {
+    client;
+    onAbsence;
+    #wall = Date.now();
+    #monotonic = performance.now();
+    #awayMs = 0;
+    constructor(client, onAbsence) {
+        this.client = client;
+        this.onAbsence = onAbsence;
+    }
+    check() {
+        const wallMs = Date.now() - this.#wall;
+        const monotonicMs = performance.now() - this.#monotonic;
+        this.#wall += wallMs;
+        this.#monotonic += monotonicMs;
+        if (Math.max(wallMs, monotonicMs) > SUSPENDED_MS)
+            this.#awayMs = Infinity;
+        else if (this.client.state === "reconnecting")
+            this.#awayMs += monotonicMs;
+        if (monotonicMs > SUSPENDED_MS)
+            this.finish();
+        else if (wallMs > SUSPENDED_MS)
+            this.client.call("heartbeat", { t: this.#wall }, { timeoutMs: 1000 }).then(() => (this.#awayMs = 0), () => this.finish());
+    }
+    finish() {
+        if (this.#awayMs > OFFLINE_MS)
+            this.onAbsence();
+        this.#awayMs = 0;
+    }
+}
+function strangerDetector(client) {
+    let { room, you, peers } = client;
+    let isRestarted = false;
+    let hadAudience = false;
+    const known = new Set([...peers.values()].map(({ identity }) => identity));
+    return () => {
         const identities = [...client.peers.values()].map(({ identity }) => identity);
-        const isNew = client.you?.peer !== you?.peer && client.room?.epoch !== room?.epoch && ![...peers.keys()].some((id) => client.peers.has(id));
+        const hasSamePeer = client.you?.peer === you?.peer || [...peers.keys()].some((id) => client.peers.has(id));
+        const isNewRoom = client.room?.epoch !== room?.epoch && !hasSamePeer;
         hadAudience ||= Boolean(room?.audience);
-        isRestarted = client.room?.id === room?.id && !hadAudience && (isRestarted || isNew);
-        if (isRestarted && identities.some((identity) => !known.has(identity)))
-            listener("strangers");
+        isRestarted = client.room?.id === room?.id && !hadAudience && (isRestarted || isNewRoom);
+        const hasStranger = isRestarted && identities.some((identity) => !known.has(identity));
         isRestarted &&= identities.length === 0 && known.size > 0;
-        if (known.size > 10_000)
+        if (known.size > MAX_KNOWN)
             known.clear();
         for (const identity of identities)
             known.add(identity);
         ({ room, you, peers } = client);
+        return hasStranger;
     };
-    const onJoined = () => (checkClocks(), settle(), checkPeople());
-    const timer = setInterval(checkClocks, 500);
-    const cleanups = [() => clearInterval(timer), client.on("snapshot", onJoined), client.on("peerJoined", checkPeople),
-        client.on("state", ({ state }) => (state === "closed" ? end() : state === "joined" && onJoined()))];
-    const end = () => cleanups.forEach((cleanup) => cleanup());
-    return end;
 }
