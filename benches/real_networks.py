@@ -8,7 +8,8 @@
 The table `poor` compares clients and servers on lossy and congested links; poor_networks.py describes it. For the table `events`,
 Chromium runs the meeting page on two hosts of their own (network namespaces), as the sender and as the viewer. The viewer's
 link has the delay and rate that a row names. Further rows measure a single distant browser, the Python client in a new
-network, and calls in a partitioned cluster. The program needs root, `ip`, `nft`, a C compiler, Chromium, Go and npm.
+network, calls in a partitioned cluster, and calls whose media node falls silent.
+The program needs root, `ip`, `nft`, a C compiler, Chromium, Go and npm.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import shutil
+import statistics
 import sys
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -48,6 +50,7 @@ from harness.shaped_call import (
     shaped_call,
     video,
 )
+from harness.silent_media_node import CallOnHosts, call_on_hosts
 from harness.still_screen import STILL_SCREEN, wait_until_sharp
 from harness.video_measurements import longest_freeze, send_video
 
@@ -55,6 +58,10 @@ SETTLE_SECONDS: Final = 10.0
 """Time that the bandwidth estimate has to settle before a measurement, in seconds."""
 QUICK_SCALE: Final = 0.1
 """Factor for the durations of the measurements in a call with `--quick`."""
+
+RUNS: Final = 5
+"""Number of calls of which a pause of the audio is the median."""
+LOSS_SECONDS: Final = 600.0
 
 # Presses "Join", and returns the milliseconds until a frame of another participant's camera is shown.
 _JOIN: Final = """async (selector) => {
@@ -219,6 +226,51 @@ async def partition(folder: Path) -> list[Row]:
     return rows
 
 
+async def median_pause(folder: Path, fault: Callable[[CallOnHosts], None]) -> float:
+    """Return for how long a listener hears nothing after a fault of the node that has the call's media and WebSockets."""
+    pauses: list[float] = []
+    for run in range(2 * RUNS):
+        (folder / str(run)).mkdir()
+        async with call_on_hosts(folder / str(run)) as call:
+            if call.media_node is not call.home:  # the node was busy, and the fault would be an easier one
+                continue
+            await call.listen()
+            await call.longest_pause()
+            fault(call)
+            await call.wait_for_sound()
+            pauses.append(await call.longest_pause())
+        print_progress(f"pause of the audio: {pauses[-1]:.2f} s")
+        if len(pauses) == RUNS:
+            return statistics.median(pauses)
+    raise WorkMissing("too few calls had their media at their home")
+
+
+async def lost_public_network(folder: Path) -> list[Row]:
+    seconds = await median_pause(folder, CallOnHosts.cut_public_network)
+    return [
+        row_with_verdict("Media node loses its public network: pause of the audio, seconds", seconds, ".2f", 2, 0.6)
+    ]
+
+
+async def silent_machine(folder: Path) -> list[Row]:
+    seconds = await median_pause(folder, CallOnHosts.silence_machine)
+    return [row_with_verdict("Media node's machine falls silent: pause of the audio, seconds", seconds, ".2f", 1, 0.6)]
+
+
+async def needless_moves(folder: Path) -> list[Row]:
+    """Count the moves on a lossy link. For a third of the time each, both microphones are on, one is, and none is."""
+    async with call_on_hosts(folder, is_shaped=True) as call:
+        assert call.link is not None
+        for seed, end in enumerate(("near", "far")):
+            call.link.shape_towards(end, delay_ms=20, loss=15, burst_ms=20, seed=seed)
+        for person in (call.ben, call.ada, call.ada):
+            await asyncio.sleep(LOSS_SECONDS / 3)
+            await person.click("microphone")
+        moves = await call.moves()
+        await call.listen()  # the call has survived
+    return [row_with_verdict("15 % loss in bursts for ten minutes: moves to another media node", moves, ".0f", 0, 0)]
+
+
 CALL_ROWS: Final[dict[str, Callable[[ShapedCall, float], Awaitable[list[Row]]]]] = {
     "join": distant_join,
     "delay": longer_route,
@@ -235,6 +287,9 @@ OTHER_ROWS: Final[dict[str, Callable[[Path], Awaitable[list[Row]]]]] = {
     "python": moving_python_client,
     "cut": cut_link,
     "partition": partition,
+    "public": lost_public_network,
+    "silent": silent_machine,
+    "needless": needless_moves,
 }
 ROWS: Final = (*CALL_ROWS, *OTHER_ROWS)
 TABLES: Final = {"poor": tuple(poor_networks.SCENARIOS), "events": ROWS}

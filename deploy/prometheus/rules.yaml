@@ -145,6 +145,13 @@ groups:
           summary: "Some clients of {{ $labels.instance }} cannot send or receive media properly"
           runbook: "`palaver doctor` shows the cause: another program uses media.port, the media engine is missing, or a firewall blocks UDP on that port."
 
+      - alert: PalaverMediaNodeSilent
+        expr: sum by (job) (increase(palaver_media_moves_total[10m])) >= 10
+        labels: {severity: ticket}
+        annotations:
+          summary: "Many clients leave a media node from which they hear nothing"
+          runbook: "The logs of the rooms' owners name the node: `a client leaves the silent media node`. Check its public network, firewall and media.advertise, and drain it if the repair takes long."
+
       - alert: PalaverMediaFail
         expr: palaver_node_attention{kind="connectivity"} == 1
         for: 10m

@@ -16,6 +16,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="name"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="majority"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="media"}', values: "0x90"}
+      - {series: 'palaver_media_moves_total{job="palaver", instance="well"}', values: "0x84 3x5"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="connectivity"}', values: "0x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="well", setting="gateway.tls_certificate"}', values: "2592000x90"}
       - {series: 'palaver_agent_waiting_seconds{job="palaver", instance="well"}', values: "0x90"}
@@ -57,6 +58,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="majority"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="joins"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="media"}', values: "1x90"}
+      - {series: 'palaver_media_moves_total{job="palaver", instance="ill"}', values: "0+2x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="connectivity"}', values: "1x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="gateway.tls_certificate"}', values: "604800x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="http.tls_certificate"}', values: "3600x90"}
@@ -113,6 +115,7 @@ tests:
           - {labels: '{alertname="PalaverRefusesTokens"}', value: 1}
           - {labels: '{alertname="PalaverDrainForgotten"}', value: 1}
           - {labels: '{alertname="PalaverMediaHindered"}', value: 1}
+          - {labels: '{alertname="PalaverMediaNodeSilent"}', value: 1}
           - {labels: '{alertname="PalaverMediaFail"}', value: 1}
           - {labels: '{alertname="PalaverBlind"}', value: 1}
           - {labels: '{alertname="PalaverParted"}', value: 1}

@@ -83,19 +83,27 @@ class RoomOnHosts(NamedTuple):
         self.cluster.network.isolate(self.owner.host, self.media_node.host, self.third_node.host)
 
 
+def media_flags(host: int) -> tuple[str, ...]:
+    """Return the flags with which the node on a simulated host serves the signaling and media of other hosts."""
+    return (*NATIVE, *("--set", f"media.addresses=10.77.0.{host}", "--set", f"gateway.host=10.77.0.{host}"))
+
+
+def moves(cluster: HostCluster, owner: HostNode) -> int:
+    """Return how often participants of an owner's rooms have left a silent media node."""
+    with cluster.network.inside(owner.host):
+        return round(metrics(owner.http.replace("0.0.0.0", "127.0.0.1"))["palaver_media_moves_total"])
+
+
 def owners(cluster: HostCluster) -> list[HostNode]:
     """Return the nodes that own the room: one on each side of a partition."""
     return [node for node in cluster.alive if ROOM in node.rooms()]
 
 
 @asynccontextmanager
-async def room_on_hosts(directory: Path) -> AsyncIterator[RoomOnHosts]:
+async def room_on_hosts(directory: Path, *more_flags: str) -> AsyncIterator[RoomOnHosts]:
     """Start three nodes and a room whose media node is not its owner. New sockets of this thread are on `CLIENT_HOST`."""
     with ExitStack() as stack:
-        flags = {
-            host: (*NATIVE, *("--set", f"media.addresses=10.77.0.{host}", "--set", f"gateway.host=10.77.0.{host}"))
-            for host in (1, 2, 3)
-        }
+        flags = {host: (*media_flags(host), *more_flags) for host in (1, 2, 3)}
         cluster = stack.enter_context(host_cluster(directory, 3, flags))
         cluster.network.add(CLIENT_HOST)
         await asyncio.to_thread(poll_until, cluster.is_settled)

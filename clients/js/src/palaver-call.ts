@@ -98,6 +98,10 @@ const PROBE_INTERVAL_MS = 5000;
 /** Time after an SDP answer, or after the loss of the last working connection, within which a connection must succeed, in ms. */
 export const BLOCKED_MS = 12_000;
 
+/** Return the time of the newest RTP packet that any of the connections has played, or 0. */
+export const newestPacketTime = (connections: RTCPeerConnection[]): number => Math.max(0, ...connections
+  .flatMap((pc) => pc.getReceivers()).flatMap((receiver) => receiver.getSynchronizationSources?.() ?? []).map(({ timestamp }) => timestamp));
+
 let isPrepared = false;
 
 /** Warm up the browser's WebRTC stack with a throwaway connection, because the first RTCPeerConnection takes up to half a second. */
@@ -341,13 +345,15 @@ export class Call extends Emitter<CallEvents> {
   /** Probe the WebSocket if incoming RTP has stopped, which in some browsers is the only early sign of a network change. */
   #checkMedia(): void {
     const { newest, idleChecks, probedAt } = this.#received;
-    const receivers = this.connections.flatMap((pc) => pc.getReceivers());
-    const times = receivers.flatMap((receiver) => receiver.getSynchronizationSources?.() ?? []).map(({ timestamp }) => timestamp);
-    const latest = Math.max(0, ...times);
+    const latest = newestPacketTime(this.connections);
     this.#received = { newest: latest, idleChecks: latest === newest ? idleChecks + 1 : 0, probedAt };
-    if (!this.isSilent || performance.now() - probedAt < PROBE_INTERVAL_MS) return;
+    if (this.isSilent && performance.now() - probedAt >= PROBE_INTERVAL_MS) this.checkSocket();
+  }
+
+  /** Probe the WebSocket, and keep missing RTP from doing so again for a while. */
+  checkSocket(timeoutMs?: number): void {
     this.#received.probedAt = performance.now();
-    this.client.checkSocket();
+    this.client.checkSocket(timeoutMs);
   }
 
   /** Whether the call needs a connection, and none works. */

@@ -6,6 +6,7 @@ import {
 } from "./palaver-call.js";
 import { PalaverError, RequestRefused, type WireError } from "./palaver-errors.js";
 import type { Producer } from "./palaver-room.js";
+import { watchForSilence } from "./palaver-silence-watch.js";
 import { setEncodings, encodingsOf, sendUpTo, SimulcastState, canReuse } from "./palaver-simulcast.js";
 import {
   DEFAULT_LIMITS, fitsInOffer, limitInRefusal, MAX_PER_KIND, nextStep, spareSections, SubscriptionSelector,
@@ -13,7 +14,7 @@ import {
 import type { Capacity, ConnectionLoad, Limits, MissingReason, Step, VideoDemand } from "./palaver-subscriptions.js";
 import { unwatchSize, watchSize, type DisplaySize } from "./palaver-viewer.js";
 import type { Palaver } from "./palaver.js";
-import type { CreateConsumerResult } from "./protocol.js";
+import type { CreateConsumerResult, SdpOfferResult } from "./protocol.js";
 
 /** Number of calls that each client has created. The count makes transport names unique, since the node identifies transports by name. */
 const callCounts = new WeakMap<Palaver, number>();
@@ -107,6 +108,8 @@ export class MediaNodeCall extends Call {
   #wasConnected = false;
   /** Whether a connection has failed to reach the SFU directly, so that new ones use the node's TURN server from their start. */
   #needsTurn = false;
+  #silenceWatch: Promise<void> | undefined;
+  #silenceCheck: Promise<void> | undefined;
   #send: Transport | null = null;
   /** Receiving connections. A closed one leaves a gap, because the index determines the name. */
   #recv: (Transport | undefined)[] = [];
@@ -232,6 +235,9 @@ export class MediaNodeCall extends Call {
 
   override async restoreMedia(): Promise<void> {
     if (this.connections.some(({ connectionState }) => connectionState === "failed")) return this.#restart(false);
+    const failures = this.#failures;
+    await this.#silenceCheck; // an ICE restart would only delay a move to another node
+    if (this.#failures > failures) return;
     await Promise.all(this.#transports.map(async (transport) => {
       if (await transport.isPathLost(this.isSilent)) this.#restartIce(transport);
     }));
@@ -250,7 +256,7 @@ export class MediaNodeCall extends Call {
     if (isDone || epoch !== this.#epoch || this.closed) return;
     const send = (this.#send ??= this.#createTransport(`send${this.#nameSuffix}`));
     const parts = [...sectionsFor(send.pc, unannounced)];
-    const { sdp } = await send.offer({ direction: "send" });
+    const { sdp } = await this.#offer(send, "send");
     if (epoch !== this.#epoch) return;
     await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
     this.checkBlocked();
@@ -576,9 +582,16 @@ export class MediaNodeCall extends Call {
     if (wasAnswered && ids.length > 0) await this.client.call("resumeConsumer", { ids });
   }
 
+  /** Send an offer. Start to watch for a silent media node once the reply says that there is another. */
+  async #offer(transport: Transport, direction: "send" | "recv"): Promise<SdpOfferResult> {
+    const result = await transport.offer({ direction });
+    if (result.canMove) this.#silenceWatch ??= watchForSilence(this, () => this.#epoch, (end) => (this.#silenceCheck = end));
+    return result;
+  }
+
   /** Send an offer for a receiving connection and apply the answer. Return the section id (`mid`) of each consumer. */
   async #offerToReceive(recv: Transport, epoch: number): Promise<Record<string, string>> {
-    const { sdp, consumers } = await recv.offer({ direction: "recv" });
+    const { sdp, consumers } = await this.#offer(recv, "recv");
     if (epoch !== this.#epoch) return {};
     await recv.accept({ type: "answer", sdp });
     this.checkBlocked();

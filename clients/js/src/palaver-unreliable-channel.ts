@@ -24,6 +24,13 @@ export class UnreliableChannel {
     };
   }
 
+  /** Send two binary messages, which the node ignores, but SCTP acknowledges at once (RFC 9260 § 6.2). Return whether the channel is open. */
+  probe(): boolean {
+    if (this.#channel?.readyState !== "open") return false;
+    if (this.#channel.bufferedAmount <= MAX_BUFFERED) for (const byte of [0, 1]) this.#channel.send(Uint8Array.of(byte));
+    return true;
+  }
+
   /** Send a message, or drop it if the buffer is full. Return false if the message must take the WebSocket instead. */
   send(params: SendMessage): boolean {
     const channel = this.#channel;

@@ -269,9 +269,14 @@ export class Palaver extends Emitter<ClientEvents> {
     if (this.#hasDataChannels) this.#unreliableChannel.open(pc);
   }
 
+  /** Make the SFU send a packet. Return false if there is no open data channel for that. Used by `MediaNodeCall`. */
+  probeMediaNode(): boolean {
+    return this.#unreliableChannel.probe();
+  }
+
   /** Send a heartbeat with a short timeout, and look for another node if there is no reply. Used by calls when incoming RTP stops. */
-  checkSocket(): void {
-    this.#heartbeat.probe(MEDIA_STOPPED_MS);
+  checkSocket(timeoutMs = MEDIA_STOPPED_MS): void {
+    this.#heartbeat.probe(timeoutMs);
   }
 
   /**

@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final
 
 from aiortc import RTCPeerConnection
 
+from palaver.client.errors import ClientError
 from palaver.client.events import Event
 from palaver.client.media_context import SignalingClient
+from palaver.client.transport import NodeTransport, is_alive
 
 BLOCKED_SECONDS: Final = 12.0
 """Time after an offer and its answer within which a connection must succeed, in seconds."""
+PROBE_SECONDS: Final = 0.25
+MISSES: Final = {"connected": 4, "connecting": 30}
+"""Silent rounds after which a heartbeat tests the client's own network. A stalled event loop only makes a round longer."""
 
 
 class BlockedWatch:
@@ -49,3 +55,21 @@ class BlockedWatch:
         if self._is_cut_off() and not self.is_blocked:
             self.is_blocked = True
             self._client.emit(Event("mediaBlocked", {}))
+
+
+async def watch_for_silence(client: SignalingClient, transports: Callable[[], Sequence[NodeTransport]]) -> None:
+    """Ask for another media node whenever no packet arrives and ICE checks fail, before and after an answered heartbeat."""
+    packets = misses = 0
+    while True:
+        await asyncio.sleep(PROBE_SECONDS)
+        answered = [transport for transport in transports() if transport.is_answered]
+        connected = [transport.pc for transport in answered if transport.state == "connected"]
+        earlier, packets = packets, sum(transport.received_packets for transport in answered)
+        is_heard = not answered or packets != earlier or (connected and await is_alive(client, connected[0]))
+        misses, limit = 0 if is_heard else misses + 1, MISSES["connected" if connected else "connecting"]
+        if misses >= limit:
+            with suppress(ClientError):
+                await client.call("heartbeat", t=0)
+                if not (connected and await is_alive(client, connected[0])) and not answered[0].closed:
+                    misses = 0
+                    await client.call("mediaError", where="transport", name="MediaNodeSilent")

@@ -16,7 +16,7 @@ from typing import Any
 from aiortc import MediaStreamTrack, RTCPeerConnection
 from msgspec import convert
 
-from palaver.client.blocked_watch import BlockedWatch
+from palaver.client.blocked_watch import BlockedWatch, watch_for_silence
 from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, MediaEnded, RequestRefused
 from palaver.client.events import Event
@@ -83,7 +83,7 @@ class MediaController:
         self._route: Route = "direct"
         self._assignments = asyncio.Lock()
         """Lock that applies `youSubscriptions` events in their order."""
-        self._closed = False
+        self._closed = self._is_watching_silence = False
         self._tasks: set[asyncio.Task[None]] = set()
         self._blocked_watch = BlockedWatch(client, self._connections)
         self._remove_listeners = [
@@ -559,6 +559,9 @@ class MediaController:
             self._data_transport = transport
             self.client.open_data_channel(transport.pc)
         is_open = await transport.negotiate(consumer)
+        if transport.can_move and not self._is_watching_silence:
+            self._is_watching_silence = True
+            self.spawn(watch_for_silence(self.client, lambda: self._transports), "watch for a silent media node")
         self.check_blocked()
         return is_open
 

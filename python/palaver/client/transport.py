@@ -76,7 +76,7 @@ class NodeTransport:
         """Mid of the media section that carries each consumer, by consumer id, as in the node's last SDP answer."""
         self._fanouts: dict[str, FanOut] = {}
         """Reader of each received track, by mid."""
-        self.closed = False
+        self.closed = self.can_move = False
         self.generation = generation
         self._client = client
         self._direction = direction
@@ -97,6 +97,14 @@ class NodeTransport:
         Until then, the node's state events for this transport name refer to the previous connection.
         """
         return self._last_completed > 0
+
+    @property
+    def received_packets(self) -> int:
+        """Number of DTLS, RTP and RTCP packets from the node. All media sections share one transport."""
+        return sum(
+            section.receiver.transport._RTCDtlsTransport__rx_packets  # type: ignore[attr-defined]
+            for section in self.pc.getTransceivers()[:1]
+        )
 
     async def reaches_node(self) -> bool:
         """Return whether media can still flow. A change of network interrupts a connection without notice."""
@@ -178,7 +186,7 @@ class NodeTransport:
         )
         if self.closed:
             raise MediaEnded("the transport was closed in the meantime")
-        self.mids_by_consumer = dict(answer.get("consumers", {}))
+        self.mids_by_consumer, self.can_move = dict(answer.get("consumers", {})), answer.get("canMove", False)
         try:
             await apply_description(self.pc, Description.parse(answer["sdp"]), "answer")
         except SdpError as error:

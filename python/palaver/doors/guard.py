@@ -348,7 +348,7 @@ class AdmittedUpgrade(AdmittedRequest):
             socket.watch_token(partial(guard.plane.auth.verify_server, self.token))
         return socket
 
-    def call_later(self, seconds: float, callback: Callable[[], None]) -> asyncio.TimerHandle:
+    def call_later(self, seconds: float, callback: Callable[[], object]) -> asyncio.TimerHandle:
         """Call `callback` after `seconds`, unless the handler has returned by then. No such timer outlasts the node."""
 
         def expire() -> None:

@@ -247,7 +247,7 @@ def check_connections(node: NodeParts) -> Iterator[HealthIssue]:
 
 
 def check_pipes(node: NodeParts) -> Iterator[HealthIssue]:
-    """Yield the pairs of media nodes between which a pipe of one of this node's rooms has failed recently."""
+    """Yield the pairs of media nodes between which a pipe of this node's rooms has failed, and those that clients leave."""
     streams = node.plane.streams
     for pair in streams.unreachable_pairs():
         if all(id in streams.nodes for id in pair):
@@ -255,6 +255,9 @@ def check_pipes(node: NodeParts) -> Iterator[HealthIssue]:
             summary = f"no media get through between {' and '.join(ends)}, so rooms use only one of these nodes"
             advice = "allow UDP between the media ports of all nodes, or set media.pipes = false"
             yield HealthIssue("media", summary, advice, subject=summary, may_wait=True)
+    for id in filter(streams.reachability.is_avoided, streams.nodes):
+        summary = f"clients cannot reach the media node {streams.nodes[id].node}, so newcomers get other nodes"
+        yield HealthIssue("media", summary, "check its public network and firewall", subject=summary, may_wait=True)
 
 
 def check_join_authorizer(node: NodeParts) -> Iterator[HealthIssue]:

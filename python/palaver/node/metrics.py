@@ -64,12 +64,13 @@ GOSSIP_COUNTER_HELP: Final = {
 
 def metric_sources(node: NodeParts) -> dict[str, MetricSource]:
     """Return the metric sources of all parts that the node has, by name."""
-    cluster, rooms = node.cluster, node.rooms
+    cluster, rooms, reachability = node.cluster, node.rooms, node.plane.streams.reachability
+    moves = "Participants of this node's rooms that have left a media node from which they heard nothing."
     sources: dict[str, MetricSource] = {
         "gateway": lambda: gateway_metrics(node.gateway),
         "signaling": lambda: signaling_metrics(node.plane),
         "media": lambda: media_metrics(node.media),
-        "connections": lambda: [connection_outcomes(node)],
+        "connections": lambda: [connection_outcomes(node), *counters("media", {"moves": (reachability.moves, moves)})],
         "http": lambda: node.side_port.metrics(),  # the side port is created after its sources
         "agents": lambda: agent_metrics(node.agents),
         "node": lambda: [*node_metrics(node.lag, node.drain.is_on), build_info()],

@@ -718,6 +718,8 @@ class Participant(Struct, eq=False):
     """Encoded record with which the room's owner can continue the session of a WHIP or WHEP client; otherwise empty."""
     media_at: str = ""
     """Id of the media node that has all transports of the participant, or an empty string. Set by `RoomMedia.set_node`."""
+    address: str = ""
+    """IP address of the client when it last connected to a media node, or reported one as silent."""
     shown_grants: dict[str, Any] = {}
     """Cached result of `grants.shown_to_others()`, which every later join needs. `Room.set_grants` updates it."""
     decisions: Table | None = None

@@ -194,12 +194,17 @@ class RoomMedia:
 
     def disconnect_transport(self, participant: Participant, transport: str) -> None:
         """Close a transport at the media node only, which drops its producers and consumers until the next offer."""
-        if self.router is not None and (commands := self.commands_for(participant)) is not None:
+        if (commands := self.commands_for(participant)) is not None:
+            self.unroute_transport(participant, transport)
+            commands.close_transport(self.handle(participant, transport))
+
+    def unroute_transport(self, participant: Participant, transport: str) -> None:
+        """Forget the pipes from a transport's producers, and close those that only its consumers need."""
+        if self.router is not None:
             self.router.lose_producers(p for p in participant.producers.values() if p.transport == transport)
             for consumer in participant.consumers.values():
                 if consumer.transport == transport:
                     self._unroute(participant, consumer)
-            commands.close_transport(self.handle(participant, transport))
 
     def handle(self, participant: Participant, transport: str) -> SfuTransportId:
         return SfuTransportId(self.node_name(participant), self._room.id, participant.peer, transport)

@@ -40,6 +40,7 @@ from palaver.rooms.session_manager import JoinRequest, SessionManager
 from palaver.rooms.turns import Steps, in_steps
 from palaver.settings import LiveSettings, MediaSettings
 from palaver.signaling.admission import require_publishing
+from palaver.signaling.media_reachability import MAX_MOVES, MediaReachability
 from palaver.signaling.ports import (
     BadSdp,
     CodecUnsupported,
@@ -113,7 +114,7 @@ MEDIA_RESTART_SECONDS: Final = 120.0
 
 @dataclass(eq=False, repr=False)
 class StreamRouter:
-    """Assignment of participants to media nodes. A participant gets a media node when it first needs one, and stays there."""
+    """Assignment of participants to media nodes. A participant gets a media node when it first needs one, and keeps it."""
 
     sessions: SessionManager
     nodes: Mapping[str, MediaNode]
@@ -128,6 +129,7 @@ class StreamRouter:
         self._unreachable: dict[frozenset[str], float] = {}
         """Pairs of media nodes between which a pipe has failed, with the time until which the pair is avoided."""
         self._expected_until = -math.inf
+        self.reachability = MediaReachability(self.sessions.now)
         self.is_stalled: Callable[[str], bool] = lambda node: False
         """Function that returns whether a media node forwards, but takes no commands right now."""
         self.turn_server: Callable[[str, str, object], IceServer | None] | None = None
@@ -178,7 +180,7 @@ class StreamRouter:
 
     # --- choice of a media node ---
 
-    def choose_node(self, room: str, client: object = None) -> MediaNode:
+    def choose_node(self, room: str, client: object = None, identity: str = "") -> MediaNode:
         """Return the media node for a new participant with this connection. Raise ProtocolError media_unavailable."""
         if not self.nodes:
             if self._awaits_media:
@@ -186,7 +188,8 @@ class StreamRouter:
             raise ProtocolError("media_unavailable", "this node has no media node; use a peer-to-peer call")
         used = self._used_nodes(room)
         if self.place is not None:
-            return self.nodes[self.place(client, self._candidates(used), used)]
+            candidates = self.reachability.prefer(room, identity, self._candidates(used))
+            return self.nodes[self.place(client, candidates, used)]
         return self.nodes[next(iter(used)) if used else self._least_busy()]
 
     def _used_nodes(self, room: str) -> dict[str, int]:
@@ -233,7 +236,8 @@ class StreamRouter:
             for member in room.participants.values():
                 self.assign_node(room, member)
             return self.nodes.get(room.media.media_at) or self.choose_node(room.id)
-        node = self.nodes.get(participant.media_at) or self.choose_node(room.id, participant.session.sink)
+        sink = participant.session.sink
+        node = self.nodes.get(participant.media_at) or self.choose_node(room.id, sink, participant.identity)
         if room.media.commands_for(participant) is not node:
             self.assign(room, participant, node)
         return node
@@ -276,14 +280,14 @@ class StreamRouter:
 
     # --- failures ---
 
-    def evacuate(self, room: Room, node: str, *, notify: bool = True) -> None:
-        """Stop using a media node for a room. The transports there fail, and get another node with their next offer.
+    def evacuate(self, room: Room, node: str, *, notify: bool = True, only: Participant | None = None) -> None:
+        """Take a room, or `only` one participant, off a media node. The transports fail, and their next offers get another node.
 
         Without `notify`, the clients learn of the failure when they resume.
         """
-        if room.media.router is not None:
+        if room.media.router is not None and only is None:
             room.media.router.remove_node(node)
-        participants = [participant for participant in room.participants.values() if participant.media_at == node]
+        participants = [only] if only else [peer for peer in room.participants.values() if peer.media_at == node]
         was_speaking = False
         for participant in participants:
             room.media.set_node(participant, "")
@@ -294,6 +298,48 @@ class StreamRouter:
                 room.media.announce_transport_state(participant.peer, transport)
         if was_speaking:
             room.announce_speakers()
+
+    def leave_silent_node(self, room: Room, participant: Participant) -> bool:
+        """Give a participant whose client hears nothing a media node on another machine. Return whether it has got one.
+
+        A client that connects nowhere tries each machine once. A room without pipes can only move as a whole.
+        """
+        origin, identity, reachability = participant.media_at, participant.identity, self.reachability
+        old, used, left = (
+            self.nodes.get(origin),
+            self._used_nodes(room.id),
+            reachability.machines_left(room.id, identity),
+        )
+        address, participant.address = participant.address, client_address(participant.session)
+        # A transport that has lost an earlier node says nothing about this one, and a new address only needs an ICE restart.
+        negotiated = [transport for transport in participant.transports.values() if transport.generation is not None]
+        transports = [
+            transport for transport in negotiated if transport.loss != "node" or transport.negotiated_with is old
+        ]
+        if old is None or not transports or address not in ("", participant.address) or len(left) >= MAX_MOVES:
+            return False
+        was_connected = any(transport.state == "connected" for transport in transports)
+        tried = {reachability.machine_of(origin), *(() if was_connected else left)}
+        others = {node for node in self.nodes if reachability.machine_of(node) not in tried}
+        has_pipes = not others.isdisjoint(self._candidates([node for node in used if node != origin or used[node] > 1]))
+        if not (has_pipes or (others and was_connected and len(used) == 1)):
+            return False
+        log.info("a client leaves the silent media node %s", old.node, extra={"room": room.id, "identity": identity})
+        reachability.record_move(room.id, identity, origin)
+        handles = [room.media.handle(participant, transport) for transport in participant.transports]
+        for transport in participant.transports.values():
+            transport.state = "new"  # a transport that has never connected since its last failure must fail again
+            room.media.unroute_transport(participant, transport.id)
+        self.evacuate(room, origin, only=participant if has_pipes else None)
+        new = self.assign_node(room, participant)
+        # Pipes must replace the producers at the old node first, or their consumers there would close with the transport.
+        for producer in participant.producers.values():
+            declare_producer(room, participant, producer, new)
+        for handle in handles:
+            old.close_transport(handle)
+        if not has_pipes:
+            old.keep_only(room.id, [], [], [])
+        return True
 
     def pipe_failed(self, room: Room, pipe: int) -> None:
         """Separate the two media nodes of a pipe that carries nothing: the one with fewer participants loses them.
@@ -520,7 +566,9 @@ class MediaNegotiator:
             if consumer.media_id in answer.consumers:
                 consumer.mid = mids[consumer.id] = answer.consumers[consumer.media_id]
         servers = self.streams.ice_servers(participant.identity, participant.session)
-        result = SdpOfferResult(answer.sdp, generation, servers, mids, answer.max_sections)
+        machine_of = self.streams.reachability.machine_of
+        can_move = any(machine_of(node) != machine_of(participant.media_at) for node in self.streams.nodes)
+        result = SdpOfferResult(answer.sdp, generation, servers, mids, answer.max_sections, can_move)
         transport.generation, transport.answer, transport.fingerprints = generation, result, None
         transport.awaits_answer = False
         return result
@@ -785,6 +833,9 @@ class MediaEventHandler:
         transport.state, transport.loss = state, "connection" if is_broken else None
         if state != "connected":
             room.media.lose_data_channels(handle.peer, handle.transport)
+        else:
+            participant.address = client_address(participant.session)
+            self.streams.reachability.record_connection(room.id, participant.identity, participant.media_at)
         if state == "failed" and room.speakers.remove(handle.peer):
             room.announce_speakers()
         room.media.announce_transport_state(handle.peer, transport)

@@ -35,6 +35,7 @@ LEFT_BEHIND = {
         "trace_subscription": "are subscribed to anew",
         "media_error_times": "are counted anew",
         "logged_error_times": "are counted anew",
+        "address": "is noted anew",
         "report": "comes again within half a second",
         "shown_grants": "are derived from the grants",
         "chatted_at": "protects packets that this process holds",

@@ -85,6 +85,8 @@ export declare const assignedTrack: (sender: RTCRtpSender) => MediaStreamTrack |
 export declare function assignTrack(sender: RTCRtpSender, track: MediaStreamTrack | null): Promise<void>;
 /** Time after an SDP answer, or after the loss of the last working connection, within which a connection must succeed, in ms. */
 export declare const BLOCKED_MS = 12000;
+/** Return the time of the newest RTP packet that any of the connections has played, or 0. */
+export declare const newestPacketTime: (connections: RTCPeerConnection[]) => number;
 /** Warm up the browser's WebRTC stack with a throwaway connection, because the first RTCPeerConnection takes up to half a second. */
 export declare function prepareConnections(): void;
 /** Return the delay before a failed connection is replaced, in ms: 1 s, 2 s, 4 s … 15 s. */
@@ -155,6 +157,8 @@ export declare class Call extends Emitter<CallEvents> {
     protected watchMedia(): void;
     /** Whether incoming RTP has stopped after flowing earlier. */
     protected get isSilent(): boolean;
+    /** Probe the WebSocket, and keep missing RTP from doing so again for a while. */
+    checkSocket(timeoutMs?: number): void;
     /** Whether the call needs a connection, and none works. */
     protected get isCutOff(): boolean;
     /** Start or stop the timer of the problem `media_blocked`. Must be called after each negotiation and each change of a connection. */

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Call = exports.Transport = exports.retryMs = exports.BLOCKED_MS = exports.assignedTrack = exports.P2P = exports.newId = void 0;
+exports.Call = exports.Transport = exports.retryMs = exports.newestPacketTime = exports.BLOCKED_MS = exports.assignedTrack = exports.P2P = exports.newId = void 0;
 exports.assignTrack = assignTrack;
 exports.prepareConnections = prepareConnections;
 const palaver_audio_js_1 = require("./palaver-audio.js");
@@ -25,6 +25,9 @@ const MEDIA_CHECK_MS = 200;
 const IDLE_CHECKS = 2;
 const PROBE_INTERVAL_MS = 5000;
 exports.BLOCKED_MS = 12_000;
+const newestPacketTime = (connections) => Math.max(0, ...connections
+    .flatMap((pc) => pc.getReceivers()).flatMap((receiver) => receiver.getSynchronizationSources?.() ?? []).map(({ timestamp }) => timestamp));
+exports.newestPacketTime = newestPacketTime;
 let isPrepared = false;
 function prepareConnections() {
     if (isPrepared || !globalThis.RTCPeerConnection)
@@ -225,14 +228,14 @@ class Call extends palaver_emitter_js_1.Emitter {
     }
     #checkMedia() {
         const { newest, idleChecks, probedAt } = this.#received;
-        const receivers = this.connections.flatMap((pc) => pc.getReceivers());
-        const times = receivers.flatMap((receiver) => receiver.getSynchronizationSources?.() ?? []).map(({ timestamp }) => timestamp);
-        const latest = Math.max(0, ...times);
+        const latest = (0, exports.newestPacketTime)(this.connections);
         this.#received = { newest: latest, idleChecks: latest === newest ? idleChecks + 1 : 0, probedAt };
-        if (!this.isSilent || performance.now() - probedAt < PROBE_INTERVAL_MS)
-            return;
+        if (this.isSilent && performance.now() - probedAt >= PROBE_INTERVAL_MS)
+            this.checkSocket();
+    }
+    checkSocket(timeoutMs) {
         this.#received.probedAt = performance.now();
-        this.client.checkSocket();
+        this.client.checkSocket(timeoutMs);
     }
     get isCutOff() {
         return this.connections.length > 0 && this.connections.every(({ connectionState }) => connectionState !== "connected");

@@ -4,6 +4,7 @@ exports.LayerRequester = exports.MediaNodeCall = void 0;
 const palaver_audio_js_1 = require("./palaver-audio.js");
 const palaver_call_js_1 = require("./palaver-call.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
+const palaver_silence_watch_js_1 = require("./palaver-silence-watch.js");
 const palaver_simulcast_js_1 = require("./palaver-simulcast.js");
 const palaver_subscriptions_js_1 = require("./palaver-subscriptions.js");
 const palaver_viewer_js_1 = require("./palaver-viewer.js");
@@ -56,6 +57,8 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     #lossyCarrier = null;
     #wasConnected = false;
     #needsTurn = false;
+    #silenceWatch;
+    #silenceCheck;
     #send = null;
     #recv = [];
     #refusedAt = {};
@@ -165,6 +168,10 @@ class MediaNodeCall extends palaver_call_js_1.Call {
     async restoreMedia() {
         if (this.connections.some(({ connectionState }) => connectionState === "failed"))
             return this.#restart(false);
+        const failures = this.#failures;
+        await this.#silenceCheck;
+        if (this.#failures > failures)
+            return;
         await Promise.all(this.#transports.map(async (transport) => {
             if (await transport.isPathLost(this.isSilent))
                 this.#restartIce(transport);
@@ -184,7 +191,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
             return;
         const send = (this.#send ??= this.#createTransport(`send${this.#nameSuffix}`));
         const parts = [...sectionsFor(send.pc, unannounced)];
-        const { sdp } = await send.offer({ direction: "send" });
+        const { sdp } = await this.#offer(send, "send");
         if (epoch !== this.#epoch)
             return;
         await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
@@ -505,8 +512,14 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         if (wasAnswered && ids.length > 0)
             await this.client.call("resumeConsumer", { ids });
     }
+    async #offer(transport, direction) {
+        const result = await transport.offer({ direction });
+        if (result.canMove)
+            this.#silenceWatch ??= (0, palaver_silence_watch_js_1.watchForSilence)(this, () => this.#epoch, (end) => (this.#silenceCheck = end));
+        return result;
+    }
     async #offerToReceive(recv, epoch) {
-        const { sdp, consumers } = await recv.offer({ direction: "recv" });
+        const { sdp, consumers } = await this.#offer(recv, "recv");
         if (epoch !== this.#epoch)
             return {};
         await recv.accept({ type: "answer", sdp });

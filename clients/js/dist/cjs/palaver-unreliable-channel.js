@@ -18,6 +18,14 @@ class UnreliableChannel {
             this.onEvent(method, params);
         };
     }
+    probe() {
+        if (this.#channel?.readyState !== "open")
+            return false;
+        if (this.#channel.bufferedAmount <= MAX_BUFFERED)
+            for (const byte of [0, 1])
+                this.#channel.send(Uint8Array.of(byte));
+        return true;
+    }
     send(params) {
         const channel = this.#channel;
         if (channel?.readyState !== "open")

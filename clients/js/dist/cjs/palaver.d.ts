@@ -108,8 +108,10 @@ export declare class Palaver extends Emitter<ClientEvents> {
     say(data: unknown, { topic, ...delivery }?: Saying): Promise<string>;
     /** Add the data channel for lossy messages to a new connection with the SFU, if the SFU supports it. Used by `MediaNodeCall`. */
     carryLossy(pc: RTCPeerConnection): void;
+    /** Make the SFU send a packet. Return false if there is no open data channel for that. Used by `MediaNodeCall`. */
+    probeMediaNode(): boolean;
     /** Send a heartbeat with a short timeout, and look for another node if there is no reply. Used by calls when incoming RTP stops. */
-    checkSocket(): void;
+    checkSocket(timeoutMs?: number): void;
     /**
      * Call a method that another participant provides with `answer`, and return the result. The method runs at most once. Reject with
      * PeerRefused, with the reason `timeout`, or with an error of `call`.

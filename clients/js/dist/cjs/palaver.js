@@ -156,8 +156,11 @@ class Palaver extends palaver_emitter_js_1.Emitter {
         if (this.#hasDataChannels)
             this.#unreliableChannel.open(pc);
     }
-    checkSocket() {
-        this.#heartbeat.probe(palaver_heartbeat_js_1.MEDIA_STOPPED_MS);
+    probeMediaNode() {
+        return this.#unreliableChannel.probe();
+    }
+    checkSocket(timeoutMs = palaver_heartbeat_js_1.MEDIA_STOPPED_MS) {
+        this.#heartbeat.probe(timeoutMs);
     }
     async ask(peer, method, params = null, { timeoutMs = PEER_REQUEST_MS } = {}) {
         return this.#peerRequests.ask(this.peers.get(peer), method, params, timeoutMs);

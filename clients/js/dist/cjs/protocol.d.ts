@@ -1478,6 +1478,8 @@ export interface SdpOfferResult {
     consumers?: Record<string, string> | undefined;
     /** Number of media sections that the SDP of this transport may have. */
     maxSections?: number | undefined;
+    /** Whether another machine could take over from a silent media node. */
+    canMove?: boolean | undefined;
 }
 export interface SendMessage {
     topic: string;

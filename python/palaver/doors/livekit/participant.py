@@ -15,7 +15,7 @@ from livekit.protocol import rtc
 from livekit.protocol.models import ClientInfo, Codec, DisconnectReason, ParticipantInfo, ServerInfo, TrackType
 from livekit.protocol.rtc import LeaveRequest, RequestResponse, SignalResponse
 
-from palaver.doors.client import ClientEventListener, RequestRefused, RequestRefusedAsBusy
+from palaver.doors.client import BackgroundTasks, ClientEventListener, RequestRefused, RequestRefusedAsBusy
 from palaver.doors.guard import AdmittedRequest
 from palaver.doors.livekit.agent_seats import fetch_seat
 from palaver.doors.livekit.data_replay import DataReplay
@@ -67,6 +67,7 @@ from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
+from palaver.protocol.methods.media_control import MediaErrorReport, MediaErrorResult
 from palaver.protocol.methods.session import Empty, Join, JoinResult, Resume
 from palaver.protocol.methods.transport import SdpOffer, SdpOfferResult
 from palaver.rooms.term_history import TAKEOVER_SEQ_GAP
@@ -82,6 +83,8 @@ AGENT_STORE: Final = "palaver.state"
 LEAVE_SECONDS: Final = 0.5
 """Delay between the failure of a client's transport and the request to rejoin, in seconds. A client that is leaving
 sends `leave` within this time."""
+CONNECT_SECONDS: Final = 8.0
+"""Time after its join within which a client must connect before it gets another media node, in seconds. SDKs wait 15 s."""
 CANDIDATE_SECONDS: Final = 2.0
 """Longest wait for the first ICE candidate of the Go SDK, in seconds. The SDK gives up its join after 5 s."""
 JAVASCRIPT_JOINS: Final = 3
@@ -141,6 +144,7 @@ class LiveKitParticipant(ClientEventListener):
     ) -> None:
         self.client = request.connect(self)
         self._plane = plane
+        self._tasks = BackgroundTasks("LiveKit client")
         self._admin = admin
         self._claims = request.claims
         self._client_info = ClientInfo()
@@ -311,6 +315,7 @@ class LiveKitParticipant(ClientEventListener):
             self._socket.send(message, droppable=True)
         self.subscriptions.update()
         self.data_tracks.start(joined.you.producers, [])
+        self._socket.call_later(CONNECT_SECONDS, lambda: self._tasks.start(self._leave_media_node(has_failed=False)))
 
     async def _join_patiently(self, join: Join) -> JoinResult:
         """Join, and wait for a busy node for as long as the client's SDK does."""
@@ -326,6 +331,7 @@ class LiveKitParticipant(ClientEventListener):
         if participant_sid(joined.you.peer) != sid or not isinstance(joined.missed, list):
             return False
         if any(_is_failure(event) for event in self._early_events):
+            await self._report_silence()
             return False
         self._generation = state.generation + GENERATION_STEP
         self._sections.awaits_sync_state = True
@@ -399,6 +405,16 @@ class LiveKitParticipant(ClientEventListener):
         self._send_leave(DisconnectReason.STATE_MISMATCH, LeaveRequest.RECONNECT)
         # A client that is just resuming would ignore the message, and its data channels would not work.
         self._socket.finish()
+
+    async def _report_silence(self) -> None:
+        await self.client.try_call("mediaError", MediaErrorReport("livekit", "MediaNodeSilent"), MediaErrorResult)
+
+    async def _leave_media_node(self, *, has_failed: bool) -> None:
+        """Ask for another media node for a client whose connection has failed or never come up. A move makes it join again."""
+        if has_failed or (not self._is_active and (self._generation or self._subscriber)):
+            await self._report_silence()
+        if has_failed:
+            self._request_rejoin()
 
     def refresh_token(self) -> None:
         """Send the client a token with its current resume state (`ResumeState`), if that state has changed."""
@@ -505,7 +521,9 @@ class LiveKitParticipant(ClientEventListener):
                 self._socket.send(self._view.own_update())
             case events.TransportState() if _is_failure(event):
                 # A leaving client closes its peer connections before it sends `leave`, and must not be asked to rejoin.
-                self._socket.call_later(LEAVE_SECONDS, self._request_rejoin)
+                self._socket.call_later(
+                    LEAVE_SECONDS, lambda: self._tasks.start(self._leave_media_node(has_failed=True))
+                )
 
     def _send_new_tracks(self) -> None:
         if self.view.has_new_tracks:

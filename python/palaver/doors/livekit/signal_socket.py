@@ -125,7 +125,7 @@ class SignalSocket:
                     if request is None or request.WhichOneof("message") == kind:
                         return
 
-    def call_later(self, seconds: float, callback: Callable[[], None]) -> asyncio.TimerHandle:
+    def call_later(self, seconds: float, callback: Callable[[], object]) -> asyncio.TimerHandle:
         """Call `callback` after `seconds`, unless the client's connection has ended by then."""
         return self._request.call_later(seconds, callback)
 

@@ -2,6 +2,7 @@
 import { withStereo } from "./palaver-audio.js";
 import { Call, assignTrack, newId, P2P, retryMs, assignedTrack, Transport, } from "./palaver-call.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
+import { watchForSilence } from "./palaver-silence-watch.js";
 import { setEncodings, encodingsOf, sendUpTo, SimulcastState, canReuse } from "./palaver-simulcast.js";
 import { DEFAULT_LIMITS, fitsInOffer, limitInRefusal, MAX_PER_KIND, nextStep, spareSections, SubscriptionSelector, } from "./palaver-subscriptions.js";
 import { unwatchSize, watchSize } from "./palaver-viewer.js";
@@ -72,6 +73,8 @@ export class MediaNodeCall extends Call {
     #wasConnected = false;
     /** Whether a connection has failed to reach the SFU directly, so that new ones use the node's TURN server from their start. */
     #needsTurn = false;
+    #silenceWatch;
+    #silenceCheck;
     #send = null;
     /** Receiving connections. A closed one leaves a gap, because the index determines the name. */
     #recv = [];
@@ -191,6 +194,10 @@ export class MediaNodeCall extends Call {
     async restoreMedia() {
         if (this.connections.some(({ connectionState }) => connectionState === "failed"))
             return this.#restart(false);
+        const failures = this.#failures;
+        await this.#silenceCheck; // an ICE restart would only delay a move to another node
+        if (this.#failures > failures)
+            return;
         await Promise.all(this.#transports.map(async (transport) => {
             if (await transport.isPathLost(this.isSilent))
                 this.#restartIce(transport);
@@ -211,7 +218,7 @@ export class MediaNodeCall extends Call {
             return;
         const send = (this.#send ??= this.#createTransport(`send${this.#nameSuffix}`));
         const parts = [...sectionsFor(send.pc, unannounced)];
-        const { sdp } = await send.offer({ direction: "send" });
+        const { sdp } = await this.#offer(send, "send");
         if (epoch !== this.#epoch)
             return;
         await send.accept({ type: "answer", sdp: this.#withStereoScreen(send, sdp) });
@@ -567,9 +574,16 @@ export class MediaNodeCall extends Call {
         if (wasAnswered && ids.length > 0)
             await this.client.call("resumeConsumer", { ids });
     }
+    /** Send an offer. Start to watch for a silent media node once the reply says that there is another. */
+    async #offer(transport, direction) {
+        const result = await transport.offer({ direction });
+        if (result.canMove)
+            this.#silenceWatch ??= watchForSilence(this, () => this.#epoch, (end) => (this.#silenceCheck = end));
+        return result;
+    }
     /** Send an offer for a receiving connection and apply the answer. Return the section id (`mid`) of each consumer. */
     async #offerToReceive(recv, epoch) {
-        const { sdp, consumers } = await recv.offer({ direction: "recv" });
+        const { sdp, consumers } = await this.#offer(recv, "recv");
         if (epoch !== this.#epoch)
             return {};
         await recv.accept({ type: "answer", sdp });

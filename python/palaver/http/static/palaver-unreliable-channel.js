@@ -20,6 +20,15 @@ export class UnreliableChannel {
             this.onEvent(method, params);
         };
     }
+    /** Send two binary messages, which the node ignores, but SCTP acknowledges at once (RFC 9260 § 6.2). Return whether the channel is open. */
+    probe() {
+        if (this.#channel?.readyState !== "open")
+            return false;
+        if (this.#channel.bufferedAmount <= MAX_BUFFERED)
+            for (const byte of [0, 1])
+                this.#channel.send(Uint8Array.of(byte));
+        return true;
+    }
     /** Send a message, or drop it if the buffer is full. Return false if the message must take the WebSocket instead. */
     send(params) {
         const channel = this.#channel;

@@ -209,9 +209,13 @@ export class Palaver extends Emitter {
         if (this.#hasDataChannels)
             this.#unreliableChannel.open(pc);
     }
+    /** Make the SFU send a packet. Return false if there is no open data channel for that. Used by `MediaNodeCall`. */
+    probeMediaNode() {
+        return this.#unreliableChannel.probe();
+    }
     /** Send a heartbeat with a short timeout, and look for another node if there is no reply. Used by calls when incoming RTP stops. */
-    checkSocket() {
-        this.#heartbeat.probe(MEDIA_STOPPED_MS);
+    checkSocket(timeoutMs = MEDIA_STOPPED_MS) {
+        this.#heartbeat.probe(timeoutMs);
     }
     /**
      * Call a method that another participant provides with `answer`, and return the result. The method runs at most once. Reject with

@@ -81,6 +81,9 @@ class SdpOfferResult(Result):
     ice_servers: list[IceServer]
     consumers: dict[str, str] = {}
     max_sections: MaxSections = 64
+    can_move: Annotated[bool, Meta(description="Whether another machine could take over from a silent media node.")] = (
+        False
+    )
 
 
 class RequestOffer(Params):

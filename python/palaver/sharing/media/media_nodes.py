@@ -67,6 +67,7 @@ class MediaNodes:
         """Time at which the link has ended, by media node that is still in use."""
         self._returned_at: dict[NodeIncarnation, float] = {}
         self.plane.streams.is_stalled = lambda node: any(member.node == node for member in self._unreachable)
+        self.plane.streams.reachability.machine_of = lambda node: self.placement.machines.get(node, node)
         self._unreported_losses: set[str] = set()
         """Lost nodes whose clients have not been notified, because there is no other media node yet."""
 

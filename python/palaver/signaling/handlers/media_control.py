@@ -167,8 +167,10 @@ class MediaControlHandler:
 
     def media_error(self, message: Message, params: MediaErrorReport) -> MediaErrorResult:
         """Log a client's media error and return what the client should try. Repeated errors lead to stronger measures."""
-        _, participant = message.room_and_participant
+        room, participant = message.room_and_participant
         reference = self.sessions.new_id("e")
+        if params.name == "MediaNodeSilent" and self.streams.leave_silent_node(room, participant):
+            return MediaErrorResult(reference, "none")
         log.log(
             logging.INFO if self._count_logged_error(participant, message.now) else logging.DEBUG,
             "a client reported a media error",

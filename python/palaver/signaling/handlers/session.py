@@ -579,7 +579,9 @@ class SessionHandler:
             result.answer = JoinSdpAnswer(offer.transport, answer.sdp, offer.generation)
             return result
 
-        choose_node = partial(self.streams.choose_node, request.room, message.caller.connection)
+        choose_node = partial(
+            self.streams.choose_node, request.room, message.caller.connection, request.claims.identity
+        )
         return await retry_at_media_nodes(choose_node, attempt, is_current=self.streams.is_connected)
 
     def _resume_session(self, message: Message, claims: Claims, room: str, resume: Resume) -> list[bytes] | None:

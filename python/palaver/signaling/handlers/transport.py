@@ -166,7 +166,7 @@ class TransportHandler:
 
         async def work() -> SdpOfferResult:
             try:
-                responder, answer = await self._ask_media(room, participant, transport, request)
+                responder, answer = await self._ask_media(room, participant, transport, generation, request)
             except BaseException:
                 _finish_offer(transport, generation)
                 transport.direction = old_direction
@@ -199,13 +199,17 @@ class TransportHandler:
         return result
 
     async def _ask_media(
-        self, room: Room, participant: Participant, transport: WebRtcTransport, request: MediaRequest
+        self, room: Room, participant: Participant, transport: WebRtcTransport, generation: int, request: MediaRequest
     ) -> tuple[MediaNode, SdpWithConsumerMids]:
         """Send a request to the participant's media node. Repeat the request if the participant loses that node meanwhile."""
+        first_node = participant.media_at
 
         def choose_node() -> MediaNode:
             if participant.session.room is not room:
                 raise ProtocolError("wrong_state", "the session has ended in the meantime")
+            newest = max(transport.generation or 0, transport.pending_generation or 0)
+            if participant.media_at != first_node and newest > generation:  # the request would undo a new connection
+                raise stale_generation(newest)
             media = self.streams.assign_node(room, participant)
             if transport.negotiated_with is not media or transport.state != "connected":
                 handle = room.media.handle(participant, transport.id)
