@@ -164,6 +164,7 @@ class RoomRouter:
             sessions=plane.sessions,
             clock=clock,
             soon=soon,
+            later=later,
             term_of=self.ownership.term,
             supports=self.roster.supports,
             is_sibling=is_sibling,
@@ -577,6 +578,10 @@ class DeferredRoomRouter:
         ):  # afterwards, because the successor may be replaced by one on the smaller side
             confirmed = partial(self.router.majority.confirm, confirmed)
         self.router.replica_sender.confirm(room, confirmed, is_join)
+
+    def check_former_home(self, room: str, client: object) -> None:
+        if self.router is not None and isinstance(client, RemoteClient):
+            self.router.replica_sender.replace_if_silent(room, client.home)
 
     def has_successor(self, room: str) -> bool:
         router = self.router

@@ -411,6 +411,9 @@ class ClientForwarder(Protocol):
         A join is confirmed earlier if the standby node is a worker of the same machine.
         """
 
+    def check_former_home(self, room: str, client: object) -> None:
+        """Give a room another standby node if a resumed client's former connection was there, and that node is silent."""
+
     def has_successor(self, room: str) -> bool:
         """Return whether another node could take over a room of this node, including one that is about to be opened."""
 

@@ -198,3 +198,28 @@ def test_batch_joining_rooms_of_two_owners_is_not_forwarded_in_a_loop() -> None:
     cluster.advance(0.3)
     with pytest.raises(Refusal, match="room_locked"):
         bob.result(alone)
+
+
+@pytest.mark.parametrize("is_silent", [True, False])
+def test_successor_that_a_client_has_left_is_replaced_only_if_it_is_silent(cluster: Cluster, is_silent: bool) -> None:
+    cluster.enter_at("a", "host")
+    cluster.advance(0.5)
+    owner, successor = cluster.owner(), cluster.successor()
+    (third,) = cluster.others(owner, successor)
+    guest = cluster.enter_at(successor, "guest")
+    if is_silent:
+        cluster.stop(successor)
+
+    back = cluster.connect_at(third, bearer=cluster.token("guest"))
+    request = back.request("join", room="room", resume={"ticket": guest.ticket, "lastSeq": 0})
+    cluster.advance(0.2)  # far less than the timeout of a link
+    reply = back.result(request)
+    assert reply["resumed"]
+    assert cluster.successor() == (third if is_silent else successor)
+
+    cluster.kill(owner)
+    if is_silent:
+        cluster.resume(successor)  # with its outdated replica
+    cluster.advance(5)
+    last = cluster.connect_at(third, bearer=cluster.token("guest"))
+    assert last.call("join", room="room", resume={"ticket": reply["session"]["ticket"], "lastSeq": 0})["resumed"]

@@ -20,7 +20,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.links.port import MAX_MESSAGE_BYTES, CallSoon, Links, NodeIncarnation
+from palaver.links.port import MAX_MESSAGE_BYTES, CallLater, CallSoon, Links, NodeIncarnation
 from palaver.native import RelayReplicationQueue
 from palaver.rooms import replica
 from palaver.rooms.room import Room
@@ -41,6 +41,8 @@ RELEASED_PER_ACK: Final = 50
 """Number of callbacks that share one acknowledgement after they have waited for a transfer. Each may have to encode a reply."""
 REJECTED_SECONDS: Final = 1.0
 """Delay before a rejected replica is sent again, in seconds. The other owner may have died."""
+SILENT_SECONDS: Final = 0.1
+"""Time in which a successor must answer once a client has left it, in seconds. A needless replacement costs one replica."""
 
 ConfirmedCallback = Callable[[], None]
 
@@ -187,6 +189,7 @@ class ReplicaSender:
         sessions: SessionManager,
         clock: Callable[[], float],
         soon: CallSoon,
+        later: CallLater,
         term_of: Callable[[str], int],
         is_sibling: Callable[[NodeIncarnation], bool],
         supports: Callable[[NodeIncarnation, str], bool],
@@ -196,6 +199,7 @@ class ReplicaSender:
         self._sessions = sessions
         self._clock = clock
         self._soon = soon
+        self._later = later
         self._term_of = term_of
         self._is_sibling = is_sibling
         self._supports = supports
@@ -260,6 +264,27 @@ class ReplicaSender:
                 self._send_soon()
 
         self._sessions.turns.call(name, replicate, is_urgent=False)
+
+    def replace_if_silent(self, name: str, member: NodeIncarnation) -> None:
+        """Replace the successor of a small room if it is `member`, whose client has resumed elsewhere, and does not answer.
+
+        The reply to the resume would otherwise wait until the link has timed out.
+        """
+        answers: list[bool] = []
+
+        def check() -> None:
+            room = self._sessions.rooms.get(name)
+            if answers or room is None or self.successor(name) != member or is_large(room):
+                return
+            others = {node: weight for node, weight in self._candidates.items() if node != member.node}
+            if (node := placement.choose(name, others)) is not None:
+                self.begin(room, self._members_by_node[node])
+                self.confirmations.waiting += [(name, confirmed) for confirmed in self.confirmations.take(name)]
+                self._send_soon()
+
+        if self.successor(name) == member and not self._is_sibling(member):
+            self.confirmations.request(member, [(name, partial(answers.append, True))])
+            self._later(SILENT_SECONDS, check)
 
     def _send_soon(self) -> None:
         if not self._is_send_scheduled:

@@ -586,6 +586,8 @@ class SessionHandler:
 
     def _resume_session(self, message: Message, claims: Claims, room: str, resume: Resume) -> list[bytes] | None:
         """Resume the session of a ticket. Return the encoded missed events, or None if the client needs a snapshot."""
+        seat = self.sessions.rooms[room].find_participant(claims.identity) if room in self.sessions.rooms else None
+        former_connection = seat and seat.session.sink
         try:
             session, missed = self.sessions.resume(
                 message.session, claims.identity, room, resume.ticket, resume.last_seq, resume.epoch
@@ -596,6 +598,8 @@ class SessionHandler:
                 reason = "the session may exist on a node that is unreachable right now"
                 raise ProtocolError("unavailable", reason, after_ms=RETRY_ELSEWHERE_MS, retry="elsewhere") from None
             raise
+        if self.forwarding is not None:
+            self.forwarding.check_former_home(room, former_connection)
         message.caller.session = session
         message.caller.connection.authenticated = True
         message.reply_precedes_events = True
