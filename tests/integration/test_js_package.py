@@ -147,7 +147,7 @@ def test_react_entry_points_of_the_npm_package_start_with_the_use_client_directi
         assert re.match(r'("use strict";\s*)?"use client";', (CLIENT / entry).read_text("utf-8")), entry
 
 
-def test_browser_bundle_is_smaller_than_28_kb() -> None:
+def test_browser_bundle_is_smaller_than_31_kb() -> None:
     modules, wanted = texts(CLIENT / "dist", "*.js"), {"index.js"}
     loaded: dict[str, str] = {}
     while wanted:
