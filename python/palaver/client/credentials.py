@@ -116,7 +116,11 @@ async def _call_token_function(source: Callable[[], object]) -> str:
             result = source() if is_async else await run_in_daemon_thread(copy_context().run, source)
             if inspect.isawaitable(result):
                 result = await result
-    except Exception as error:
+    except (Exception, asyncio.CancelledError) as error:
+        # A function that awaits a cancelled task raises CancelledError, although nobody has cancelled the client's task.
+        task = asyncio.current_task()
+        if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
+            raise
         cause = f"no result in {TOKEN_SECONDS:g} s" if timeout.expired() else repr(error)
         raise TokenUnavailable(f"the token function failed: {cause}") from error
     if not (isinstance(result, str) and _TOKEN.fullmatch(result.strip())):

@@ -8,7 +8,8 @@ from picows import WSMsgType
 
 from harness.unreachable_addresses import UNUSED_ADDRESS
 from harness.waiting import TIMEOUT_SECONDS, wait_until
-from palaver.client import Client, ConnectionLost, Event, RequestRefused, RequestTimeout
+from palaver.client import Client, ConnectionLost, Event, RequestRefused, RequestTimeout, TokenUnavailable
+from palaver.client.credentials import Token
 
 from .conftest import Answer, NoWait, Params, Refusal, ScriptedNode
 
@@ -228,6 +229,37 @@ async def test_client_refreshes_a_token_before_expiry_if_the_node_does_not_renew
         await wait_until(lambda: "refreshToken" in node.sockets[0].methods(), "the client brings another")
         assert node.sockets[0].methods() == ["join", "refreshToken"]
         assert node.sockets[0].params("refreshToken") == {"token": "the.second.token"}
+
+
+async def await_cancelled_request() -> str:
+    request: asyncio.Future[str] = asyncio.Future()
+    request.cancel()
+    return await request
+
+
+@pytest.mark.parametrize(
+    ("token", "cause"), [(await_cancelled_request, "CancelledError"), (iter(()).__next__, "StopIteration")]
+)
+async def test_join_names_an_exception_of_the_token_function_that_asyncio_treats_specially(
+    node: ScriptedNode, token: Token, cause: str
+) -> None:
+    async with Client(node.url, token) as client:
+        with pytest.raises(TokenUnavailable, match=cause):
+            await client.join("r")
+
+
+async def test_join_can_be_cancelled_during_its_token_function(node: ScriptedNode) -> None:
+    called = asyncio.Event()
+
+    async def token() -> str:
+        called.set()
+        return await asyncio.Future[str]()
+
+    joining = asyncio.create_task(Client(node.url, token).join("r"))
+    await called.wait()
+    joining.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await joining
 
 
 async def test_client_numbers_its_attempts_and_keeps_its_token(node: ScriptedNode) -> None:
