@@ -32,8 +32,6 @@ async def run_in_daemon_thread(function: Callable[P, T], *args: P.args, **kwargs
     def run() -> None:
         try:
             settle, outcome = future.set_result, function(*args, **kwargs)
-        except StopIteration:  # a future refuses this exception, and would never complete
-            settle, outcome = future.set_exception, RuntimeError("the function raised StopIteration")  # type: ignore[assignment]
         except Exception as error:
             settle, outcome = future.set_exception, error  # type: ignore[assignment]  # each function accepts only its own type of outcome
         with suppress(RuntimeError):  # the event loop has already been closed

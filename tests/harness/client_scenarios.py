@@ -25,6 +25,7 @@ from harness.npm import node_command
 from harness.operator import ADMIN_TOKEN
 from harness.waiting import wait_until
 from palaver.client import Client, ClientError
+from palaver.tasks import run_in_daemon_thread
 
 Step = str | tuple[Any, ...]
 Report = Callable[[str], None]
@@ -187,7 +188,7 @@ class TokenServer(Server):
 
 
 class PythonDriver:
-    """Python client that takes the commands and gives the reports of js_scenario_client.mjs. Its token function blocks."""
+    """Python client that takes the commands and gives the reports of js_scenario_client.mjs. Its token function uses a thread."""
 
     def __init__(self, report: Report) -> None:
         self._report = report
@@ -212,7 +213,7 @@ class PythonDriver:
                 connection.close()
 
         _clock_shift.set(self._shift)
-        self._client = client = Client(options["url"], options["token"] or fetch_token)
+        self._client = client = Client(options["url"], options["token"] or (lambda: run_in_daemon_thread(fetch_token)))
         try:
             await client.join(options["room"], wait=options["wait"])
             self._report("joined")

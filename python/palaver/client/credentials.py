@@ -11,17 +11,15 @@ import math
 import re
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextvars import copy_context
 from functools import reduce
 from operator import getitem
 from typing import Any
 
 from palaver.client.errors import RequestRefused, TokenUnavailable
 from palaver.client.lease_keeper import now_ms
-from palaver.tasks import run_in_daemon_thread
 
 Token = str | Callable[[], str | Awaitable[str]]
-"""Token, or a function that returns a fresh one, with or without `async`. A function without `async` runs in a thread."""
+"""Token, or a function that returns a fresh one, with or without `async`. The function must not block the event loop."""
 TOKEN_SECONDS = 10.0
 """Timeout of the application's token function, in seconds. Allows for the cold start of a server."""
 FRESH_MS = 5000
@@ -112,8 +110,7 @@ async def _call_token_function(source: Callable[[], object]) -> str:
     """Return the token from the application's function. Raise TokenUnavailable."""
     try:
         async with asyncio.timeout(TOKEN_SECONDS) as timeout:
-            is_async = inspect.iscoroutinefunction(source)
-            result = source() if is_async else await run_in_daemon_thread(copy_context().run, source)
+            result = source()  # not in a thread, because the function may use the event loop or an SQLite connection
             if inspect.isawaitable(result):
                 result = await result
     except (Exception, asyncio.CancelledError) as error:

@@ -248,6 +248,12 @@ async def test_join_names_an_exception_of_the_token_function_that_asyncio_treats
             await client.join("r")
 
 
+async def test_token_function_without_async_may_use_the_event_loop(node: ScriptedNode) -> None:
+    async with Client(node.url, lambda: asyncio.create_task(asyncio.sleep(0, "the.first.token"))) as client:
+        await client.join("r")
+        assert node.sockets[0].params("join")["token"] == "the.first.token"
+
+
 async def test_join_can_be_cancelled_during_its_token_function(node: ScriptedNode) -> None:
     called = asyncio.Event()
 
