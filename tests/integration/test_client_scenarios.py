@@ -81,7 +81,7 @@ FAILURES = {
     "hangs up": "",
     "hangs": "no result",
 }
-"""What the client's error says, by the mode of the token server."""
+"""Text of the client's error, by the mode of the token server."""
 
 TOKEN_SERVERS = [
     *(
