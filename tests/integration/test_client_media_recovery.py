@@ -229,7 +229,7 @@ async def test_python_client_retries_a_failed_media_recovery(
         await sink.wait_for_frames(10)
 
 
-async def test_media_stop_when_the_token_expires_and_return_after_a_resume_with_a_new_one() -> None:
+async def test_media_stop_when_the_token_expires_and_return_after_a_resume_with_a_new_one(monkeypatch) -> None:
     async with room_with_clients("bob", auth={"leeway_seconds": 0.0}) as (node, (bob,)):
         is_issuing = asyncio.Event()
         is_issuing.set()
@@ -246,6 +246,8 @@ async def test_media_stop_when_the_token_expires_and_return_after_a_resume_with_
             is_issuing.clear()
             (session,) = plane.sessions.index.sessions_covered_by("alice")
             session.claims, session.renews_at = replace(session.claims, expires_at=plane.wall()), None
+            monkeypatch.setattr("palaver.client.credentials.FRESH_MS", 0)
+            alice._session._credentials.update_token(node.token("alice", "r", ttl_seconds=-1))
             plane.auth.token_expiry.schedule(session)
             await wait_until(lambda: session.state == "suspended", "the token has expired")
             for sink in sinks:

@@ -112,7 +112,8 @@ async def test_withdrawn_livekit_permission_stays_withdrawn_after_a_full_reconne
         await receive(ann, "refresh_token")
         set_grants(node, "ann", can_publish=False)
         token = (await receive(ann, "refresh_token")).refresh_token
-    node.node.plane.administration.close_room(node.node.plane.sessions.rooms[ROOM], OPERATOR)
+    sessions = node.node.plane.sessions
+    sessions.close_room(sessions.rooms[ROOM], "the node restarts", is_final=False)
     async with joined(node, token) as ann:
         assert not (await receive(ann, "join")).join.participant.permission.can_publish
 

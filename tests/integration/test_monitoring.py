@@ -65,7 +65,7 @@ def told(page_of_docs: Path) -> Iterator[str]:
     """Patterns of the metrics that it names. `…_sessions` after `palaver_signaling_rooms` is another one of its kind."""
     kind = ""
     for start, name in re.findall(r"`(palaver|…)_([a-z_]+)[`{ ]", page_of_docs.read_text("utf-8")):
-        if hasattr(pytest_plugin, f"{start}_{name}"):  # a fixture
+        if hasattr(pytest_plugin, f"{start}_{name}") or name in ("core", "rtc"):  # a fixture, or a package
             continue
         if start == "palaver":
             kind = name.partition("_")[0]

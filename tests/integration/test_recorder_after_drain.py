@@ -191,12 +191,15 @@ async def test_node_starts_a_recorder_before_it_has_loaded_its_renewed_certifica
         await wait_until(lambda: alice.room.recorded, "the recorder joins")
 
 
-async def test_recorder_finishes_its_files_when_its_rejoin_is_refused(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_end_recorded", [True, False])
+async def test_recorder_finishes_its_files_when_its_rejoin_is_refused(tmp_path: Path, is_end_recorded: bool) -> None:
     recording, reports = make_recording_id("r", 0, "4f9a1c"), Reports()
     async with running_node() as node, connect(node.url, node.token("alice")) as alice:
         await alice.join("r", call="node")
         sessions = node.node.plane.sessions
         sessions.rooms["r"].recording.request(recording)
+        if not is_end_recorded:  # as at a node of an earlier release
+            sessions.record_end = lambda session, code, text: None
         client = connect(node.url, node.token(recording, "r", hidden=True, recorder=True), decode=False)
         async with asyncio.timeout(TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
             group.create_task(RoomRecorder(client, tmp_path, report=reports).run("r"))
@@ -207,5 +210,5 @@ async def test_recorder_finishes_its_files_when_its_rejoin_is_refused(tmp_path: 
             node.node.plane.recordings.stop(sessions.rooms["r"], OPERATOR)
             socket.close(CloseCode.STATE_GAP, "the room continues on another node: resume")
     index = json.loads((tmp_path / "recording.json").read_text())
-    assert "the recording has ended" in index["ended"]
+    assert ("stopped" if is_end_recorded else "the recording has ended") in index["ended"]
     assert not index.get("missing")

@@ -48,7 +48,9 @@ class Cluster:
             raise TypeError("a strategy is an object with select_peer; for nodes, write Cluster(nodes=...)")
         if fanout < 1:
             raise ArgumentError(f"the fanout is 1 or more, not {fanout}")
-        self.strategy, self.fanout, self.bootstrap = strategy, fanout, bootstrap
+        self.strategy = strategy
+        self.fanout = fanout
+        self.bootstrap = bootstrap
         self._skipped = self._seconds_to_skip = 0.0
         """Time by which the rounds are ahead of the system's clock, and by which they may still advance after a crash."""
         self._nodes: dict[str, ProductionNode] = {}

@@ -152,7 +152,8 @@ class DatagramTransport:
     """Base of the Transports, which splits payloads into datagrams and reassembles them."""
 
     def __init__(self, node_id: str, inbox: Inbox) -> None:
-        self._node_id, self.inbox = node_id, inbox
+        self._node_id = node_id
+        self.inbox = inbox
         self.peers = inbox._peers.keys()
         """Ids of the current peers."""
 

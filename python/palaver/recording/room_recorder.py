@@ -279,6 +279,10 @@ class RoomRecorder:
             await self._handle_events()
         except RequestRefused as refusal:
             self.stop(str(refusal))
+        except ConnectionLost as end:
+            if end.code not in (CloseCode.KICKED, CloseCode.BANNED):
+                raise
+            self.stop(end.reason)  # a client that was away has missed the event `youKicked`
         else:
             self.stop("the session has ended")
 
