@@ -100,7 +100,9 @@ async def test_meeting_page_shows_an_error_and_does_not_reconnect_after_a_fatal_
     wire = WebSocketProxy()
     anna = await meeting.join("anna", wire=wire)
     await anna.wait_until_connected(1)
-    await wire.cut(code)
+    sessions = (await meeting.node()).node.plane.sessions
+    (session,) = sessions.index.sessions_covered_by("anna")
+    session.sink.close(code, "")
     await problem(anna, text)
     assert wire.opened == 1
 

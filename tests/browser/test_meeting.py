@@ -78,5 +78,6 @@ async def test_the_first_participant_determines_whether_a_call_is_peer_to_peer_o
     offers = len(wire.sent)
     wire.gate.set()
     await anna.wait_until_connected(2)
+    await anna.page.get_by_role("button", name="Turn on: Microphone, Camera").click()  # Cleo is a stranger
     await wire.wait_for_request("sdpOffer", 1 + [one["method"] for one in wire.sent[:offers]].count("sdpOffer"))
     assert "to" not in next(one for one in wire.sent[offers:] if one["method"] == "sdpOffer")["params"]
