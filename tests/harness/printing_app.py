@@ -3,12 +3,23 @@
 import asyncio
 import atexit
 import os
+from concurrent.futures import Future
+from threading import Thread
 
 from palaver.app import App
 
 print("imported")
 atexit.register(print, "exited")
 app = App()
+
+
+@app.lifespan
+async def database(node):
+    """Keep a thread that would hold up the exit of the process, like that of a connection of aiosqlite."""
+    closed = Future()
+    Thread(target=closed.result).start()
+    yield
+    closed.set_result(None)
 
 
 @app.method(role="participant")

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints
@@ -26,6 +27,9 @@ MethodHandler = (
 J = TypeVar("J", bound=JoinCallback)
 E = TypeVar("E", bound=EventCallback)
 M = TypeVar("M", bound=MethodHandler)
+L = TypeVar("L", bound=Callable[[RunningNode], AsyncIterator[None]])
+A = TypeVar("A", bound=Callable[[RunningNode, str], AsyncIterator[None]])
+T = TypeVar("T")
 
 
 class _Method(NamedTuple):
@@ -46,20 +50,44 @@ class App:
     def __init__(self) -> None:
         self._join_callback: JoinCallback | None = None
         self._event_callback: EventCallback | None = None
+        self._lifespan: Callable[[RunningNode], AbstractAsyncContextManager[None]] | None = None
+        self._hook: Callable[[RunningNode, str], AbstractAsyncContextManager[None]] | None = None
         self._methods: dict[str, _Method] = {}
         self._is_in_use = False
 
     def on_join(self, callback: J) -> J:
         """Decorate the function `(node, join)` that decides on each join, with the request and the answer of `auth.ask`."""
         self._check_new("on_join", callback, ("node", "join"), is_taken=self._join_callback is not None)
-        self._join_callback = partial(_decide_on_join, callback)
+        self._join_callback = partial(_decide_on_join, self._with_hook("on_join", callback))
         return callback
 
     def on_event(self, callback: E) -> E:
         """Decorate the function `(node, event)` that receives the events of the node's rooms, in the format of webhooks."""
         self._check_new("on_event", callback, ("node", "event"), is_taken=self._event_callback is not None)
-        self._event_callback = callback
+        self._event_callback = self._with_hook("on_event", callback)
         return callback
+
+    def lifespan(self, generator: L) -> L:
+        """Decorate the generator `(node)` that runs up to its `yield` before a node starts, and on after the last callback."""
+        self._check_new("lifespan", generator, ("node",), is_taken=self._lifespan is not None, yields=True)
+        self._lifespan = asynccontextmanager(generator)
+        return generator
+
+    def around(self, generator: A) -> A:
+        """Decorate the generator `(node, name)` at whose `yield` each callback and method runs, in the same task."""
+        self._check_new("around", generator, ("node", "name"), is_taken=self._hook is not None, yields=True)
+        self._hook = asynccontextmanager(generator)
+        return generator
+
+    def _with_hook(self, name: str, callback: Callable[..., Awaitable[T]]) -> Callable[..., Awaitable[T]]:
+        """Return a function that runs `callback(node, …)` inside the hook of `around`, which may be declared later."""
+
+        async def call(hook: AbstractAsyncContextManager[None], node: RunningNode, *arguments: object) -> T:
+            async with hook:
+                return await callback(node, *arguments)
+            raise RuntimeError(f"around has caught the exception of {name}, and must raise one")
+
+        return lambda node, *rest: call(self._hook(node, name), node, *rest) if self._hook else callback(node, *rest)
 
     def method(self, name: str = "", *, role: Role, seconds: float = DEFAULT_SECONDS) -> Callable[[M], M]:
         """Decorate a function `(node, caller, params)` that participants with `role` or a higher one call as `app.<name>`.
@@ -78,19 +106,27 @@ class App:
                 raise TypeError(f"{method} must take the node first: (node, caller, params)")
             params = None if len(expected) == 2 else _annotation(method, handler, arguments[2])
             check_method(method, params, role, seconds)
-            self._methods[method] = _Method(handler, params, role, seconds)
+            self._methods[method] = _Method(self._with_hook(method, handler), params, role, seconds)
             return handler
 
         return add
 
     def _check_new(
-        self, what: str, function: Callable[..., object], arguments: tuple[str, ...], *, is_taken: bool
+        self,
+        what: str,
+        function: Callable[..., object],
+        arguments: Sequence[str],
+        *,
+        is_taken: bool,
+        yields: bool = False,
     ) -> None:
         if self._is_in_use:
             raise RuntimeError(f"{what} comes too late: a node has already started with this App")
         if is_taken:
             raise ValueError(f"{what} is declared twice")
-        if not (inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)):
+        if yields and not inspect.isasyncgenfunction(function):
+            raise TypeError(f"{what} must be an `async def` function with one `yield`, without @asynccontextmanager")
+        if not (yields or any(map(inspect.iscoroutinefunction, (function, type(function).__call__)))):
             raise TypeError(f"{what} must be an `async def` function, because it runs on the node's event loop")
         try:
             _signature(function).bind(*arguments)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
@@ -21,6 +22,10 @@ if TYPE_CHECKING:
     from palaver.settings import Settings, Worker
     from palaver.webhooks.callbacks import Callback
 
+log = logging.getLogger(__name__)
+
+LIFESPAN_END_SECONDS: Final = 10.0
+"""Time after which the end of an application's lifespan is cancelled, in seconds."""
 CANCEL_SECONDS: Final = 1.0
 """Time that a cancelled node has to hand over its rooms and to deliver its last events, in seconds."""
 WORKERS_ADVICE: Final = (
@@ -61,8 +66,23 @@ def create_node(
 
         return call
 
+    lifespan = AsyncExitStack()
+
+    async def start() -> None:
+        try:
+            if app._lifespan is not None:
+                await lifespan.enter_async_context(app._lifespan(running))
+        except (Exception, SystemExit) as error:
+            log.exception("the application's lifespan has failed")
+            raise StartError(f"the application's lifespan has failed: {type(error).__name__}: {error}") from error
+
     async def close() -> None:
         await asyncio.gather(join_calls.close(), event_calls.close())
+        try:
+            async with asyncio.timeout(LIFESPAN_END_SECONDS):
+                await lifespan.aclose()
+        except (Exception, SystemExit, asyncio.CancelledError):  # the node must still write and release its files
+            log.exception("the end of the application's lifespan has failed")
         await admin._close()
         if node.started.is_set():
             running._release_node()
@@ -71,7 +91,7 @@ def create_node(
     node = SignalingNode(settings, source, worker, engine_build, application=callbacks, undo=undo)
     admin = LocalAdmin(node)
     running = RunningNode(node, admin)
-    node.on_close = close
+    node.on_start, node.on_close = start, close
     app._register_methods(node.plane.router, running)
     return node, running
 

@@ -42,6 +42,8 @@ class LocalAdmin(AsyncAdmin):
                 "`async def` route, or through asyncio.run_coroutine_threadsafe"
             )
         try:
+            if not node.started.is_set():
+                await _wait_for_start(node)
             path, _, inline_query = path.partition("?")
             operation, parameters = find_operation(node.admin_api, method, path)
             pairs = [*parse_qsl(inline_query, keep_blank_values=True), *query.items()]
@@ -89,6 +91,13 @@ class LocalAdmin(AsyncAdmin):
     async def _close(self) -> None:
         self._node = None
         await cancel_and_wait(*self._running)
+
+
+async def _wait_for_start(node: SignalingNode) -> None:
+    try:
+        await asyncio.wait_for(node.started.wait(), TIMEOUT_SECONDS)
+    except TimeoutError:
+        raise ProtocolError("unavailable", "the node starts after its lifespan's `yield`: use a task") from None
 
 
 def find_operation(api: AdminApi, method: str, path: str) -> tuple[Operation, dict[str, str]]:

@@ -72,6 +72,8 @@ class SignalingNode:
         self.reloader, self.lag, self.load = parts.reloader, parts.lag, parts.load
         self.started = asyncio.Event()
         """Event that is set when `start` has succeeded."""
+        self.on_start: Callable[[], Awaitable[None]] | None = None
+        """Function that `start` awaits before it binds a port."""
         self.on_close: Callable[[], Awaitable[None]] | None = None
         """Function that `close` awaits after the last call of the application, while the admin API still works."""
         self.has_left_others = False
@@ -128,6 +130,8 @@ class SignalingNode:
                 self.plane.catch_up()  # the previous holder of the lock may have changed the stored state
                 if parts.worker is None and isinstance(parts.ledger, SqliteBanStorage):
                     parts.ledger.mark_exclusive()
+            if self.on_start is not None:
+                await self.on_start()
             await parts.key_sets.start()
             worker = parts.worker
             own_port = worker.own_ports[worker.number - 1] if worker else None
