@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 
 import msgspec
+import static_types
 from msgspec import Meta
 from msgspec import inspect as schema
 
@@ -252,7 +253,11 @@ def blocking_admin() -> str:
     return f'"""Blocking client for the admin API. Do not edit: `make docs` derives this file from async_admin.py."""\n{code}'
 
 
-MODULES: Final[dict[str, Callable[[], str]]] = {"types.py": types, "admin.py": blocking_admin}
+MODULES: Final[dict[str, Callable[[], str]]] = {
+    "types.py": types,
+    "admin.py": blocking_admin,
+    "../static_types.pyi": static_types.source,
+}
 
 
 def write() -> None:

@@ -259,8 +259,8 @@ def test_generated_documentation_is_up_to_date(page: str, name: str, generate: M
     assert shown == generate.GENERATED[page, name]()
 
 
-@pytest.mark.parametrize("name", ["types.py", "admin.py"])
-def test_generated_modules_of_palaver_server_are_up_to_date(name: str, generate: ModuleType) -> None:
+@pytest.mark.parametrize("name", ["types.py", "admin.py", "../static_types.pyi"])
+def test_generated_modules_are_up_to_date(name: str, generate: ModuleType) -> None:
     """To mend: `make docs`."""
     server_code = generate.server_code
     shown, expected = (server_code.PACKAGE / name).read_text("utf-8"), server_code.MODULES[name]()

@@ -76,7 +76,7 @@ class ParticipantsApi:
         if response.status >= 400:
             error = msgspec.json.decode(response.body, type=ErrorReply).error
             message = f"the participant cannot join {body.room!r}: {error.message}"
-            raise ProtocolError(error.data.reason, message, **optional_data(limit=error.data.limit))
+            raise ProtocolError(error.data.reason, message, **optional_data(limit=error.data.limit))  # type: ignore[arg-type]
         result = msgspec.json.decode(response.body, type=MoveResult)
         room, target = self._find(call)  # the participant may have left in the meantime
         by = room.dispatcher.visible_actor(moderator_of(call.caller, room).peer)

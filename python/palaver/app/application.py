@@ -17,11 +17,13 @@ from palaver.signaling.app_methods import APP_PREFIX, DEFAULT_SECONDS, Caller, c
 
 if TYPE_CHECKING:
     from palaver.signaling.router import SignalingRouter
+    from palaver.static_types import MethodResult
 
 JoinCallback = Callable[[RunningNode, JoinAuthorizationRequest], Awaitable[JoinAuthorizationResponse]]
 EventCallback = Callable[[RunningNode, WebhookEvent], Awaitable[None]]
 MethodHandler = (
-    Callable[[RunningNode, Caller, Any], Awaitable[object]] | Callable[[RunningNode, Caller], Awaitable[object]]
+    Callable[[RunningNode, Caller, Any], Awaitable["MethodResult"]]
+    | Callable[[RunningNode, Caller], Awaitable["MethodResult"]]
 )
 
 J = TypeVar("J", bound=JoinCallback)

@@ -225,7 +225,7 @@ class MediaSessionTable:
         try:
             return await self._find(call).patch(call.body.ufrag, call.body.password, call.body.version)
         except RequestRefused as error:
-            raise ProtocolError(error.reason, str(error)) from None
+            raise ProtocolError(error.reason, str(error)) from None  # type: ignore[arg-type]
 
     async def _end(self, call: OperationCall) -> Empty:
         await self._find(call).client.leave()

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from msgspec import Struct
 
 from palaver.errors import PalaverError
+
+if TYPE_CHECKING:
+    from palaver.static_types import Reason
 
 Retry = Literal["never", "same", "reconnect", "elsewhere"]
 
@@ -106,7 +109,9 @@ class ProtocolError(PalaverError):
     retry: Retry
     """Default advice on retrying for the reason. A `retry` in `extra` takes its place in the reply."""
 
-    def __init__(self, reason: str, message: str | None = None, *, after_ms: int | None = None, **extra: Any) -> None:
+    def __init__(
+        self, reason: Reason, message: str | None = None, *, after_ms: int | None = None, **extra: Any
+    ) -> None:
         if reason not in REASONS:
             raise ValueError(f"{reason!r} is no reason of the protocol; the reasons are {', '.join(REASONS)}")
         self.code, self.retry, default = REASONS[reason]

@@ -6,7 +6,7 @@ import os
 import secrets
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
 from msgspec.structs import replace
@@ -19,7 +19,10 @@ from palaver.settings.dev import LOCAL_PAGES
 from palaver.settings.groups import Settings
 from palaver.settings.load import Override, Source, given_values, load, secret_files
 
-GivenSettings = Mapping[str, Any] | str | os.PathLike[str] | Settings | None
+if TYPE_CHECKING:
+    from palaver.static_types import SettingsDict
+
+GivenSettings: TypeAlias = "SettingsDict | str | os.PathLike[str] | Settings | None"
 """Settings as a program passes them: values by name, the path of a TOML file, or a complete tree."""
 
 KEY_ID: Final = "embedded"
@@ -119,7 +122,7 @@ def _defaults(given: Mapping[str, Any]) -> dict[str, object]:
     return defaults if given.get("node.state_dir") else defaults | IN_MEMORY_DEFAULTS
 
 
-def _overrides(values: Mapping[str, Any]) -> Iterator[Override]:
+def _overrides(values: Mapping[Any, Any]) -> Iterator[Override]:
     """Yield the entries of a dict whose keys are paths such as "gateway.port", or groups with a dict as in a TOML file."""
     for key, value in values.items():
         if key in Settings.__struct_fields__ and isinstance(value, Mapping):

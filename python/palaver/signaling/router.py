@@ -236,7 +236,7 @@ def _decode_reply(encoded: bytes | None) -> Any:
     if reply.error is None:
         return ProtocolError("unavailable", "the node that owns the room cannot answer right now", after_ms=500)
     reason, text, after_ms, extra = reply.error
-    return ProtocolError(reason, text, after_ms=after_ms, **extra)
+    return ProtocolError(reason, text, after_ms=after_ms, **extra)  # type: ignore[arg-type]
 
 
 @dataclass(eq=False, repr=False)

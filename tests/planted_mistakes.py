@@ -1,0 +1,74 @@
+"""An application with mistakes that `mypy --strict` must find. `make lint` checks this file, and nothing runs it.
+
+Each mistake has a `type: ignore`, which mypy reports as unused if it no longer finds the mistake. All other lines are correct.
+"""
+
+from collections.abc import AsyncIterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Generic, TypedDict, TypeVar
+
+import msgspec
+import pydantic
+
+from palaver.app import App, Caller, ProtocolError, RunningNode, embed
+
+T = TypeVar("T")
+app = App()
+
+
+def settings(keys: dict[str, str], loaded: Mapping[str, Any]) -> None:
+    computed = {"gateway.port": 7880, "auth.keys": keys}
+    embed(app, {"gateway.port": 7880, "auth": {"keys": keys}, "node.state_dir": Path(), "gateway.origins": ["*"]})
+    embed(app, computed)
+    embed(app, computed | {"http.port": 0})
+    embed(app, loaded)
+    embed(app, "palaver.toml")
+    embed(app, {"gateway.prot": 7880})  # type: ignore[dict-item]
+    embed(app, {"gateway": {"prot": 7880}})  # type: ignore[dict-item]
+    embed(app, {"gateway.port": [7880]})  # type: ignore[list-item]
+    embed(app, {"log.level": "info"})  # type: ignore[dict-item]
+
+
+def errors() -> None:
+    ProtocolError("conflict", "The quiz is closed.", question=3)
+    ProtocolError("quiz_closed")  # type: ignore[arg-type]
+
+
+class Returning(Generic[T]):
+    async def method(self, node: RunningNode, caller: Caller) -> T:
+        raise NotImplementedError
+
+
+@dataclass
+class Grade: ...
+
+
+class Seat(TypedDict): ...
+
+
+class Hand(msgspec.Struct): ...
+
+
+class Quiz(pydantic.BaseModel): ...
+
+
+def results() -> None:
+    app.method(role="owner")(Returning[Grade | Seat | Hand | Quiz | dict[str, list[int]] | None]().method)
+    app.method(role="owner")(Returning[list[str]]().method)  # type: ignore[type-var]
+    app.method(role="owner")(Returning[str]().method)  # type: ignore[type-var]
+
+
+@app.lifespan
+async def pool(node: RunningNode) -> AsyncIterator[None]:
+    yield
+
+
+@app.around
+async def timed(node: RunningNode, name: str) -> AsyncIterator[None]:
+    yield
+
+
+def generators() -> None:
+    app.lifespan(timed)  # type: ignore[type-var]
+    app.around(pool)  # type: ignore[type-var]
