@@ -245,9 +245,8 @@ async def test_local_admin_writes_the_audit_log_and_opens_no_http_api(caplog):
     assert (entry.room, entry.target, entry.client) == ("room", "alice", "application")
 
 
-async def test_local_admin_names_the_cause_on_another_loop_and_after_the_end():
+async def test_local_admin_works_on_another_loop_and_names_the_cause_after_the_end():
     async with embed(settings=NO_MEDIA) as node:
-        with pytest.raises(RuntimeError, match="another event loop"):
-            await asyncio.to_thread(lambda: asyncio.run(node.admin.rooms()))
+        assert await asyncio.to_thread(lambda: asyncio.run(node.admin.rooms())) == []
     with pytest.raises(RuntimeError, match="after its node has stopped"):
         await node.admin.rooms()

@@ -2347,6 +2347,7 @@ export type LimitName =
   | "sdpLines"
   | "sdpSections"
   | "sessions"
+  | "stateBytes"
   | "timeoutMs"
   | "tokenBytes"
   | "tokenSeconds"

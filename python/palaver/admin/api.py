@@ -43,28 +43,27 @@ class AdminApi:
         )  # fmt: skip
         self._operations_by_id = {operation.id: operation for operation in self.operations}
 
-    async def execute(self, request: AdminRequest) -> AdminResponse:
-        """Execute a request here or at the node that owns its room, and write changes to the audit log. Never raises."""
+    async def execute(self, request: AdminRequest, *, is_direct: bool = False) -> AdminResponse:
+        """Execute a request here or at the node that owns its room. Never raises.
+
+        Unless the request `is_direct`, a change is written to the audit log and awaited at the room's successor.
+        """
         operation = self._operations_by_id[request.operation]
+        is_change = operation.method != "GET" and not is_direct
         try:
             call = decode_request(operation, request)
-            response = await self._execute(operation, request, call)
+            forwarder = self._forwarder
+            if forwarder is None or (response := await forwarder.forward(operation, request, call)) is None:
+                response = encode_result(operation, await operation.execute(call))
+                if forwarder is not None and is_change:
+                    await forwarder.wait_until_replicated(call)
         except Exception as error:
             return failure_response(operation, error)
         finally:
             self._notify_participants()
-        if operation.method != "GET" and response.status == operation.status:
+        if is_change and response.status == operation.status:
             log_operation(operation, call, request.client)
         return response
-
-    async def _execute(self, operation: Operation, request: AdminRequest, call: OperationCall) -> AdminResponse:
-        forwarder = self._forwarder
-        if forwarder is not None and (response := await forwarder.forward(operation, request, call)) is not None:
-            return response
-        result = await operation.execute(call)
-        if forwarder is not None and operation.method != "GET":
-            await forwarder.wait_until_replicated(call)
-        return encode_result(operation, result)
 
 
 Page = TypeVar("Page", RoomPage, SessionPage)

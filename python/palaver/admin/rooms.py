@@ -48,6 +48,7 @@ from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResul
 from palaver.rooms.room import PreparedRoomSettings, Room, RoomOptions, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.administration import OPERATOR, ModerationService, mute_as, unmute_as
+from palaver.signaling.admission import check_data
 from palaver.signaling.write_queue import Deferred, then
 
 SEARCH_BATCH: Final = 1000
@@ -122,6 +123,7 @@ class RoomsApi:
             Operation("GET", "/v1/sessions", "listSessions", "List the sessions in rooms, including suspended ones.",
                       self.list_sessions, SessionPage, ListQuery),
         )  # fmt: skip
+        self.send_operation = Operation("POST", "", "sendTo", "Message a person.", self._send_to, int, body=MessageBody)
 
     async def list_rooms(self, call: OperationCall) -> RoomPage:
         query: RoomQuery = call.query
@@ -215,6 +217,13 @@ class RoomsApi:
         is_for_all = body.to is None and body.identities is None
         sent = self._administration.send_message(room, body, None if is_for_all else recipients, OPERATOR)
         return MessageResult(sent.id, sent.at, len(recipients))
+
+    async def _send_to(self, call: OperationCall) -> int:
+        """Send a message to one identity in all rooms of this node, and return the number of these rooms."""
+        check_data(call.body.data)
+        rooms = {session.room_id for session in self._sessions.index.sessions_covered_by(call.body.identities[0])}
+        calls = [OperationCall({"room": id}, None, call.body) for id in rooms if id and self._sessions.find_room(id)]
+        return sum(self.send_message(in_room).recipients for in_room in calls)
 
     def lock(self, call: OperationCall) -> Deferred[RoomVersionResult]:
         id, body = call.path["room"], call.body

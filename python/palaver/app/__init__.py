@@ -2,8 +2,9 @@
 
 from palaver.app.application import App
 from palaver.app.embedded import embed
+from palaver.app.room_handle import RoomHandle
 from palaver.app.running_node import RunningNode
 from palaver.protocol.errors import ProtocolError
 from palaver.signaling.app_methods import Caller
 
-__all__ = ["App", "Caller", "ProtocolError", "RunningNode", "embed"]
+__all__ = ["App", "Caller", "ProtocolError", "RoomHandle", "RunningNode", "embed"]

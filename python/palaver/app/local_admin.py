@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final
+from collections.abc import Awaitable, Coroutine
+from typing import Any, Final, TypeVar
 from urllib.parse import parse_qsl, unquote
+
+import msgspec
 
 from palaver.admin import AdminApi
 from palaver.admin.operation import Operation
-from palaver.admin.requests import AdminRequest, AdminResponse, error_response
+from palaver.admin.requests import AdminRequest, AdminResponse, decode_response, error_response
 from palaver.admin.web import MAX_BODY_BYTES
 from palaver.node import SignalingNode
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.server import AsyncAdmin
+from palaver.signaling.app_types import encode_result
 from palaver.tasks import cancel_and_wait
 
+T = TypeVar("T")
 CLIENT: Final = "application"
 """Name of the caller in the audit log, in place of an operator's IP address."""
 TIMEOUT_SECONDS: Final = 10.0
@@ -25,7 +30,7 @@ BUSY_RETRY_MS: Final = 1_000
 
 
 class LocalAdmin(AsyncAdmin):
-    """AsyncAdmin for the event loop on which it was created. Await `_close` when the node ends."""
+    """AsyncAdmin that is created on its node's event loop, and can be awaited on any. Await `_close` when the node ends."""
 
     def __init__(self, node: SignalingNode) -> None:
         self._url = "the node in this process"
@@ -34,16 +39,9 @@ class LocalAdmin(AsyncAdmin):
         self._running: set[asyncio.Task[AdminResponse]] = set()
 
     async def _send(self, method: str, path: str, query: dict[str, str], body: bytes | None) -> tuple[int, bytes]:
-        node = self._open_node()
-        assert node.admin_api is not None, "a node with an application has an admin API"
-        if asyncio.get_running_loop() is not self._loop:
-            raise RuntimeError(
-                "node.admin was awaited on another event loop than that of its node: await it there, for example in an "
-                "`async def` route, or through asyncio.run_coroutine_threadsafe"
-            )
         try:
-            if not node.started.is_set():
-                await _wait_for_start(node)
+            node = await self._open_node()
+            assert node.admin_api is not None, "a node with an application has an admin API"
             path, _, inline_query = path.partition("?")
             operation, parameters = find_operation(node.admin_api, method, path)
             pairs = [*parse_qsl(inline_query, keep_blank_values=True), *query.items()]
@@ -57,17 +55,35 @@ class LocalAdmin(AsyncAdmin):
                 )
             if operation.streams:
                 raise ProtocolError("method_not_found", "a stream needs HTTP: use on_event, or GET /v1/events")
-            if node.has_left_others:  # a change would reach no other node
-                raise ProtocolError("unavailable", "the node is stopping, and has left its cluster")
-            return await self._execute(
-                node.admin_api, AdminRequest(operation.id, parameters, query, body or b"", CLIENT)
-            )
+            request = AdminRequest(operation.id, parameters, query, body or b"", CLIENT)
+            return await self._on_loop(self._execute(node.admin_api, request))
         except ProtocolError as error:
             return error_response(error)
 
-    def _open_node(self) -> SignalingNode:
+    async def _call(self, operation: str, room: str | None, body: object) -> Any:
+        """Return the result of an operation in a room, or without a room the sum of all nodes' results. Raise ProtocolError."""
+        service = (await self._open_node()).admin_service
+        request = AdminRequest(operation, {} if room is None else {"room": room}, {}, encode_result(body), CLIENT)
+        response = await self._on_loop(service.door_api.execute(request, is_direct=True))
+        result = msgspec.json.decode(response.body)
+        if response.status != 200:
+            raise ProtocolError(message=result["error"]["message"], **result["error"]["data"])
+        if room is None:
+            replies = await self._on_loop(service.ask_others(request.encode()))
+            result += sum(decode_response(reply, int) or 0 for reply in replies)
+        return result
+
+    def _on_loop(self, work: Coroutine[Any, Any, T]) -> Awaitable[T]:
+        is_own_loop = asyncio.get_running_loop() is self._loop
+        return work if is_own_loop else asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
+
+    async def _open_node(self) -> SignalingNode:
+        if self._node is not None and not self._node.started.is_set():
+            await self._on_loop(_wait_for_start(self._node))
         if self._node is None:
-            raise RuntimeError("node.admin was used after its node has stopped")
+            raise RuntimeError("node.admin or a room was used after its node has stopped")
+        if self._node.has_left_others:  # a change would reach no other node
+            raise ProtocolError("unavailable", "the node is stopping, and has left its cluster")
         return self._node
 
     async def _execute(self, api: AdminApi, request: AdminRequest) -> AdminResponse:

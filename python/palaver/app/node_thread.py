@@ -10,23 +10,8 @@ from typing import Any
 
 from palaver.app.application import App
 from palaver.app.embedded import embed
-from palaver.app.local_admin import LocalAdmin
 from palaver.app.running_node import RunningNode
-from palaver.server import AsyncAdmin
 from palaver.settings.embedded import GivenSettings
-
-
-class CrossThreadAdmin(AsyncAdmin):
-    """AsyncAdmin that runs each request on the event loop of a LocalAdmin, and can be awaited on any other."""
-
-    def __init__(self, admin: LocalAdmin) -> None:
-        self._url = admin._url
-        self._admin = admin
-
-    async def _send(self, method: str, path: str, query: dict[str, str], body: bytes | None) -> tuple[int, bytes]:
-        self._admin._open_node()
-        request = self._admin._send(method, path, query, body)
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(request, self._admin._loop))
 
 
 @contextmanager
@@ -37,8 +22,7 @@ def node_on_thread(app: App | None, settings: GivenSettings) -> Iterator[Running
 
     async def serve() -> None:
         async with embed(app, settings) as node:
-            assert isinstance(node.admin, LocalAdmin), "`embed` creates a LocalAdmin"
-            started.set_result(RunningNode(node.admin._open_node(), CrossThreadAdmin(node.admin)))
+            started.set_result(node)
             await asyncio.wrap_future(stopping)
 
     with ThreadPoolExecutor(1, "palaver node") as thread:

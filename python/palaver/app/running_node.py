@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, Unpack
 
+from palaver.app.room_handle import RoomHandle
 from palaver.errors import SettingsError
 from palaver.server import AsyncAdmin, TokenOptions
 from palaver.server.tokens import issue_and_warn
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
     from datetime import timedelta
     from uuid import UUID
 
+    from palaver.app.local_admin import LocalAdmin
     from palaver.gateway import ClientGateway
     from palaver.node import SignalingNode
     from palaver.settings import Settings
@@ -36,12 +38,13 @@ class _StoppedNode(NamedTuple):
 class RunningNode:
     """Node in this process, as the application sees it. `embed` yields one, and every callback gets one.
 
-    `url`, `http_url` and `make_token` can be used from any thread, and all other members only on the node's event loop.
+    The parts of the node, such as `gateway`, can be used only on the node's event loop, and all other members on any.
     """
 
-    def __init__(self, node: SignalingNode, admin: AsyncAdmin) -> None:
+    def __init__(self, node: SignalingNode, admin: LocalAdmin) -> None:
         self._node: SignalingNode | _StoppedNode = node
-        self.admin = admin
+        self._call = admin._call
+        self.admin: AsyncAdmin = admin
         """Admin API of the whole cluster, without HTTP and without a token."""
 
     @property
@@ -76,6 +79,13 @@ class RunningNode:
         if auth.audience:
             options.setdefault("aud", auth.audience)
         return issue_and_warn(key_id, secret, identity, room, seconds, options)
+
+    def room(self, name: str) -> RoomHandle:
+        return RoomHandle(name, self._call)
+
+    async def send_to(self, identity: str, topic: str, data: object) -> int:
+        """Send a message to a person in all rooms of the cluster. Return the number of rooms that have confirmed it."""
+        return int(await self._call("sendTo", None, {"topic": topic, "data": data, "identities": [identity]}))
 
     def _release_node(self) -> None:
         """Keep only the settings and addresses, because a program may hold this handle for long after the node's end."""

@@ -21,6 +21,7 @@ from palaver.admin import (
     RoomsApi,
 )
 from palaver.admin.recordings import finished_recording_operations
+from palaver.admin.room_state import RoomStateApi
 from palaver.cluster import ClusterMember
 from palaver.node.admin_nodes import LinkedClusterAdminClient
 from palaver.node.cluster_admin import GossipClusterAdmin, MajoritySource, NatsClusterAdmin, StatusSource
@@ -42,7 +43,7 @@ class NodeAdminService(NamedTuple):
     events: EventsApi
     nodes: LinkedClusterAdminClient | None
     door_api: AdminApi
-    """Room operations for the server APIs of other protocols, such as LiveKit's RoomService. Always enabled."""
+    """Room operations for `node.room`, and for other server APIs such as LiveKit's RoomService. Always enabled."""
 
     async def ask_node(self, node: str, request: bytes) -> AdminResponse | None:
         """Return the reply of another node to a request, or None without a reply."""
@@ -63,15 +64,18 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     node_api = NodeApi(lambda: node_report(node), lambda: node_view(node))
     participants: ParticipantsApi = ParticipantsApi(plane.moves, lambda request: door_api.execute(request))
     finished = FinishedRecordings(node.recorders.mixes)
-    # Only other nodes and other protocols may call these operations.
+    nodes = LinkedClusterAdminClient(rooms, cluster, sessions) if rooms and cluster else None
+    room_api = RoomsApi(sessions, administration, nodes)
+    # Only other nodes, other protocols and the application may call these operations.
     internal_operations = (
         *node.doors.operations,
         *node.agents.operations,
         *participants.internal_operations,
         node.recorders.mixes.part_operation,
         *finished.internal_operations,
+        *RoomStateApi(administration, nodes).operations,
+        room_api.send_operation,
     )
-    nodes = LinkedClusterAdminClient(rooms, cluster, sessions) if rooms and cluster else None
     events = EventsApi(sessions.rooms, webhooks, nodes)
     refusals = RefusedJoinsApi(plane.refused_joins.recent, nodes)
     agents = AgentsApi(administration, sessions)
@@ -84,7 +88,6 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     )
     # A node without a cluster gets no requests of other nodes.
     handle_request: RequestHandler = lambda request, reply: reply(503, b"")  # noqa: E731
-    room_api = RoomsApi(sessions, administration, nodes)
     if nodes is not None:
         node_queries = (node_api.list_operation, refusals.list_operation, *events.internal_operations)
         operations = (*room_api.operations, *feature_operations, *node_queries, *internal_operations)

@@ -64,7 +64,7 @@ class SignalingNode:
             settings, source, worker, engine_build, application=application, undo=undo or AsyncExitStack()
         )
         self.name = parts.name
-        self.plane = parts.plane
+        self.plane, self.admin_service = parts.plane, parts.admin
         self.gateway, self.side_port = parts.gateway, parts.side_port
         self.cluster, self.rooms = parts.cluster, parts.rooms
         self.webhooks, self.spans = parts.webhooks, parts.spans

@@ -81,6 +81,7 @@ LIMITS: Final = {
     "sdpLines": "lines of an SDP",
     "sdpSections": "media sections of an SDP, or of a connection during its lifetime",
     "sessions": "sessions of a node (`limits.sessions`)",
+    "stateBytes": "size of an application's state in a room as JSON",
     "timeoutMs": "time for an application's method, or for an admin operation of an embedded node",
     "tokenBytes": "size of a token",
     "tokenSeconds": "lifetime of a token (`auth.max_ttl_seconds`)",

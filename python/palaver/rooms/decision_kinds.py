@@ -111,7 +111,8 @@ class DecisionMerger(Struct, frozen=True):
         (name, identity, detail), author = key, decision.stamp.author
         if author and not author.startswith(UNKNOWN_AUTHOR):
             detail = SOURCES[cast(Source, detail)] if name.endswith("mute") else detail
-            details = WebhookDecision(name, KINDS[name].shown(decision), kept, identity, detail)
+            value, kept = (None, None) if name == "state" else (KINDS[name].shown(decision), kept)
+            details = WebhookDecision(name, value, kept, identity, detail)
             by = WebhookActor(author, OPERATOR if author == OPERATOR else self.room.peer_of.get(author, ""))
             self.room.observe("decision_overruled", by=by, details=details)
 
@@ -293,6 +294,7 @@ KINDS: Final[dict[str, Kind]] = {
         PreparedRoomSettings, lambda merger, entries: merger.room.set_plan(entries[0][2]), ("plan",),
         lambda room: [("", "", room.plan)], show=lambda plan: None,
     ),
+    "state": Kind(str, lambda merger, entries: None),  # an application's private values, which exist only in the table
     "participant_name": Kind(str, partial(DecisionMerger._set_profile, is_name=True), ("name",)),
     "participant_attribute": Kind(str | None, partial(DecisionMerger._set_profile, is_name=False), ("attributes",)),
 }

@@ -53,9 +53,9 @@ encode_value: Final = msgspec.msgpack.Encoder(order="deterministic").encode
 
 
 def trim(table: Table, limit: int) -> Table:
-    """Drop the oldest keys of a table beyond `limit`, and return the table. Keys without a participant and a name stay."""
+    """Drop the oldest keys of a table beyond `limit`, and return the table. Keys of the whole room, and its state, stay."""
     if len(table) > limit:
-        by_age = sorted(table, key=lambda key: (key[1:] == ("", ""), table[key][-1].stamp.at))
+        by_age = sorted(table, key=lambda key: (key[0] == "state" or key[1:] == ("", ""), table[key][-1].stamp.at))
         for key in by_age[: len(table) - limit * 9 // 10]:  # a tenth more, so that few decisions need this sort
             del table[key]
     return table

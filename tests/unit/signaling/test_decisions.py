@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from harness.plane import Refusal, Stage
 from harness.settings import node_settings
 from harness.slow_media import SlowMedia
+from palaver.admin.room_state import MAX_STATE_BYTES, StateBlock, read_state, write_state
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.conversation import UpdatePeer, UpdateRoom
@@ -20,7 +21,7 @@ from palaver.protocol.methods.room_admin import KickUser, SetRole
 from palaver.rooms.decision_kinds import KINDS
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.replica import ParticipantRecord, RoomRecord, Snapshot, room_record
-from palaver.rooms.room import MAX_PARTICIPANT_DECISIONS, PreparedRoomSettings, RoomLock
+from palaver.rooms.room import MAX_DECISIONS, MAX_PARTICIPANT_DECISIONS, PreparedRoomSettings, RoomLock
 from palaver.signaling.administration import OPERATOR, Principal, mute_as, unmute_as
 from unit.signaling.test_standings import copy_of
 
@@ -116,7 +117,7 @@ def test_every_field_of_a_room_and_a_participant_has_a_kind_of_decision_or_is_no
     """
     fields = {*RoomRecord.__struct_fields__, *ParticipantRecord.__struct_fields__}
     assert fields - {*others.split()} == {field for kind in KINDS.values() for field in kind.fields}
-    assert KINDS.keys() - CASES.keys() == {"kick", "deletion", "plan"}
+    assert KINDS.keys() - CASES.keys() == {"kick", "deletion", "plan", "state"}
 
 
 @pytest.mark.parametrize("kind", CASES)
@@ -160,6 +161,41 @@ def test_a_room_that_was_opened_anew_gets_the_decisions_about_the_room_and_its_p
         assert winner.merge(loser) == []
         assert winner.ben.role == "presenter"
         assert [kind for kind in kinds if kind != "role" and CASES[kind][1](winner) != CASES[kind][2]] == []
+
+
+def write(side: Side, *defaults: str, **fields: str) -> None:
+    write_state(side.room, StateBlock("token", "version", fields, [*defaults]))
+
+
+def test_the_state_merges_by_field_and_a_conflict_is_reported_without_its_content() -> None:
+    write(early := Side(), "hands", hands="[]", quiz="1", note="1")
+    late = early.fork()
+    write(early, hands='["ada"]', quiz="2", note="", topic='"set"')
+    late.stage.advance(1.0)
+    write(late, "topic", topic='"default"', quiz="3")
+    copy_of_early = early.fork()
+    for winner, loser in (early, late), (late, copy_of_early):
+        assert winner.merge(loser, loser) == [("operator", None, None)]
+        assert [event.details.key for event in winner.events if event.event == "decision_overruled"] == ["quiz"]
+        assert read_state(winner.room) == {"hands": '["ada"]', "quiz": "3", "topic": '"set"'}
+
+
+def test_a_state_that_a_merge_has_made_too_large_can_only_shrink() -> None:
+    one, large = Side(), "1" * (MAX_STATE_BYTES - 100)
+    write(other := one.fork(), theirs=large)
+    write(one, ours=large)
+    one.merge(other)
+    with pytest.raises(ProtocolError, match="at most 65536 bytes"):
+        write(one, more="1")
+    write(one, ours=large[1:])
+    assert read_state(one.room) == {"ours": large[1:], "theirs": large}
+
+
+def test_the_state_outlasts_any_number_of_later_decisions() -> None:
+    write(side := Side(), quiz="1")
+    side.stage.advance(1.0)
+    side.room.decide_settings(map(str, range(MAX_DECISIONS + 1)), (), "ada")
+    assert len(side.room.decisions) <= MAX_DECISIONS and read_state(side.fork().room) == {"quiz": "1"}
 
 
 def test_inherited_settings_yield_to_decisions() -> None:
