@@ -114,7 +114,7 @@ export class CallController extends Emitter<CallControllerEvents> {
   }
 
   /** Replace the token by a newer one for the same identity and room, in any state of the call. */
-  setToken(token: Where["token"]): void {
+  setToken(token: NonNullable<Where["token"]>): void {
     this.#options = { ...this.#options, token };
     this.client.setToken(token);
   }

@@ -78,13 +78,13 @@ export class Credentials {
   }
 
   /** Return the last valid token, or the guest's pass for an invitation code. Call the token function if there is none, or with `isNew`. */
-  async token(isNew = false): Promise<string> {
+  async token(isNew = false): Promise<string | undefined> {
     if (!this.#source || !this.#token || isNew) this.isDue = false;
     let token = this.#token;
     if (this.#source && (isNew || !token)) token = await callTokenFunction(this.#source, this.ended);
     if (!this.#token) [this.#token, this.#ageMs] = [token, stopwatch()];
     if (isInvitation(token) && !this.#passes.has(token)) this.#passes.set(token, acquirePass(token));
-    return (await this.#passes.get(token))?.text ?? token;
+    return (await this.#passes.get(token))?.text ?? (token || undefined);
   }
 
   /** Throw the error of a `join` or `auth`. Discard a refused token that the function can replace, and throw `token_unavailable`. */

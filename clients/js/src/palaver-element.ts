@@ -243,7 +243,8 @@ export class PalaverCall extends ElementBase {
     if (this.#controller) return;
     const [url, room, name] = ["url", "room", "name"].map((attribute) => this.getAttribute(attribute) || undefined);
     const displayName = name ?? this.#name.value.trim();
-    const token = this.#token ?? this.getAttribute("token") ?? (() => this.#requestToken(displayName));
+    const from = this.getAttribute("token-url");
+    const token = this.#token ?? this.getAttribute("token") ?? (from === null ? "" : () => this.#requestToken(from, displayName));
     if (!url) return this.#onView({ ...INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
     this.#hasJoined = false;
     const videos = this.getAttribute("videos") === "all" ? "all" : "shown";
@@ -266,9 +267,7 @@ export class PalaverCall extends ElementBase {
     this.#draw();
   }
 
-  async #requestToken(name: string): Promise<string> {
-    const from = this.getAttribute("token-url");
-    if (from === null) throw new Error("<palaver-call> has neither a token nor a token-url");
+  async #requestToken(from: string, name: string): Promise<string> {
     const url = new URL(from, document.baseURI);
     url.searchParams.set("name", name);
     return fetchToken(url);

@@ -58,8 +58,8 @@ export interface ClientEvents extends Events {
 export interface JoinRequest extends Omit<Join, "token" | "resume" | "room" | "keepWaiting"> {
   /** Name of the room. The default is the room of the token or invitation. */
   room?: string | undefined;
-  /** A token, or the code of an invitation. */
-  token: Token;
+  /** A token, or the code of an invitation. Without one, the application's `authenticate` decides by the page's cookies. */
+  token?: Token | undefined;
   /** Whether to repeat the join until it succeeds while a moderator has to admit you, the room is not open yet, or the node is busy or away. */
   wait?: boolean | undefined;
 }
@@ -190,7 +190,7 @@ export class Palaver extends Emitter<ClientEvents> {
    * Connect and join the room. May be called once. Rejects with RequestRefused or ConnectionLost if the first attempt fails, unless `wait`
    * is set. A `token` that is a function is called first, and again when its token is refused or about to expire.
    */
-  async join({ token, wait = false, ...rest }: JoinRequest): Promise<void> {
+  async join({ token = "", wait = false, ...rest }: JoinRequest): Promise<void> {
     await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
   }
 
@@ -199,7 +199,7 @@ export class Palaver extends Emitter<ClientEvents> {
    * after a failure, and after a lost connection before `join`. `room` is the room of that join, for load balancers, if the token does not
    * name it.
    */
-  authenticate(token: Token, room?: string): Promise<AuthResult> {
+  authenticate(token: Token = "", room?: string): Promise<AuthResult> {
     return this.#start("authenticate", token, async () => {
       const result = await this.#authenticate(room);
       this.#setState("open");

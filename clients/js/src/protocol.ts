@@ -59,7 +59,7 @@ export interface AudioLevel {
 }
 
 export interface Auth {
-  token: string;
+  token?: string | null | undefined;
   client?: ClientInfo | null | undefined;
 }
 
@@ -609,6 +609,8 @@ export interface JoinAuthorizationRequest {
   attributes?: Record<string, string> | undefined;
   /** Invitation id of a guest. Omitted for others. */
   invitation?: string | undefined;
+  /** Private data from `authenticate`. Only for `on_join`. */
+  private?: Record<string, string> | undefined;
 }
 
 /** Decision of the application's server about a join. Omitted fields keep the values from the token or the join request.
@@ -660,6 +662,8 @@ export interface JoinQuestion {
   attributes?: Record<string, string> | undefined;
   /** Invitation id of a guest. Omitted for others. */
   invitation?: string | undefined;
+  /** Private data from `authenticate`. Only for `on_join`. */
+  private?: Record<string, string> | undefined;
 }
 
 /** @deprecated Use `JoinAuthorizationResponse`. */

@@ -2,9 +2,21 @@
 
 from palaver.app.application import App
 from palaver.app.embedded import embed
+from palaver.app.login import Identity, LoginRequest
+from palaver.app.mounted import AsgiApp
 from palaver.app.room_handle import RoomHandle
 from palaver.app.running_node import RunningNode
 from palaver.protocol.errors import ProtocolError
 from palaver.signaling.app_methods import Caller
 
-__all__ = ["App", "Caller", "ProtocolError", "RoomHandle", "RunningNode", "embed"]
+__all__ = [
+    "App",
+    "AsgiApp",
+    "Caller",
+    "Identity",
+    "LoginRequest",
+    "ProtocolError",
+    "RoomHandle",
+    "RunningNode",
+    "embed",
+]

@@ -9,6 +9,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints
 
+from palaver.app.login import Identity, LoginRequest
 from palaver.app.running_node import RunningNode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import Role
@@ -16,11 +17,14 @@ from palaver.server import JoinAuthorizationRequest, JoinAuthorizationResponse, 
 from palaver.signaling.app_methods import APP_PREFIX, DEFAULT_SECONDS, Caller, check_method
 
 if TYPE_CHECKING:
+    from palaver.app.mounted import AsgiApp
+    from palaver.settings.embedded import GivenSettings
     from palaver.signaling.router import SignalingRouter
     from palaver.static_types import MethodResult
 
 JoinCallback = Callable[[RunningNode, JoinAuthorizationRequest], Awaitable[JoinAuthorizationResponse]]
 EventCallback = Callable[[RunningNode, WebhookEvent], Awaitable[None]]
+LoginCallback = Callable[[RunningNode, LoginRequest], Awaitable[Identity | None]]
 MethodHandler = (
     Callable[[RunningNode, Caller, Any], Awaitable["MethodResult"]]
     | Callable[[RunningNode, Caller], Awaitable["MethodResult"]]
@@ -28,6 +32,7 @@ MethodHandler = (
 
 J = TypeVar("J", bound=JoinCallback)
 E = TypeVar("E", bound=EventCallback)
+N = TypeVar("N", bound=LoginCallback)
 M = TypeVar("M", bound=MethodHandler)
 L = TypeVar("L", bound=Callable[[RunningNode], AsyncIterator[None]])
 A = TypeVar("A", bound=Callable[[RunningNode, str], AsyncIterator[None]])
@@ -52,6 +57,7 @@ class App:
     def __init__(self) -> None:
         self._join_callback: JoinCallback | None = None
         self._event_callback: EventCallback | None = None
+        self._login_callback: LoginCallback | None = None
         self._lifespan: Callable[[RunningNode], AbstractAsyncContextManager[None]] | None = None
         self._hook: Callable[[RunningNode, str], AbstractAsyncContextManager[None]] | None = None
         self._methods: dict[str, _Method] = {}
@@ -68,6 +74,18 @@ class App:
         self._check_new("on_event", callback, ("node", "event"), is_taken=self._event_callback is not None)
         self._event_callback = self._with_hook("on_event", callback)
         return callback
+
+    def authenticate(self, callback: N) -> N:
+        """Decorate the function `(node, request)` that returns the identity of a client without a token, or None."""
+        self._check_new("authenticate", callback, ("node", "request"), is_taken=self._login_callback is not None)
+        self._login_callback = self._with_hook("authenticate", callback)
+        return callback
+
+    def asgi(self, settings: GivenSettings = None) -> AsgiApp:
+        """Return an ASGI application with the WebSocket and the browser scripts. `settings` are those of `embed`."""
+        from palaver.app.mounted import AsgiApp
+
+        return AsgiApp(self, settings)
 
     def lifespan(self, generator: L) -> L:
         """Decorate the generator `(node)` that runs up to its `yield` before a node starts, and on after the last callback."""

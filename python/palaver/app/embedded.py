@@ -7,10 +7,12 @@ import errno
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from palaver.app.application import App
+from palaver.app.login import log_in
 from palaver.app.running_node import RunningNode
 from palaver.app.sibling_workers import sole_worker
 from palaver.errors import StartError
@@ -92,6 +94,8 @@ def create_node(
     admin = LocalAdmin(node)
     running = RunningNode(node, admin)
     node.on_start, node.on_close = start, close
+    if authenticate := bind(app._login_callback, join_calls):
+        node.gateway.table.log_in = partial(log_in, node, running, authenticate)
     app._register_methods(node.plane.router, running)
     return node, running
 
@@ -108,14 +112,19 @@ async def embed(app: App | None = None, settings: GivenSettings = None) -> Async
         raise TypeError(
             f"the first argument must be an App, not {type(app).__name__}; without one, use embed(settings=…)"
         )
-    given = EmbeddedSettings(settings)
+    async with run_embedded(app or App(), EmbeddedSettings(settings)) as node:
+        yield node
+
+
+@asynccontextmanager
+async def run_embedded(app: App, given: EmbeddedSettings) -> AsyncIterator[RunningNode]:
     loaded = given.load()
     async with AsyncExitStack() as stack:
         # With free ports, nothing else would stop each worker from opening its own copy of a room.
         if not (loaded.cluster.enabled or given.is_given("gateway.port")) and not stack.enter_context(sole_worker()):
             raise StartError(f"another worker process already embeds a node. {WORKERS_ADVICE}")
         with _explain_start_errors():
-            node, running = await _create_with_lock(app or App(), loaded, given)
+            node, running = await _create_with_lock(app, loaded, given)
             serving = NodeTask(node)
             stack.push_async_callback(serving.stop)
             await serving.wait_until_started()
@@ -134,6 +143,7 @@ async def _create_with_lock(app: App, settings: Settings, given: EmbeddedSetting
         if lock is not None:
             undo.callback(lock.release, None)
         node, running = create_node(app, settings, given.source, undo=undo)
+        node.gateway.is_mounted = given.is_mounted
         if lock is not None:
             lock.reserve_for(node)
         undo.pop_all()

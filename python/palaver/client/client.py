@@ -41,7 +41,7 @@ class Client:
     def __init__(
         self,
         url: str,
-        token: Token,
+        token: Token = "",
         *,
         encoding: Encoding = "json",
         reconnect: bool = True,
@@ -104,7 +104,7 @@ class Client:
     async def authenticate(self) -> dict[str, Any]:
         """Authenticate without joining, for requests that need no room. `join` authenticates by itself."""
         await self._session.open()
-        return await self._session.call_now("auth", {"token": await self._session.token()})
+        return await self._session.call_now("auth", {"token": await self._session.token() or None})
 
     async def join(
         self,
@@ -295,6 +295,6 @@ class Client:
         self.media.calls.answer(answering)
 
 
-def connect(url: str, token: Token, **options: Any) -> Client:
+def connect(url: str, token: Token = "", **options: Any) -> Client:
     """Return a client for `async with` (or `await`). The options are those of `Client`."""
     return Client(url, token, **options)

@@ -100,7 +100,7 @@ class Credentials:
     async def send_token(self, call: Callable[[str, dict[str, Any], None], Awaitable[Any]]) -> None:
         """Send `refreshToken` through `call`, with a new token if one is due. The reply has new ICE servers."""
         try:
-            await call("refreshToken", {"token": await self.token(is_new=self.is_due)}, None)
+            await call("refreshToken", {"token": await self.token(is_new=self.is_due) or None}, None)
         except Exception as error:  # The caller's `traceparent` may raise anything.
             _log.warning("no new token or TURN credentials: %r", error)
             self.is_due &= getattr(error, "retry", "") != "never"  # otherwise a later heartbeat tries again

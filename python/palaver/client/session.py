@@ -243,7 +243,7 @@ class Session:
         With `keep_waiting`, a busy node may hold the join for a minute.
         """
         await self.open()
-        params = self.join_params | {"token": await self.token()}
+        params = self.join_params | {"token": await self.token() or None}
         if self.room is not None:  # A room that has to be created again keeps its kind of call.
             params["call"] = self.room.call
         if self._ticket is not None and self.room is not None:

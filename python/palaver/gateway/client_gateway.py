@@ -155,6 +155,8 @@ class ClientGateway:
         if handler is None:
             handler = QueueingMessageHandler()
             self._accept_queue = handler.accepted
+        self.is_mounted = False
+        """Whether clients arrive through a web server, so that the gateway's own port is of no use to them."""
         self._page_ports: tuple[int, ...] = ()
         self._policy = self._make_policy(settings, token_in_query)
         self._tls = GatewayTls.load(settings)

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import count
-from typing import Protocol
+from typing import Any, Protocol
 
 from palaver.gateway.counters import GatewayCounters
 from palaver.gateway.handshake_poller import HandshakePoller
@@ -183,6 +183,8 @@ class ConnectionTable:
         """Poller of a gateway that steers sockets with TLS."""
         self.door: HttpRequestHandler | None = None
         self.pages: PageSource | None = None
+        self.log_in: Callable[[Any, bytes, bool], None] = lambda connection, head, is_secure: None
+        """Function that may give a new WebSocketConnection a `bearer` by the cookies in the head of its request."""
         self.turn: TurnEntrance | None = None
         self.followers: list[ConnectionTable] = []
         """Other tables that get the same settings at a reload."""

@@ -325,7 +325,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         elif isinstance(answer, HealthProbe):
             self._respond_and_close(_health_response(self._table).response(with_body=answer.wants_body))
         else:
-            self._upgrade(answer, rest, names_room(head))
+            self._upgrade(answer, head, rest)
 
     def _serve_page(self, head: bytes, rest: bytes) -> bool:
         """Answer a request for a page or a script. Return False for any other request.
@@ -357,7 +357,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         self._transfer.start()
         return True
 
-    def _upgrade(self, upgrade: AcceptedUpgrade, rest: bytes, has_room_hint: bool) -> None:
+    def _upgrade(self, upgrade: AcceptedUpgrade, head: bytes, rest: bytes) -> None:
         self._is_answered = True
         self.clean_up()
         if self._policy.is_proxy(self._peer) and upgrade.address == self._peer:
@@ -368,10 +368,11 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             self._table, self._open_transport(), upgrade.address, upgrade.bearer, upgrade.host
         )
         connection.is_local, connection.may_reset = self._policy.is_local, upgrade.may_reset
-        connection.has_room_hint = has_room_hint
+        connection.has_room_hint = names_room(head)
         connection.push_frame(upgrade.response())  # sent with all other frames of this loop turn
         reader = connection.attach(self._descriptor)
         self._on_connected(connection)
+        self._table.log_in(connection, head, connection.is_secure)
         if rest:
             reader.feed(rest)
 

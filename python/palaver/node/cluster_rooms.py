@@ -121,7 +121,7 @@ class RoomRouterDriver:
             is_routed=gateway.is_routed,
             is_running=self.links.is_running,
             has_time_for_sdp=TurnShare(seconds=TRANSLATION_SHARE_SECONDS).try_enter,
-            client_url=client_url(self._settings, gateway.address[1], cluster.advertised),
+            client_url=client_url(self._settings, gateway.address[1], "" if gateway.is_mounted else cluster.advertised),
             name=cluster.name,
             voter=load_voter(self._settings, self._worker, cluster),
         )

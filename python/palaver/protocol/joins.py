@@ -22,6 +22,7 @@ class JoinAuthorizationRequest(Result):
     name: str = ""
     attributes: dict[str, str] = {}
     invitation: Annotated[str, Meta(description="Invitation id of a guest. Omitted for others.")] = ""
+    private: Annotated[dict[str, str], Meta(description="Private data from `authenticate`. Only for `on_join`.")] = {}
 
 
 class JoinGrants(Params, forbid_unknown_fields=True):

@@ -441,6 +441,8 @@ class JoinAuthorizationRequest(TypedDict):
     attributes: NotRequired[dict[str, str]]
     invitation: NotRequired[str]
     """Invitation id of a guest. Omitted for others."""
+    private: NotRequired[dict[str, str]]
+    """Private data from `authenticate`. Only for `on_join`."""
 
 
 class LockView(TypedDict):

@@ -56,10 +56,12 @@ UNUSABLE: Final = {
 class EmbeddedSettings:
     """Loader of the settings that a program has given. The environment is not read, because it belongs to the program."""
 
-    def __init__(self, given: GivenSettings) -> None:
+    def __init__(self, given: GivenSettings, *, is_mounted: bool = False) -> None:
         """Raise TypeError if `given` is none of the supported forms."""
         if not isinstance(given, Mapping | str | os.PathLike | Settings | None):
             raise TypeError(f"settings must be a dict or the path of a TOML file, not {type(given).__name__}")
+        self.is_mounted = is_mounted
+        """Whether clients arrive through a web server, so that they may be on other machines whatever the settings say."""
         self._tree = given if isinstance(given, Settings) else None
         self._file = Path(given).absolute() if isinstance(given, str | os.PathLike) else None
         self._overrides = tuple(_overrides(given)) if isinstance(given, Mapping) else ()
@@ -81,7 +83,7 @@ class EmbeddedSettings:
         where = self._file or ORIGIN
         if unusable := [f"{where}: {path} has no effect here: {UNUSABLE[path]}" for path in given if path in UNUSABLE]:
             raise SettingsError("\n".join(unusable))
-        base = self._tree or load(overrides=_overrides(_defaults(given)))
+        base = self._tree or load(overrides=_overrides(_defaults(given, self.is_mounted)))
         has_keys = given.get("auth.keys") or given.get("auth.jwks")
         if not has_keys:
             base = replace(base, auth=replace(base.auth, keys={KEY_ID: self._random_secret}))
@@ -115,10 +117,10 @@ class EmbeddedSettings:
         }
 
 
-def _defaults(given: Mapping[str, Any]) -> dict[str, object]:
+def _defaults(given: Mapping[str, Any], is_mounted: bool) -> dict[str, object]:
     hosts = (given.get(path, LOOPBACK) for path in ("gateway.host", "http.host", "cluster.host"))
     is_local = all(map(is_loopback, hosts)) and not any(given.get(path) for path in PUBLIC_SETTINGS)
-    defaults = DEFAULTS | (LOCAL_DEFAULTS if is_local else {})
+    defaults = DEFAULTS | (LOCAL_DEFAULTS if is_local and not is_mounted else {})
     return defaults if given.get("node.state_dir") else defaults | IN_MEMORY_DEFAULTS
 
 

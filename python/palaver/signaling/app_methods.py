@@ -6,7 +6,7 @@ import logging
 import math
 import re
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
@@ -48,6 +48,8 @@ class Caller:
     role: Role
     name: str
     attributes: Mapping[str, str]
+    private: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """Private data from the application's `authenticate`. Empty for a participant with a token."""
 
 
 AppHandler = Callable[[Caller, Any], Awaitable[object]]
@@ -96,6 +98,7 @@ class AppMethod:
             role=participant.role,
             name=participant.name,
             attributes=dict(participant.attributes),
+            private=dict((message.session.claims and message.session.claims.private) or {}),
         )
         return self._call(run, partial(self._handler, caller, params))
 

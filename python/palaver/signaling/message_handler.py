@@ -306,10 +306,9 @@ class SignalingMessageHandler:
         session.sink = None
         session.transition("end")
         connection.authenticated = True  # The token of the join, or an earlier one, was valid.
+        token = caller.token or (None if params.token else connection.bearer)
         self.forwarding.forward(
-            ForwardedClient(
-                connection, params.room, session.session_id, caller.token, messages, join.span, params.token
-            )
+            ForwardedClient(connection, params.room, session.session_id, token, messages, join.span, params.token)
         )
 
     # --- input that waits for a later turn ---

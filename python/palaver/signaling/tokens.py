@@ -235,6 +235,7 @@ class BaseJwtPayload(Struct, kw_only=True):
     room_config: Raw = msgspec.field(default=_NULL, name="roomConfig")
     job: Raw = _NULL
     worker: Raw = _NULL
+    palaver_login: dict[str, str] | None = None
 
     @property
     def audiences(self) -> list[str]:
@@ -344,6 +345,7 @@ def claims_of(
         job=(_decode_optional(payload.job, _job_number) or 0) if grants.agent else 0,
         worker=_decode_optional(payload.worker, _worker) if grants.agent else None,
         has_default_metadata_grant=video.can_update_own_metadata is None,
+        private=payload.palaver_login,
     )
 
 
@@ -513,12 +515,12 @@ class TokenVerifier:
         return next_end <= self._renewal_limit(claims) and self._lifetime(claims) > 0
 
     def reissue(self, claims: Claims, is_in_room: bool = True) -> str | None:
-        """Return a renewed token with the same claims, or None if this node has no secret to sign with.
+        """Return a renewed token with the same claims, or None for a login, or without a secret to sign with.
 
         For a participant in a room, the new token lasts as long as the old one did, but at most `auth.renewal_seconds` beyond the
         expiry of the application's original token. For other clients, the expiry time stays the same.
         """
-        if not self.can_sign(claims.key_id):
+        if claims.private is not None or not self.can_sign(claims.key_id):
             return None
         issued_at, expires_at = claims.issued_at, claims.expires_at
         if is_in_room:
@@ -864,6 +866,10 @@ class TokenExpiryManager:
         except ProtocolError as error:
             code = CloseCode.BANNED if error.reason == "banned" else CloseCode.BAD_TOKEN
             self.sessions.kick(session, code, str(error))
+            return
+        if claims.private is not None:  # only a new handshake shows whether the client is still logged in
+            if session.sink is not None:
+                session.sink.close(CloseCode.TOKEN_EXPIRED, "the login must be checked again")
             return
         renewal = self._replace_removed_key(claims_to_renew(claims, room), room)
         renewed = self.verifier.reissue(renewal) if self.verifier.can_renew(claims) else None

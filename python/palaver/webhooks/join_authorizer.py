@@ -112,7 +112,7 @@ class JoinAuthorizer:
         return self._decode_reply(body)
 
     async def _ask(self, request: JoinAuthorizationRequest) -> JoinAuthorizationResponse:
-        settings, body = self._settings(), msgspec.json.encode(request)
+        settings, body = self._settings(), msgspec.json.encode(msgspec.structs.replace(request, private={}))
         for attempt in range(settings.ask_attempts):
             if attempt:
                 await asyncio.sleep(RETRY_SECONDS)

@@ -75,7 +75,7 @@ export declare class CallController extends Emitter<CallControllerEvents> {
     /** Join the room without waiting for the devices to open. Never rejects: a failure appears as `view.error`. */
     join(): Promise<void>;
     /** Replace the token by a newer one for the same identity and room, in any state of the call. */
-    setToken(token: Where["token"]): void;
+    setToken(token: NonNullable<Where["token"]>): void;
     /** Answer the question `view.absence`: turn its sources on again, or leave them off. The browser asks again which screen to share. */
     confirmDevices(turnOn: boolean): Promise<void>;
     protected makeCall(): ReturnType<typeof callOf>;

@@ -22,7 +22,7 @@ export declare class Credentials {
     /** Use a new token for all later attempts, and send it now if the client has joined. Restore the old token if the node refuses. */
     replace(client: Palaver, token: Token): Promise<void>;
     /** Return the last valid token, or the guest's pass for an invitation code. Call the token function if there is none, or with `isNew`. */
-    token(isNew?: boolean): Promise<string>;
+    token(isNew?: boolean): Promise<string | undefined>;
     /** Throw the error of a `join` or `auth`. Discard a refused token that the function can replace, and throw `token_unavailable`. */
     readonly rethrow: (error: PalaverError) => never;
     /** Unlock the guest ids that this client holds for invitation codes, so that the next client in this browser joins as the same guest. */

@@ -64,7 +64,7 @@ class Credentials {
             [this.#token, this.#ageMs] = [token, (0, palaver_deadline_js_1.stopwatch)()];
         if ((0, exports.isInvitation)(token) && !this.#passes.has(token))
             this.#passes.set(token, acquirePass(token));
-        return (await this.#passes.get(token))?.text ?? token;
+        return (await this.#passes.get(token))?.text ?? (token || undefined);
     }
     rethrow = (error) => {
         if (!this.#source || !(error instanceof palaver_errors_js_1.RequestRefused) || !error.reason.startsWith("token_") || this.#ageMs() < FRESH_MS)

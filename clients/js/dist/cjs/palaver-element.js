@@ -207,7 +207,8 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
             return;
         const [url, room, name] = ["url", "room", "name"].map((attribute) => this.getAttribute(attribute) || undefined);
         const displayName = name ?? this.#name.value.trim();
-        const token = this.#token ?? this.getAttribute("token") ?? (() => this.#requestToken(displayName));
+        const from = this.getAttribute("token-url");
+        const token = this.#token ?? this.getAttribute("token") ?? (from === null ? "" : () => this.#requestToken(from, displayName));
         if (!url)
             return this.#onView({ ...palaver_call_controller_js_1.INITIAL_VIEW, state: "closed", error: new Error("<palaver-call> needs a url") });
         this.#hasJoined = false;
@@ -227,10 +228,7 @@ class PalaverCall extends palaver_dom_js_1.ElementBase {
             this.#controller?.setToken(token);
         this.#draw();
     }
-    async #requestToken(name) {
-        const from = this.getAttribute("token-url");
-        if (from === null)
-            throw new Error("<palaver-call> has neither a token nor a token-url");
+    async #requestToken(from, name) {
         const url = new URL(from, document.baseURI);
         url.searchParams.set("name", name);
         return fetchToken(url);

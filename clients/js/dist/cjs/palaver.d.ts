@@ -50,8 +50,8 @@ export interface ClientEvents extends Events {
 export interface JoinRequest extends Omit<Join, "token" | "resume" | "room" | "keepWaiting"> {
     /** Name of the room. The default is the room of the token or invitation. */
     room?: string | undefined;
-    /** A token, or the code of an invitation. */
-    token: Token;
+    /** A token, or the code of an invitation. Without one, the application's `authenticate` decides by the page's cookies. */
+    token?: Token | undefined;
     /** Whether to repeat the join until it succeeds while a moderator has to admit you, the room is not open yet, or the node is busy or away. */
     wait?: boolean | undefined;
 }
@@ -88,7 +88,7 @@ export declare class Palaver extends Emitter<ClientEvents> {
      * after a failure, and after a lost connection before `join`. `room` is the room of that join, for load balancers, if the token does not
      * name it.
      */
-    authenticate(token: Token, room?: string): Promise<AuthResult>;
+    authenticate(token?: Token, room?: string): Promise<AuthResult>;
     /**
      * Replace the token that was given to `join` by a newer one for the same identity and room. A joined client sends the new token to the
      * node at once; a client that waits or reconnects uses the new token for its next attempt.

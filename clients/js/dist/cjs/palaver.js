@@ -96,10 +96,10 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     get leases() {
         return this.#room.leases.prune();
     }
-    async join({ token, wait = false, ...rest }) {
+    async join({ token = "", wait = false, ...rest }) {
         await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
     }
-    authenticate(token, room) {
+    authenticate(token = "", room) {
         return this.#start("authenticate", token, async () => {
             const result = await this.#authenticate(room);
             this.#setState("open");

@@ -50,7 +50,7 @@ export interface AudioLevel {
     level: number;
 }
 export interface Auth {
-    token: string;
+    token?: string | null | undefined;
     client?: ClientInfo | null | undefined;
 }
 export interface AuthResult {
@@ -537,6 +537,8 @@ export interface JoinAuthorizationRequest {
     attributes?: Record<string, string> | undefined;
     /** Invitation id of a guest. Omitted for others. */
     invitation?: string | undefined;
+    /** Private data from `authenticate`. Only for `on_join`. */
+    private?: Record<string, string> | undefined;
 }
 /** Decision of the application's server about a join. Omitted fields keep the values from the token or the join request.
 
@@ -584,6 +586,8 @@ export interface JoinQuestion {
     attributes?: Record<string, string> | undefined;
     /** Invitation id of a guest. Omitted for others. */
     invitation?: string | undefined;
+    /** Private data from `authenticate`. Only for `on_join`. */
+    private?: Record<string, string> | undefined;
 }
 /** @deprecated Use `JoinAuthorizationResponse`. */
 export interface JoinReply {

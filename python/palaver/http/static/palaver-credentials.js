@@ -78,7 +78,7 @@ export class Credentials {
             [this.#token, this.#ageMs] = [token, stopwatch()];
         if (isInvitation(token) && !this.#passes.has(token))
             this.#passes.set(token, acquirePass(token));
-        return (await this.#passes.get(token))?.text ?? token;
+        return (await this.#passes.get(token))?.text ?? (token || undefined);
     }
     /** Throw the error of a `join` or `auth`. Discard a refused token that the function can replace, and throw `token_unavailable`. */
     rethrow = (error) => {

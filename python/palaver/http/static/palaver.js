@@ -134,7 +134,7 @@ export class Palaver extends Emitter {
      * Connect and join the room. May be called once. Rejects with RequestRefused or ConnectionLost if the first attempt fails, unless `wait`
      * is set. A `token` that is a function is called first, and again when its token is refused or about to expire.
      */
-    async join({ token, wait = false, ...rest }) {
+    async join({ token = "", wait = false, ...rest }) {
         await this.#start("join", token, () => this.#joinFirstTime(rest, wait));
     }
     /**
@@ -142,7 +142,7 @@ export class Palaver extends Emitter {
      * after a failure, and after a lost connection before `join`. `room` is the room of that join, for load balancers, if the token does not
      * name it.
      */
-    authenticate(token, room) {
+    authenticate(token = "", room) {
         return this.#start("authenticate", token, async () => {
             const result = await this.#authenticate(room);
             this.#setState("open");

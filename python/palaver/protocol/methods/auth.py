@@ -16,7 +16,7 @@ class ClientInfo(Params):
 
 
 class Auth(Params):
-    token: Token
+    token: Token | None = None
     client: ClientInfo | None = None
 
 

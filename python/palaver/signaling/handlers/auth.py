@@ -142,7 +142,7 @@ class AuthHandler:
         # The token's key may still have been unknown at the handshake.
         token = token or message.caller.connection.bearer
         if token is None:
-            raise ProtocolError("unauthenticated")
+            raise ProtocolError("unauthenticated", "send a token, or log in at the site that serves this WebSocket")
         try:
             claims = self._verify(token, message.caller)
         except KeyRefreshPending as pending:
@@ -324,7 +324,7 @@ class AuthHandler:
             current = session.token_claims
             assert current is not None, "the method requires an authenticated session"
             self.check_bans(current, session.room_id)
-            if not current.invitation:  # invitations need no renewal
+            if not current.invitation and current.private is None:  # invitations and logins have no token to renew
                 renewed = self.verifier.reissue(
                     claims_to_renew(current, session.room), is_in_room=session.room is not None
                 )

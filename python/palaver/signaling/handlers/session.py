@@ -525,6 +525,7 @@ class SessionHandler:
                 name=claims.name if request.name is None else request.name,
                 attributes=request.all_attributes,
                 invitation=claims.invitation,
+                private=claims.private or {},
             )
         )
         if not reply.admit:

@@ -1,0 +1,81 @@
+"""Login by cookie: the result of the application's `authenticate` becomes a token that never leaves the nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final, NotRequired
+from urllib.parse import parse_qsl
+
+import msgspec
+
+from palaver.protocol.close_codes import CloseCode
+from palaver.server import TokenOptions
+from palaver.settings.addresses import normalize_origin
+from palaver.token_issuing import RoomScope
+
+if TYPE_CHECKING:
+    from palaver.app.running_node import RunningNode
+    from palaver.gateway import WebSocketConnection
+    from palaver.node import SignalingNode
+    from palaver.webhooks.callbacks import Callback
+
+MAX_PRIVATE_BYTES: Final = 2048
+"""Maximum size of an identity's private data as JSON, in bytes. The data is replicated with the session."""
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class LoginRequest:
+    """Request that has opened a WebSocket. Header names are in lower case, and `address` is the client's IP address."""
+
+    headers: Mapping[str, str]
+    cookies: Mapping[str, str]
+    query: Mapping[str, str]
+    address: str
+
+
+class Identity(TokenOptions):
+    """Result of `authenticate`: the arguments of `make_token`, and private data for `on_join` and the methods."""
+
+    identity: str
+    room: str | RoomScope
+    seconds: NotRequired[int]
+    private: NotRequired[Mapping[str, str]]
+
+
+def log_in(
+    node: SignalingNode, running: RunningNode, call: Callback, client: WebSocketConnection, head: bytes, is_secure: bool
+) -> None:
+    """Hold back the messages of a new client until `authenticate` has decided, unless a page of another origin connects."""
+    from palaver.gateway.handshake import Request, parse_request
+    from palaver.gateway.public_url import requested_origin
+
+    async def authenticate(request: LoginRequest) -> None:
+        try:
+            identity: Any = await call(request, node.settings.auth.ask_seconds)
+            if identity is not None:
+                options = dict(identity)
+                private = msgspec.convert(options.pop("private", {}), dict[str, str])
+                if len(msgspec.json.encode(private)) > MAX_PRIVATE_BYTES:
+                    raise ValueError(f"the private data of an identity has more than {MAX_PRIVATE_BYTES} bytes as JSON")
+                token = node.plane.verifier.add_claims(running.make_token(**options), {"palaver_login": private})
+                client.bearer, client.may_reset = token, False  # a resume needs a new handshake, with the cookie
+        except Exception:
+            node.gateway.table.log_exception("authenticate has failed")
+            client.close(CloseCode.INTERNAL_ERROR, "the application that checks logins has failed")
+        client.resume_reading()
+
+    if client.bearer is not None or client.is_local or not isinstance(request := parse_request(head), Request):
+        return
+    headers = {name: ("; " if name == "cookie" else ", ").join(values) for name, values in request.headers.items()}
+    is_secure, host = requested_origin({name.title(): value for name, value in headers.items()}, is_secure)
+    # A proxy that terminates TLS need not report the scheme. Only programs send no Origin.
+    own = {normalize_origin(f"{scheme}://{host}") for scheme in (["https"] if is_secure else ["https", "http"])}
+    if "origin" not in headers or normalize_origin(headers["origin"]) in own - {None}:
+        pairs = (pair.strip().partition("=") for pair in reversed(headers.get("cookie", "").split(";")))
+        cookies = {name: value.strip('"') for name, _, value in pairs if name}
+        query = dict(parse_qsl(request.target.partition("?")[2]))
+        client.pause_reading()
+        node.plane.spawn(
+            authenticate(LoginRequest(headers=headers, cookies=cookies, query=query, address=client.address))
+        )

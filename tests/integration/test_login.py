@@ -1,0 +1,148 @@
+"""Login by cookie through `authenticate`: origins, private data, tokens beside it, renewal and failover."""
+
+from __future__ import annotations
+
+import json
+import logging
+from contextlib import AsyncExitStack
+
+import pytest
+from aiohttp import web
+
+from harness.embedding import NO_MEDIA
+from harness.mounted import SECRET, cookie, login_app, site, web_server
+from harness.raw_client import connected_client
+from harness.waiting import wait_until
+from harness.web_app import serve_application
+from palaver.app import embed
+from palaver.client import RequestRefused, connect
+
+ADA = {"identity": "ada", "knows": True}
+KEYS = {"auth.keys": {"test": "a secret of more than thirty-two bytes"}}
+
+
+async def test_only_a_page_of_the_same_origin_gets_in_by_the_cookie():
+    rtc = login_app()[0].asgi(NO_MEDIA | {"gateway.origins": ["*", "null"]})
+    async with web_server(site(rtc)) as host:
+        for origin, proxy, is_in in [
+            ("https://school.example", {}, True),
+            ("https://school.example", {"X-Forwarded-Proto": "https"}, True),
+            ("http://school.example", {}, True),
+            ("https://outer.example:8443", {"X-Forwarded-Host": "outer.example:8443"}, True),
+            ("http://school.example", {"X-Forwarded-Proto": "https"}, False),
+            ("https://school.example", {"X-Forwarded-Host": "outer.example"}, False),
+            ("https://school.example:8443", {}, False),
+            ("https://blog.school.example", {}, False),
+            ("https://school.example.other.example", {}, False),
+            ("null", {}, False),
+        ]:
+            headers = cookie("ada") | {"Host": "school.example"} | proxy
+            async with connected_client(f"ws://{host}/rtc/v1", origin=origin, headers=headers) as client:
+                reply = await client.ask("auth")
+                assert ("result" in reply) == is_in, (origin, proxy, reply)
+                assert is_in or await client.call("auth", token=rtc.node.make_token("ada", "room"))
+
+
+async def test_private_data_reaches_on_join_and_methods_and_nothing_else(caplog):
+    caplog.set_level(logging.DEBUG, "palaver")
+    (app, _), joins, events = login_app(role="moderator"), [], []
+
+    @app.on_join
+    async def admit(node, join):
+        joins.append(join.get("private"))
+        return {"admit": True, "name": "Somebody"}
+
+    @app.on_event
+    async def record(node, event):
+        events.append(event)
+
+    async with (
+        embed(app, NO_MEDIA) as node,
+        connected_client(node.url, headers=cookie("ada")) as ada,
+        connected_client(node.url, headers=cookie("bob")) as guest,
+    ):
+        seen = [await ada.call("auth"), await ada.call("join", room="room")]
+        seen.append(await guest.call("join", room="room", token=node.make_token("guest", "room")))
+        assert joins == [{"secret": f"{SECRET}-ada"}, None]
+        assert await ada.call("app.whoami") == ADA
+        assert await guest.call("app.whoami") == {"identity": "guest", "knows": False}
+        seen += [await ada.call(method) for method in ("validateToken", "refreshToken", "roomInfo")]
+        seen += [await node.admin.call("GET", path) for path in ("rooms/room", "rooms/room/participants", "node")]
+    text = json.dumps([seen, ada.events, guest.events, events, [str(vars(record)) for record in caplog.records]])
+    assert events and SECRET not in text and "eyJ" not in text  # every JWT starts with these letters
+
+
+async def test_the_join_webhook_gets_no_private_data():
+    bodies = []
+
+    async def ask(request):
+        bodies.append(await request.json())
+        return web.json_response({"admit": True})
+
+    async with (
+        serve_application(web.post("/", ask)) as url,
+        embed(login_app()[0], NO_MEDIA | KEYS | {"auth.ask": url, "auth.ask_key": "test"}) as node,
+        connected_client(node.url, headers=cookie("ada")) as ada,
+    ):
+        await ada.call("join", room="room")
+    assert [(body["identity"], "private" in body) for body in bodies] == [("ada", False)]
+
+
+async def test_a_login_opens_only_its_room():
+    async with (
+        embed(login_app(room="lesson", role="presenter")[0], NO_MEDIA) as node,
+        connected_client(node.url, headers=cookie("ada")) as ada,
+    ):
+        assert (await ada.ask("join", room="other"))["error"]["data"]["reason"] == "forbidden"
+        assert (await ada.call("join", room="lesson"))["you"]["role"] == "presenter"
+
+
+@pytest.mark.parametrize(
+    ("identity", "cause"), [({"private": {"a": "x" * 2048}}, "more than 2048 bytes"), ({"private": {"a": 1}}, "`str`")]
+)
+async def test_an_invalid_identity_admits_nobody_and_is_logged(identity, cause, caplog):
+    async with (
+        embed(login_app(**identity)[0], NO_MEDIA) as node,
+        connected_client(node.url, headers=cookie("ada")) as ada,
+    ):
+        assert await ada.closed() == 1011
+    assert "authenticate has failed" in caplog.text and cause in caplog.text
+
+
+async def test_a_long_call_checks_the_login_again_and_ends_after_a_logout():
+    app, sessions = login_app()
+    rtc = app.asgi(NO_MEDIA)
+    async with web_server(site(rtc)) as host, connect(f"ws://{host}/rtc/v1", headers=cookie("ada")) as ada:
+        peer = (await ada.join("room")).you.id
+        session = rtc.node.sessions.rooms["room"].participants[peer].session
+
+        def reach_half_of_the_lifetime():
+            session.renews_at = 0
+            rtc.node.message_handler.auth.token_expiry.schedule(session)
+
+        reach_half_of_the_lifetime()
+        await wait_until(lambda: rtc.node.gateway.counters.closes[4005])
+        assert await ada.call("app.whoami") == ADA and ada.room.you.id == peer
+        del sessions["ada"]
+        reach_half_of_the_lifetime()
+        with pytest.raises(RequestRefused, match="log in"):
+            _ = [event async for event in ada.events()]
+
+
+async def test_private_data_reaches_the_owner_at_another_node_and_its_successor():
+    app, _ = login_app()
+    cluster = NO_MEDIA | KEYS | {"cluster.enabled": True, "cluster.port": 0, "cluster.link_timeout_seconds": 60}
+    cluster |= {"gateway.drain_seconds": 0}
+    async with AsyncExitStack() as first, AsyncExitStack() as stack:
+        rtc = app.asgi(cluster)
+        owner_host = await first.enter_async_context(web_server(site(rtc)))
+        bob = await first.enter_async_context(connected_client(f"ws://{owner_host}/rtc/v1", headers=cookie("bob")))
+        await bob.call("join", room="room")
+        home = app.asgi(cluster | {"cluster.seeds": [rtc.node._node.cluster.advertised]})
+        host = await stack.enter_async_context(web_server(site(home)))
+        await wait_until(lambda: rtc.node._node.rooms.replicated)
+        ada = await stack.enter_async_context(connected_client(f"ws://{host}/rtc/v1", headers=cookie("ada")))
+        assert not (await ada.call("join", room="room")).get("nodes")  # the nodes' own ports are of no use
+        assert await ada.call("app.whoami") == ADA and "room" not in home.node.sessions.rooms
+        await first.aclose()
+        assert await ada.call("app.whoami") == ADA and "room" in home.node.sessions.rooms
