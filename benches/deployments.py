@@ -13,7 +13,6 @@ from typing import Any, Final, NamedTuple, Self
 
 from cpu_quota import CpuQuota
 from gateway_tls import HOST
-from janus import free_port
 from loaded_node import ADMIN_TOKEN, LoadedNode
 from overload_lab import wait_until_linked
 from rival_servers import Side, start_centrifugo
@@ -21,6 +20,7 @@ from room_nodes import IN_A_CLUSTER
 from server import PEERS, Server
 
 from harness.operator import ask
+from harness.ports import free_port
 from palaver.core import rendezvous
 
 SERVER_CORES: Final = 4

@@ -2,16 +2,7 @@
 
 from __future__ import annotations
 
-import socket
 from pathlib import Path
-
-
-def free_port() -> int:
-    """Return a port of loopback that was free a moment ago, because Janus does not report a port that the kernel chose."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port: int = probe.getsockname()[1]
-        return port
 
 
 def _libraries(root: Path) -> Path:

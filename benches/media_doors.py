@@ -19,6 +19,7 @@ from media_callers import Callers, Refused
 from page import ROOT
 from server import Server
 
+from harness.ports import free_port
 from palaver.client import Client, connect
 from palaver.sdp import Description
 from palaver.settings.addresses import host_addresses
@@ -155,7 +156,7 @@ class JanusSignaling:
 
     def __init__(self, stack: AsyncExitStack, callers: Callers) -> None:
         self._callers, self._stack = callers, stack
-        self._port = janus.free_port()
+        self._port = free_port()
         root = program.fetch_package("janus", PEERS)
         started = janus.start(root, PEERS, self._port, "videoroom")
         self._server = stack.enter_context(Server(*started))

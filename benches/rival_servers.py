@@ -25,7 +25,6 @@ sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
 from cpu_quota import thread_times
 from gateway_tls import HOST, issue_certificate
-from janus import free_port
 from loaded_node import CONFIG, LoadedNode
 from page import ROOT
 from pairs import LOAD_CORE, foreign_share, other_processes_ticks
@@ -33,6 +32,7 @@ from program import WorkMissing, install
 from server import SERVER_CORE, Server
 
 from harness.host_network import HostNetwork, missing_requirement
+from harness.ports import free_port
 from palaver.bench.server_process import ServerProcess
 from palaver.media.addresses import media_addresses
 

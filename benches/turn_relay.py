@@ -31,7 +31,7 @@ from gateway_tls import HOST, Certificate, issue_certificate
 from page import Row, Section, check_condition, describe_origin, format_ratio, options, report
 from server import SERVER_CORE, Server
 
-from harness.coturn import free_port
+from harness.ports import free_port
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.native import TlsServerConfig, TlsStream, TurnServer
 

@@ -16,10 +16,10 @@ from typing import NamedTuple
 import pytest
 from playwright.async_api import expect
 
-from harness.coturn import free_port
 from harness.manual import GATEWAY, ROOT, code_blocks
 from harness.meeting_page import BOTH_PLAY, Meeting, join_as_two_people
 from harness.npm import needs_npm, repository, run
+from harness.ports import free_port
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.server import read_token
 

@@ -13,6 +13,7 @@ from harness.application import application
 from harness.browser import Participant, WebSocketProxy, join_link
 from harness.meeting_page import PUT_ELEMENT, ROOM, Meeting, join_url
 from harness.node import running_node
+from harness.ports import free_port
 from harness.settings import KEY_ID
 from harness.web_app import serve_application
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
@@ -107,29 +108,24 @@ async def test_meeting_page_shows_an_error_and_does_not_reconnect_after_a_fatal_
     assert wire.opened == 1
 
 
-def asking(url: str) -> str:
-    """Has the page take this for its gateway."""
-    return f"""{{
-        const fetched = fetch;
-        globalThis.fetch = async (url, ...rest) =>
-            url === "config.json" ? Response.json({{ gateway: "{url}" }}) : fetched(url, ...rest);
-    }}"""
+def name_gateway(monkeypatch: pytest.MonkeyPatch, url: str) -> None:
+    """Make the node tell its page to connect to another gateway."""
+    monkeypatch.setattr("palaver.node.page_config.gateway_url", lambda *_: url)
 
 
-async def test_meeting_page_shows_an_error_if_the_server_rejects_its_http_origin(meeting: Meeting) -> None:
+async def test_meeting_page_shows_an_error_if_the_server_rejects_its_http_origin(meeting: Meeting, monkeypatch) -> None:
     other = await meeting.enter_context(running_node(gateway={"origins": ()}))
-    await meeting.node(gateway={"alternatives": (other.url,)})  # so that the page may ask it
-    anna = await meeting.join("anna", scripts=[asking(other.url)])
+    name_gateway(monkeypatch, other.url)
+    anna = await meeting.join("anna")
     await problem(anna, "The server is running, but does not let this page in.")
 
 
-async def test_meeting_page_retries_an_unreachable_server_until_it_is_back(meeting: Meeting) -> None:
-    async with running_node() as other:
-        again = other.settings
-    await meeting.node(gateway={"alternatives": (other.url,)})
-    anna = await meeting.join("anna", scripts=[asking(other.url)])
+async def test_meeting_page_retries_an_unreachable_server_until_it_is_back(meeting: Meeting, monkeypatch) -> None:
+    port = free_port()
+    name_gateway(monkeypatch, f"ws://127.0.0.1:{port}/v1")
+    anna = await meeting.join("anna")
     await expect(anna.page.locator("#problem")).to_contain_text("Is it running? The page tries again")
-    await meeting.enter_context(running_node(again))
+    await meeting.enter_context(running_node(gateway={"port": port}))
     await anna.wait_until_connected(1)
 
 

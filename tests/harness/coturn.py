@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from harness.ports import free_port
 from harness.waiting import TIMEOUT_SECONDS
 
 needs_coturn = pytest.mark.skipif(
@@ -24,15 +24,6 @@ FIXED_USER = {"turn_username": "tenant", "turn_password": 'a "quoted" pass\\word
 
 def fixed_user_options() -> tuple[str, ...]:
     return "--lt-cred-mech", "--user={turn_username}:{turn_password}".format_map(FIXED_USER)
-
-
-def free_port() -> int:
-    """Return a port that was just free for UDP and TCP, because turnserver cannot report which port it chose."""
-    with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
-        tcp.bind(("127.0.0.1", 0))
-        port: int = tcp.getsockname()[1]
-        udp.bind(("127.0.0.1", port))
-        return port
 
 
 @asynccontextmanager

@@ -15,7 +15,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.session import Session
 
-from harness.coturn import free_port
+from harness.ports import free_port
 from harness.waiting import poll_until
 
 BUCKET, ACCESS_KEY, SECRET_KEY = "calls", "AKIATESTRECORDER", "a-secret-of-the-test-store"
@@ -31,9 +31,7 @@ class ObjectStore:
 
     def __init__(self, directory: Path, host: str = "127.0.0.1", before: tuple[str, ...] = ()) -> None:
         self._directory, self._host, self._before = directory, host, before
-        self._ports: list[int] = []
-        while len(self._ports) < len(PORT_OPTIONS):
-            self._ports = [*{*self._ports, free_port()}]
+        self._ports = [free_port() for _ in PORT_OPTIONS]
         self.port = self._ports[0]
         self.url = f"http://{host}:{self.port}"
         self.client = Session().create_client(

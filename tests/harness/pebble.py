@@ -14,7 +14,7 @@ import pytest
 import trustme
 
 from harness.command import clean_environ
-from harness.coturn import free_port
+from harness.ports import free_port
 from harness.waiting import poll_until
 
 needs_pebble = pytest.mark.skipif(shutil.which("pebble") is None, reason="pebble is not installed (Debian: pebble)")

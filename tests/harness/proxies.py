@@ -19,7 +19,7 @@ from urllib.request import urlopen
 import trustme
 
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster
-from harness.coturn import free_port
+from harness.ports import free_port
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 
 FILES = Path(__file__).parents[2] / "deploy/proxies"

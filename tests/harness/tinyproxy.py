@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from harness.coturn import free_port
+from harness.ports import free_port
 from harness.waiting import poll_until
 
 needs_tinyproxy = pytest.mark.skipif(

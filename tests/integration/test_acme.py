@@ -17,12 +17,12 @@ import pytest
 import trustme
 from aiohttp import web
 
-from harness.coturn import free_port
 from harness.doctor import VALID_SETTINGS, doctor
 from harness.host_network import HostNetwork, needs_hosts
 from harness.node import running_node
 from harness.operator import ask, metrics
 from harness.pebble import DOMAIN, needs_pebble, pebble
+from harness.ports import free_port
 from harness.process import serving_process
 from harness.raw_client import connected_client
 from harness.tinyproxy import OUTSIDE_HOST, needs_tinyproxy, tinyproxy

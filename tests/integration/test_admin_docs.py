@@ -14,11 +14,11 @@ from typing import Literal
 import pytest
 from aiohttp import ClientConnectorError, ClientSession
 
-from harness.coturn import free_port
 from harness.manual import code_blocks, run_example, wait_for_line
 from harness.node import running_node
 from harness.npm import link_client, needs_websocket
 from harness.operator import ADMIN_TOKEN
+from harness.ports import free_port
 from harness.raw_client import joined_client
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS

@@ -14,9 +14,9 @@ import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, alive_members, process_cluster
 from harness.command import palaver
-from harness.coturn import free_port
 from harness.membership_log import MembershipLog, assert_no_false_failures, wait_until_observed
 from harness.operator import ADMIN_TOKEN, ask, metrics
+from harness.ports import free_port
 from harness.process import serving_process
 from harness.waiting import poll_until
 from palaver.client import RequestRefused, connect

@@ -16,7 +16,7 @@ from typing import Any
 import yaml
 
 from harness.command import clean_environ
-from harness.coturn import free_port
+from harness.ports import free_port
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.gossip.invitation import read_invitation

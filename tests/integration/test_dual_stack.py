@@ -9,9 +9,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from harness.coturn import free_port
 from harness.node import running_node
 from harness.operator import ask
+from harness.ports import free_port
 from harness.raw_client import connected_client
 from harness.waiting import TIMEOUT_SECONDS, is_readable, wait_until
 from palaver.cli.workers import reserve_port

@@ -25,8 +25,8 @@ from livekit import api
 from livekit.protocol.rtc import SignalResponse
 
 from harness.cluster import ClusterNode
-from harness.coturn import free_port
 from harness.livekit.client import python_client
+from harness.ports import free_port
 from harness.proxies import (
     FILES,
     HOSTS,

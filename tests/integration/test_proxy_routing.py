@@ -15,7 +15,7 @@ import trustme
 from aiohttp import web
 from yarl import URL
 
-from harness.coturn import free_port
+from harness.ports import free_port
 from harness.proxies import HOSTS, PROXIES, ProxyAddresses, proxy
 from harness.settings import KEY_ID, SECRET
 from harness.tls import trusting

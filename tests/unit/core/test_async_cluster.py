@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 import pytest
 
-from harness.coturn import free_port
+from harness.ports import free_port
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import (
     ArgumentError,

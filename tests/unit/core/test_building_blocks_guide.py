@@ -3,25 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 from pathlib import Path
 
 from harness.manual import code_blocks, run_example, wait_for_line
+from harness.ports import free_port
 
 PAGE = "docs/building-blocks.md"
 (CONVERGE,) = code_blocks(PAGE, "python", "Two tables over your own sockets")
 EXAMPLES = [each for each in code_blocks(PAGE, "python") if each != CONVERGE]
 
 
-def free_ports() -> tuple[int, int]:
-    with socket.socket(type=socket.SOCK_DGRAM) as one, socket.socket(type=socket.SOCK_DGRAM) as other:
-        one.bind(("127.0.0.1", 0))
-        other.bind(("127.0.0.1", 0))
-        return one.getsockname()[1], other.getsockname()[1]
-
-
 async def test_gossip_guide_example_converges_membership_of_two_processes_over_plain_sockets(tmp_path: Path) -> None:
-    here, there = map(str, free_ports())
+    here, there = str(free_port()), str(free_port())
     async with (
         run_example(CONVERGE, "ada", here, there, folder=tmp_path) as ada,
         run_example(CONVERGE, "bob", there, here, folder=tmp_path) as bob,
