@@ -131,7 +131,7 @@ async def test_second_node_in_a_state_directory_is_refused_and_leaves_the_first_
     app, events = recording_app()
     settings = NO_MEDIA | {"node.state_dir": tmp_path}
     async with embed(app, settings) as node:
-        with pytest.raises(StartError, match=r"already uses this state directory.*several workers"):
+        with pytest.raises(StartError, match="already uses this state directory"):
             async with embed(settings=settings):
                 pass
         assert (tmp_path / "node.lock").read_text().startswith(f"process {os.getpid()}")
@@ -231,10 +231,9 @@ async def test_failed_start_names_the_port_and_frees_everything(port, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         settings = CLUSTER | {"node.state_dir": tmp_path, port: taken.getsockname()[1]}
         async with nothing_left():
-            with pytest.raises(StartError, match=port) as failure:
+            with pytest.raises(StartError, match=port):
                 async with embed(app, settings):
                     pass
-    assert "several workers" in str(failure.value)
 
 
 async def test_damaged_cluster_key_fails_the_start_and_frees_everything(tmp_path):

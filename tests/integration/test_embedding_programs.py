@@ -179,13 +179,6 @@ async def test_sigterm_of_uvicorn_ends_the_node_with_its_closing_events(tmp_path
 
 
 @pytest.mark.release
-async def test_second_worker_of_uvicorn_fails_and_names_the_cause(tmp_path):
-    async with uvicorn(tmp_path, "--workers", "2") as server:
-        line = await server.wait_for("StartError: ")
-        assert "another worker process already embeds a node" in line and "palaver serve --app" in line
-
-
-@pytest.mark.release
 async def test_reload_of_uvicorn_starts_a_new_node_in_the_same_state_directory(tmp_path):
     async with uvicorn(tmp_path, "--reload", settings={"node.state_dir": "state"}) as server:
         await server.wait_for("Application startup complete")

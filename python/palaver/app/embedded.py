@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+import sys
+import threading
+import traceback
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
+from types import FrameType
 from typing import TYPE_CHECKING, Any, Final
 
 from palaver.app.application import App
 from palaver.app.login import log_in
 from palaver.app.running_node import RunningNode
-from palaver.app.sibling_workers import sole_worker
 from palaver.errors import StartError
 from palaver.settings.embedded import EmbeddedSettings, GivenSettings
 
@@ -30,10 +32,8 @@ LIFESPAN_END_SECONDS: Final = 10.0
 """Time after which the end of an application's lifespan is cancelled, in seconds."""
 CANCEL_SECONDS: Final = 1.0
 """Time that a cancelled node has to hand over its rooms and to deliver its last events, in seconds."""
-WORKERS_ADVICE: Final = (
-    "A web server with several workers starts a node in each of them: run one worker, or run the node apart with "
-    "`palaver serve --app`"
-)
+WORKER_MODULES: Final = {"gunicorn.workers.base", "uvicorn._subprocess", "hypercorn.asyncio.run", "granian.server.mp"}
+"""Modules that are on the call stack of a web server's worker. A common parent process does not make programs workers."""
 
 
 def create_node(
@@ -118,17 +118,32 @@ async def embed(app: App | None = None, settings: GivenSettings = None) -> Async
 
 @asynccontextmanager
 async def run_embedded(app: App, given: EmbeddedSettings) -> AsyncIterator[RunningNode]:
+    from palaver.app.web_workers import WebWorker
+
     loaded = given.load()
     async with AsyncExitStack() as stack:
-        # With free ports, nothing else would stop each worker from opening its own copy of a room.
-        if not (loaded.cluster.enabled or given.is_given("gateway.port")) and not stack.enter_context(sole_worker()):
-            raise StartError(f"another worker process already embeds a node. {WORKERS_ADVICE}")
-        with _explain_start_errors():
+        try:
+            if (frame := _find_worker_frame()) is not None:
+                web_worker = WebWorker(frame.f_locals.get("self"), stack.enter_context(ExitStack()))
+                given.worker, given.random_secret = await web_worker.claim(loaded), web_worker.secret.hex()
+                loaded = given.load()
             node, running = await _create_with_lock(app, loaded, given)
+            if given.worker is not None and node.on_start is not None:
+                node.on_start = partial(web_worker.on_start, node, node.on_start)
             serving = NodeTask(node)
             stack.push_async_callback(serving.stop)
             await serving.wait_until_started()
+            if frame is not None:
+                await stack.enter_async_context(web_worker.serve(node))
+        except OSError as error:
+            raise StartError(f"the node cannot start: {error.strerror or error}") from error
         yield running
+
+
+def _find_worker_frame() -> FrameType | None:
+    """Return the call in which a web server runs this process as its worker, or None."""
+    frames = traceback.walk_stack(sys._current_frames().get(threading.main_thread().ident or 0))
+    return next((frame for frame, _ in frames if frame.f_globals.get("__name__") in WORKER_MODULES), None)
 
 
 async def _create_with_lock(app: App, settings: Settings, given: EmbeddedSettings) -> tuple[SignalingNode, RunningNode]:
@@ -142,28 +157,12 @@ async def _create_with_lock(app: App, settings: Settings, given: EmbeddedSetting
     async with AsyncExitStack() as undo:
         if lock is not None:
             undo.callback(lock.release, None)
-        node, running = create_node(app, settings, given.source, undo=undo)
+        node, running = create_node(app, settings, given.source, given.worker, undo=undo)
         node.gateway.is_mounted = given.is_mounted
         if lock is not None:
             lock.reserve_for(node)
         undo.pop_all()
     return node, running
-
-
-@contextmanager
-def _explain_start_errors() -> Iterator[None]:
-    """Raise StartError for every OSError, and add the usual cause in a web server to errors about a port or directory in use."""
-    from palaver.node.state_lock import StateDirectoryInUse
-
-    try:
-        yield
-    except OSError as error:
-        raise StartError(f"the node cannot start: {error.strerror or error}") from error
-    except StartError as error:
-        is_port_taken = getattr(error.__cause__, "errno", None) == errno.EADDRINUSE
-        if is_port_taken or isinstance(error, StateDirectoryInUse):
-            raise StartError(f"{error}. {WORKERS_ADVICE}") from error
-        raise
 
 
 class NodeTask:

@@ -38,6 +38,7 @@ from palaver.gateway.client_hello import ACME_PROTOCOL
 from palaver.net.http_client import HttpClient, HttpResponse
 from palaver.net.outgoing import RequestFailed
 from palaver.settings import Settings, Worker
+from palaver.settings.workers import is_first
 from palaver.storage.private_file import write_private
 from palaver.tasks import cancel_and_wait, run_in_daemon_thread
 
@@ -80,7 +81,7 @@ class CertificateManager:
         self.wall_clock: Callable[[], float] = time.time
         self._settings, self._gateway = settings, gateway
         self._store = CertificateStore(state_dir if worker is None else state_dir.parent, settings.acme)
-        self._is_ordering_process = worker is None or worker.number == 1
+        self.is_ordering_process = is_first(worker)
         self._history = OrderHistory()
         self._local_problem = ""
         """Cause of a failure that could not be stored in the history."""
@@ -135,7 +136,7 @@ class CertificateManager:
         if self._unsaved is not None:
             await self._save_certificate(self._unsaved)
         self._load_changed_files()
-        if not self._is_ordering_process:
+        if not self.is_ordering_process:
             self._local_problem = ""
             return
         if time.monotonic() < self._retry_at:
@@ -200,13 +201,13 @@ class CertificateManager:
             await self._record(self._history.with_success(validity.seconds))
 
     def _remove_challenge(self) -> None:
-        if self._is_ordering_process:
+        if self.is_ordering_process:
             with suppress(OSError):
                 self._store.challenge_file.unlink()
 
     def _prepare_handshake(self) -> ssl.SSLContext | None:
         """Return the TLS context of the pending challenge, or None. Called for each new socket, so that no worker is late."""
-        if self.certificate is None and not self._is_ordering_process:
+        if self.certificate is None and not self.is_ordering_process:
             with suppress(SettingsError):  # `run` reports the error
                 self._load_changed_files()
         version = _file_version(self._store.challenge_file)

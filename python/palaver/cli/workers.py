@@ -29,7 +29,7 @@ from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.identity import check_invitation, workers_share_invitation
 from palaver.gossip.invitation import invite_founding_nodes
 from palaver.ledger import SqliteBanStorage
-from palaver.net.listening import explain_bind_error, is_dual_stack, open_listener
+from palaver.net.listening import bind_shared_port, explain_bind_error, reserve_port
 from palaver.net.platform import IS_LINUX
 from palaver.node.state_lock import StateLock
 from palaver.settings import Settings, Worker
@@ -93,7 +93,7 @@ def _prepare_workers(settings: Settings, listeners: Sequence[socket.socket], sta
     gateway, http, cluster = settings.gateway, settings.http, settings.cluster
     numbers = range(1, gateway.workers + 1)
     descriptors = tuple(listener.fileno() for listener in listeners)
-    bound = [] if listeners else _bind_port(stack, "gateway", gateway.host, gateway.port, gateway.workers)
+    bound = [] if listeners else bind_shared_port(stack, "gateway", gateway.host, gateway.port, gateway.workers)
     shared, shared_sockets = (listeners or bound)[0].getsockname()[1], tuple(sock.fileno() for sock in bound)
     own = tuple(reserve_port(stack, "gateway", gateway.host, worker_port(settings, number)) for number in numbers)
     side = tuple(reserve_port(stack, "http", http.host, side_port(settings, number)) for number in numbers)
@@ -113,38 +113,6 @@ def _prepare_workers(settings: Settings, listeners: Sequence[socket.socket], sta
 
 MAX_TRIES: Final = 32
 """Maximum number of free TCP ports to try for gossip until one is also free for UDP."""
-
-
-def reserve_port(stack: ExitStack, group: str, host: str, port: int) -> int:
-    """Bind a TCP port without listening, so that it stays free for restarting workers. Return the port; 0 picks one.
-
-    `group` is the group of settings that an error message names. Raises StartError if another program uses the port.
-    """
-    bound_port: int = _bind_port(stack, group, host, port, 1)[0].getsockname()[1]
-    return bound_port
-
-
-def _bind_port(stack: ExitStack, group: str, host: str, port: int, count: int) -> list[socket.socket]:
-    """Return `count` sockets for each address of `host`, which share a port and do not listen yet. Raises StartError."""
-    placeholders = []
-    try:
-        addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        for family, address in dict.fromkeys((entry[0], entry[4]) for entry in addresses):
-            # First bind without SO_REUSEPORT. Otherwise, the workers of another palaver could share the port.
-            open_listener(family, (address[0], port, *address[2:])).close()
-            for _ in range(count):
-                placeholders.append(placeholder := stack.enter_context(socket.socket(family, socket.SOCK_STREAM)))
-                placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-                if family == socket.AF_INET6:
-                    placeholder.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack(family, address))
-                # SO_REUSEADDR passes over a previous node's connections in TIME_WAIT. Left on, it would admit other programs.
-                placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                placeholder.bind((address[0], port, *address[2:]))
-                placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
-                port = placeholder.getsockname()[1]
-    except OSError as error:
-        raise StartError(explain_bind_error(group, host, port, error)) from error
-    return placeholders
 
 
 def reserve_gossip_port(stack: ExitStack, host: str, port: int) -> int:

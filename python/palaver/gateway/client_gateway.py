@@ -230,10 +230,11 @@ class ClientGateway:
         *,
         own_port: int | None = None,
         listeners: Sequence[socket.socket] = (),
+        shared: bool = False,
     ) -> None:
         """Start listening, by default at the address in the settings. Raises StartError if the address is unavailable.
 
-        With `own_port`, other processes share the port, and this process alone listens at `own_port` as well. `listeners` are
+        With `shared` or `own_port`, other processes share the port. This process alone listens at `own_port`. `listeners` are
         sockets that already listen and replace host and port. The gateway closes them.
         """
         if self._address is not None:
@@ -251,7 +252,7 @@ class ClientGateway:
             if listeners:
                 self._address = self._acceptor.accept_from(listeners)
             else:
-                self._address = await self._acceptor.listen(host, port, shared=own_port is not None)
+                self._address = await self._acceptor.listen(host, port, shared=shared or own_port is not None)
         except OSError as error:
             self.table.stop()
             raise StartError(explain_bind_error("gateway", host, failing_port, error)) from error
@@ -264,6 +265,10 @@ class ClientGateway:
     def remove_listeners(self, listeners: Sequence[socket.socket]) -> None:
         """Close sockets that were passed to `add_listeners`."""
         self._acceptor.close_listeners(listeners)
+
+    def stop_listening(self) -> None:
+        """Leave new clients to the other processes that share the port."""
+        self._acceptor.close()
 
     def local_listener(self) -> socket.socket:
         """Return the listener for the node's own processes, which the first call opens on loopback. Raises OSError.

@@ -85,22 +85,18 @@ def invite_founding_nodes(cluster: str, addresses: Sequence[str]) -> list[Invita
 
     The signing key is discarded, so no other node can ever join.
     """
-    authority, not_after = KeyManager(), int(time.time()) + CENTURY_SECONDS
-    invitations = []
-    for address in addresses:
-        node = KeyManager()
-        invitations.append(
-            Invitation(
-                cluster,
-                node.public_key,
-                sign_ticket(authority, cluster, node.public_key, not_after),
-                (authority.public_key,),
-                serial=1,
-                seeds=tuple(other for other in addresses if other != address),
-                private_key=node.get_private_key(),
-            )
-        )
-    return invitations
+    secret = KeyManager().get_private_key()
+    return [
+        invite_founding_node(cluster, secret, number, tuple(other for other in addresses if other != address))
+        for number, address in enumerate(addresses, 1)
+    ]
+
+
+def invite_founding_node(cluster: str, secret: bytes, number: int, seeds: tuple[str, ...] = ()) -> Invitation:
+    """Return the invitation of a numbered node to the cluster whose keys are all derived from `secret`."""
+    authority, node = (KeyManager(hmac.digest(secret, b"%d" % each, "sha256")) for each in (0, number))
+    ticket = sign_ticket(authority, cluster, node.public_key, int(time.time()) + CENTURY_SECONDS)
+    return Invitation(cluster, node.public_key, ticket, (authority.public_key,), 1, seeds, node.get_private_key())
 
 
 def read_invitation(text: str) -> Invitation:

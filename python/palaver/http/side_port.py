@@ -126,6 +126,7 @@ class SidePortHttpServer:
         self._ready = ready
         self._exporter = exporter
         self._worker_metrics = WorkerMetrics(exporter, worker)
+        self._is_web_worker = worker is not None and worker.is_first is not None
         self._remark = remark
         self._is_late = is_late
         self._gateway = gateway
@@ -274,6 +275,10 @@ class SidePortHttpServer:
         match request.query.get("workers"):
             case None:
                 body = self._exporter.export()
+            case "all" if self._is_web_worker:
+                raise web.HTTPBadRequest(
+                    text="workers=all needs `palaver serve`: a web server's workers share http.port\n"
+                )
             case "all":
                 body = await self._worker_metrics.export(self.address[0], self._tls is not None)
             case _:

@@ -10,7 +10,10 @@ import errno
 import os
 import socket
 from collections.abc import Sequence
+from contextlib import ExitStack
 from typing import Any, Final
+
+from palaver.errors import StartError
 
 BACKLOG: Final = 128
 """Default number of connections that wait in the kernel."""
@@ -51,6 +54,38 @@ def open_listener(family: int, address: Address, *, backlog: int = BACKLOG, shar
     """Listen at one address. Raises OSError."""
     dual_stack = is_dual_stack(family, address)
     return socket.create_server(address, family=family, backlog=backlog, reuse_port=shared, dualstack_ipv6=dual_stack)
+
+
+def reserve_port(stack: ExitStack, group: str, host: str, port: int) -> int:
+    """Bind a TCP port without listening, so that it stays free for restarting workers. Return the port; 0 picks one.
+
+    `group` is the group of settings that an error message names. Raises StartError if another program uses the port.
+    """
+    bound_port: int = bind_shared_port(stack, group, host, port, 1)[0].getsockname()[1]
+    return bound_port
+
+
+def bind_shared_port(stack: ExitStack, group: str, host: str, port: int, count: int) -> list[socket.socket]:
+    """Return `count` sockets for each address of `host`, which share a port and do not listen yet. Raises StartError."""
+    placeholders = []
+    try:
+        addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        for family, address in dict.fromkeys((entry[0], entry[4]) for entry in addresses):
+            # First bind without SO_REUSEPORT. Otherwise, the workers of another palaver could share the port.
+            open_listener(family, (address[0], port, *address[2:])).close()
+            for _ in range(count):
+                placeholders.append(placeholder := stack.enter_context(socket.socket(family, socket.SOCK_STREAM)))
+                placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+                if family == socket.AF_INET6:
+                    placeholder.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack(family, address))
+                # SO_REUSEADDR passes over a previous node's connections in TIME_WAIT. Left on, it would admit other programs.
+                placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                placeholder.bind((address[0], port, *address[2:]))
+                placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)
+                port = placeholder.getsockname()[1]
+    except OSError as error:
+        raise StartError(explain_bind_error(group, host, port, error)) from error
+    return placeholders
 
 
 def is_dual_stack(family: int, address: Address) -> bool:

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from palaver.admin import EventsApi
-from palaver.errors import StartError
 from palaver.node.cluster_rooms import RoomRouterDriver
-from palaver.node.state_lock import StateLock
+from palaver.node.state_lock import can_lock
 from palaver.rooms.observer import RoomIncarnation
 from palaver.settings import LiveSettings, Settings, Worker
+from palaver.settings.workers import is_first
 from palaver.webhooks import WebhookService
 from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.journal import has_pending
@@ -73,14 +73,14 @@ def abandoned_journals(settings: Settings, worker: Worker | None) -> list[str]:
 
     The directories are locked, and the caller releases them. Of several workers, only the first one takes them over.
     """
-    if not settings.node.state_dir or (worker is not None and worker.number != 1):
+    if not settings.node.state_dir or not is_first(worker):
         return []
     own = Path(settings.node.state_dir)
     base, worker_count = (own, 0) if worker is None else (own.parent, len(worker.own_ports))
     directories = [
         str(directory)
         for directory in _former_workers(base, worker_count)
-        if has_pending(directory / JOURNAL_FILE) and _can_lock(directory)
+        if directory != own and has_pending(directory / JOURNAL_FILE) and can_lock(directory)
     ]
     if worker is not None and has_pending(base / JOURNAL_FILE):  # the supervisor holds the lock of this directory
         directories.append(str(base))
@@ -93,12 +93,3 @@ def _former_workers(base: Path, worker_count: int) -> Iterator[Path]:
         number = directory.name.removeprefix("node-")
         if number.isdecimal() and int(number) > worker_count:
             yield directory
-
-
-def _can_lock(directory: Path) -> bool:
-    """Lock the directory, and return False if a node is using it."""
-    try:
-        StateLock.of(directory).acquire()
-    except StartError:
-        return False
-    return True

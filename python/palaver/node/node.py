@@ -12,6 +12,7 @@ from contextlib import AsyncExitStack, nullcontext
 from typing import TYPE_CHECKING, Final
 
 from palaver.admin import AdminApi
+from palaver.errors import StartError
 from palaver.ledger import SqliteBanStorage
 from palaver.node.engine_switch import EngineBuild
 from palaver.node.event_delivery import start_event_delivery
@@ -21,6 +22,7 @@ from palaver.node.shared_port import SharedPort
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import NodeComponents
 from palaver.settings import Settings, Worker
+from palaver.settings.workers import is_first
 from palaver.tasks import cancel_and_wait
 from palaver.webhooks.callbacks import ApplicationCallbacks
 
@@ -134,12 +136,12 @@ class SignalingNode:
                 await self.on_start()
             await parts.key_sets.start()
             worker = parts.worker
-            own_port = worker.own_ports[worker.number - 1] if worker else None
+            own_port = worker.own_ports[worker.number - 1] if worker and worker.own_ports else None
             await parts.doors.start()
             if worker is not None and not listeners:
                 listeners = SharedPort(worker).listen(worker.number)
-            await self.gateway.start(own_port=own_port, listeners=listeners)
-            await parts.turn.start(has_port=worker is None or worker.number == 1)
+            await self.gateway.start(own_port=own_port, listeners=listeners, shared=worker is not None)
+            await parts.turn.start(has_port=is_first(worker))
             await self.side_port.start(shared=worker is not None)
             self._http_address = self.side_port.address
             if self.settings.http.demo:
@@ -167,6 +169,20 @@ class SignalingNode:
         self.started.set()
         self.reloader.log_warnings()
         log.info("serving", extra={"node": self.name, "gateway": self.gateway_address, "http": self.http_address})
+
+    async def become_first_worker(self) -> None:
+        """Take over the media engine, the TURN port and the orders of certificates from a worker that has ended."""
+        parts = self._parts
+        if parts.certificates is not None:
+            parts.certificates.is_ordering_process = True
+        try:
+            if self.rooms is not None and self.settings.media.embedded and self.media is None:
+                parts.replace_engine(self.settings.media.engine)
+                self.rooms.announce_capacity()
+                self._background_tasks.append(asyncio.create_task(parts.address_watcher.run(), name="address watcher"))
+            await parts.turn.start(has_port=True)
+        except StartError as error:
+            log.error("this worker cannot replace the first worker: %s", error)
 
     async def wait_for_certificate(self) -> None:
         """Return when the gateway has a valid certificate for acme.domain, or at once without this setting.

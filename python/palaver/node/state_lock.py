@@ -73,11 +73,11 @@ class StateLock:
         if self._node not in (None, node):
             raise StateDirectoryInUse(self._directory, _describe_own_process())
 
-    def acquire(self) -> None:
+    def acquire(self, *, shared: bool = False) -> None:
         """Take the lock, and create the directory if necessary. Has no effect if this process already holds the lock.
 
         If the file system does not support locks, this is only logged. Raises StateDirectoryInUse if another process holds
-        the lock, and StartError if the directory is not writable.
+        the lock, and StartError if the directory is not writable. The workers of a web server hold the lock `shared`.
         """
         if self._file is not None:
             return
@@ -88,7 +88,7 @@ class StateLock:
         except (OSError, ValueError) as error:  # ValueError: a null character in the name
             raise StartError(explain_unusable(directory, error)) from error
         try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(file, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
         except (BlockingIOError, PermissionError):  # PermissionError: locked on an SMB share
             holder = _read(file)
             os.close(file)
@@ -133,6 +133,15 @@ class StateLock:
             _write(self._file, "")
             os.close(self._file)
             self._file = self._node = None
+
+
+def can_lock(directory: Path) -> bool:
+    """Lock the directory, and return False if a node is using it."""
+    try:
+        StateLock.of(directory).acquire()
+    except StateDirectoryInUse:
+        return False
+    return True
 
 
 def explain_unusable(directory: Path, error: Exception) -> str:

@@ -56,6 +56,7 @@ from palaver.recording.upload_scheduler import why_no_upload
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
+from palaver.settings.workers import is_first
 from palaver.sharing.router import DeferredRoomRouter
 from palaver.signaling.media import T
 from palaver.signaling.plane import SignalingPlane
@@ -227,9 +228,8 @@ class NodeComponents(NodeParts):
             undo.push_async_callback(webhooks.close)
 
         # Rooms, and media for rooms that other nodes own.
-        is_first = worker is None or worker.number == 1
         hosts_media, expects_media = settings.media.embedded, False
-        if hosts_media and settings.cluster.enabled and not is_first:
+        if hosts_media and settings.cluster.enabled and not is_first(worker):
             from palaver.media import is_at_first_worker
 
             expects_media = is_at_first_worker(settings.media)

@@ -18,6 +18,7 @@ from palaver.settings.describe import all_settings
 from palaver.settings.dev import LOCAL_PAGES
 from palaver.settings.groups import Settings
 from palaver.settings.load import Override, Source, given_values, load, secret_files
+from palaver.settings.workers import Worker, worker_settings
 
 if TYPE_CHECKING:
     from palaver.static_types import SettingsDict
@@ -39,7 +40,7 @@ IN_MEMORY_DEFAULTS: Final[dict[str, object]] = {"webhooks.queue_events": 10_000}
 PUBLIC_SETTINGS: Final = ("gateway.url", "gateway.trusted_proxies", "media.advertise", "media.stun_server")
 """Settings that only a node with clients on other machines has."""
 
-_ONE_PROCESS: Final = "an embedded node is one process; for workers, use `palaver serve --app`"
+_ONE_PROCESS: Final = "an embedded node is one process; let the web server start workers, or use `palaver serve --app`"
 _OWN_LOGGING: Final = "the program configures logging; the node writes to the loggers below `palaver`"
 UNUSABLE: Final = {
     "gateway.workers": _ONE_PROCESS,
@@ -65,17 +66,15 @@ class EmbeddedSettings:
         self._tree = given if isinstance(given, Settings) else None
         self._file = Path(given).absolute() if isinstance(given, str | os.PathLike) else None
         self._overrides = tuple(_overrides(given)) if isinstance(given, Mapping) else ()
-        self._random_secret = secrets.token_urlsafe(32)
+        self.random_secret = secrets.token_urlsafe(32)
+        self.worker: Worker | None = None
+        """Worker of a web server whose settings `load` returns."""
 
     @property
     def source(self) -> Source:
         """Source from which the node reloads renewed certificates and secrets."""
         files = () if self._file is None else (self._file,)
         return Source(self.load, files, lambda: secret_files(self._file, {}, self._overrides))
-
-    def is_given(self, path: str) -> bool:
-        """Return whether the program has chosen the value of a setting, such as "gateway.port"."""
-        return self._tree is not None or path in self._given_values()
 
     def load(self) -> Settings:
         """Return the validated settings. Raises SettingsError with one line for each problem."""
@@ -86,7 +85,7 @@ class EmbeddedSettings:
         base = self._tree or load(overrides=_overrides(_defaults(given, self.is_mounted)))
         has_keys = given.get("auth.keys") or given.get("auth.jwks")
         if not has_keys:
-            base = replace(base, auth=replace(base.auth, keys={KEY_ID: self._random_secret}))
+            base = replace(base, auth=replace(base.auth, keys={KEY_ID: self.random_secret}))
         # Without `state`, the loader would look for cluster credentials in the state directory of `palaver serve`.
         settings = load(
             self._file, overrides=self._overrides, base=base, state=given.get("node.state_dir") or os.devnull
@@ -103,7 +102,7 @@ class EmbeddedSettings:
             raise SettingsError(
                 f"{where}: a cluster that admits nodes by {cluster.admission} requires node.state_dir, for this node's key"
             )
-        return settings
+        return settings if self.worker is None else worker_settings(settings, self.worker)
 
     def _given_values(self) -> dict[str, Any]:
         """Return the values that the program has chosen, by path. Of a complete tree, those that differ from the defaults."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Final
@@ -45,6 +46,13 @@ class Worker(Struct, frozen=True):
     """Descriptors of listening sockets at the gateway's port, which a service manager has opened for all workers."""
     shared_sockets: tuple[int, ...] = ()
     """Without `listeners`: descriptors of sockets that are bound to the gateway's port. For each address, one for each worker."""
+    is_first: bool | None = None
+    """Whether a worker of a web server starts as the first. None under a supervisor, where worker 1 is the first."""
+
+
+def is_first(worker: Worker | None) -> bool:
+    """Return whether a process starts with the tasks that a machine has only once, such as its media engine."""
+    return worker is None or (worker.number == 1 if worker.is_first is None else worker.is_first)
 
 
 def is_auto(value: object) -> bool:
@@ -129,7 +137,7 @@ def worker_settings(settings: Settings, worker: Worker) -> Settings:
         cluster=(_own_cluster if worker.invitation else _shared_cluster)(settings.cluster, worker),
         node=replace(
             node,
-            name=f"{node.name}-{worker.number}",
+            name=f"{node.name or socket.gethostname()}-{worker.number}",
             state_dir=node.state_dir and f"{node.state_dir}/node-{worker.number}",
         ),
     )

@@ -123,8 +123,12 @@ class TurnService:
         if (saved := await asyncio.to_thread(self._load)) is None:
             saved, self._is_saved = _SavedState(TurnKey(time.time(), secrets.token_bytes(KEY_BYTES)), []), False
         self._credentials.add_key(saved.key)
-        server = self.server = LocalTurnServer(self._live.tree, self._gateway.table, has_port=has_port)
-        server.revoke(self._credentials.add_revocations(saved.revocations, time.time()))
+        server = LocalTurnServer(self._live.tree, self._gateway.table, has_port=has_port)
+        if self.server is not None:  # a worker that becomes the first one has had a server without the port
+            self.server.close()
+        self.server = server
+        self._credentials.add_revocations(saved.revocations, time.time())
+        server.revoke(self._credentials.list_revocations(time.time()))
         self._bound = [*_expand_wildcards(server.bound_addresses)]
         self._gateway.table.turn = server.accept
 

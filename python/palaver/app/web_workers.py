@@ -1,0 +1,203 @@
+"""Cluster of the nodes in the workers of one web server, which find each other by lock files instead of a supervisor.
+
+A file only counts while it is locked, so a killed worker needs no cleanup. Each worker has the file of its number. The lock
+"turn" lets one worker at a time start or stop, and the holder of "first" has the role of a supervisor's first worker.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import hmac
+import math
+import os
+import tempfile
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import ExitStack, asynccontextmanager, suppress
+from itertools import count
+from pathlib import Path
+from typing import Final, cast
+
+from msgspec import Struct, msgpack
+
+from palaver.cluster import ClusterMember
+from palaver.errors import StartError
+from palaver.gossip.invitation import invite_founding_node
+from palaver.net.listening import reserve_port
+from palaver.node import SignalingNode
+from palaver.node.state_lock import StateLock, can_lock
+from palaver.settings import Settings, Worker
+from palaver.settings.domain import read_or_create_secret
+from palaver.tasks import cancel_and_wait
+
+POLL_SECONDS: Final = 0.1
+LINK_SECONDS: Final = 5.0
+WAIT_SECONDS: Final = 20.0
+"""Maximum wait for a predecessor or a successor, in seconds. gunicorn kills a silent worker after 30 s."""
+RESPAWN_SECONDS: Final = 1.0
+"""Time in which a web server starts the replacement of a worker, in seconds. uvicorn checks twice a second."""
+
+
+class WorkerRecord(Struct):
+    """Content of a worker's file. Old and new code share these files during a reload, so a new field needs a default."""
+
+    port: int
+    node_id: str = ""
+    gossip: str = ""
+    is_stopping: bool = False
+
+
+class WebWorker:
+    """Place of a node among the workers. Call `claim`, create the node, start it with `on_start`, and enter `serve`."""
+
+    def __init__(self, server: object, stack: ExitStack) -> None:
+        """`server` is gunicorn's worker object, if any. The caller must close `stack` after the node."""
+        self._server, self._stack, self._turn = server, stack, stack.enter_context(ExitStack())
+        self._master, self._number, self._is_ending = os.getppid(), 0, False
+        self._directory = directory = Path(tempfile.gettempdir(), f"palaver-{os.geteuid()}")
+        directory.mkdir(mode=0o700, exist_ok=True)
+        if directory.lstat().st_uid != os.geteuid() or directory.lstat().st_mode & 0o077:
+            raise StartError(f"{directory} is not private to this user: remove it, or set TMPDIR to another directory")
+        stack.callback(os.close, descriptor := os.open(directory, os.O_RDONLY))
+        fcntl.flock(descriptor, fcntl.LOCK_SH)  # systemd-tmpfiles does not clean up a locked directory
+        # If a program embeds two nodes, each joins its counterparts in the other workers.
+        ordinal = next(each for each in count() if _try_lock(directory / f"{os.getpid()}-{each}.node.lock", stack))
+        self._group = f"{self._master}-{ordinal}"
+        with suppress(OSError):  # adds the master's start time, because process ids are reused (proc_pid_stat(5))
+            self._group += "-" + Path(f"/proc/{self._master}/stat").read_text().rpartition(")")[2].split()[19]
+        self.secret = hmac.digest(
+            read_or_create_secret(directory / "key/secret").encode(), self._group.encode(), "sha256"
+        )
+        """Secret of this master's workers, which also outlasts the replacement of an only worker."""
+
+    async def claim(self, settings: Settings) -> Worker | None:
+        """Return this worker's number and ports. In a configured cluster, only wait for the predecessor and return None."""
+        gateway, http, cluster, state_dir = settings.gateway, settings.http, settings.cluster, settings.node.state_dir
+        if cluster.enabled:
+            is_exclusive = any((state_dir, gateway.port, http.port, settings.media.port, cluster.port))
+            if is_exclusive and not await _wait_until(
+                lambda: _try_lock(self._path("first"), self._stack), WAIT_SECONDS
+            ):
+                raise StartError("with cluster.enabled, run one worker on each machine, or use `palaver serve --app`")
+            return None
+        await _wait_until(lambda: _try_lock(self._path("turn"), self._turn))
+        others, port = self._records(), gateway.port
+        if state_dir:
+            self._stack.callback((lock := StateLock.of(Path(state_dir))).release, None)
+            if not others:  # another program may use the directory, or the workers of a killed master may still drain
+                await _wait_until(lambda: can_lock(Path(state_dir)), WAIT_SECONDS)
+                lock.acquire()
+                lock.release(None)
+            lock.acquire(shared=True)
+        if not others:
+            reserve_port(self._stack, "http", http.host, http.port)
+            port = reserve_port(self._stack, "gateway", gateway.host, port)
+        for number in count(1):  # the first worker locks the directories of former workers whose events it delivers
+            if _try_lock(self._path(number), self._stack) and (
+                not state_dir or can_lock(Path(state_dir, f"node-{number}"))
+            ):
+                break
+        self._number, self._port = number, port or others[0].port
+        self._path(number).write_bytes(msgpack.encode(WorkerRecord(self._port)))
+        invitation = invite_founding_node(cluster.name, self.secret, number).token()
+        is_first = _try_lock(self._path("first"), self._stack)
+        return Worker(number, self._port, (), (http.port,) * number, (0,) * number, invitation, is_first=is_first)
+
+    async def on_start(self, node: SignalingNode, start_application: Callable[[], Awaitable[None]]) -> None:
+        """Give up the turn while the application's lifespan starts, and then take the running workers as seeds."""
+        self._turn.close()
+        await start_application()
+        await _wait_until(lambda: _try_lock(self._path("turn"), self._turn))
+        cast("ClusterMember", node.cluster).bootstrap.entries += tuple(each.gossip for each in self._running())
+
+    @asynccontextmanager
+    async def serve(self, node: SignalingNode) -> AsyncIterator[None]:
+        """Wait for the links with the other workers. At the end of the block, wait for a successor and begin the drain."""
+        if self._number and (rooms := node.rooms):
+            await _wait_until(lambda: all(each.node_id in rooms.statuses() for each in self._running()), LINK_SECONDS)
+            self._publish(node, is_stopping=False)
+        task = asyncio.create_task(self._run(node), name="web worker")
+        try:
+            yield
+            self._is_ending = True
+            await task
+        finally:
+            await cancel_and_wait(task)
+
+    async def _run(self, node: SignalingNode) -> None:
+        # gunicorn's ASGI worker leaves WebSockets open when it stops, and is killed about when it would end the lifespan.
+        while not self._is_ending and getattr(self._server, "alive", True):
+            if self._number and _try_lock(self._path("first"), self._stack):
+                await node.become_first_worker()
+            await asyncio.sleep(POLL_SECONDS)
+        if self._number:
+            self._expected_until = time.monotonic() + RESPAWN_SECONDS
+            await _wait_until(lambda: self._try_to_stop(node), WAIT_SECONDS)
+            node.gateway.stop_listening()
+        node.begin_drain(0.0 if node.is_alone else None)
+
+    def _try_to_stop(self, node: SignalingNode) -> bool:
+        """Return False while this worker must keep the rooms for a new one. gunicorn stops all old workers at once."""
+        assert node.rooms is not None, "a worker is in a cluster"
+        if not _try_lock(self._path("turn"), self._turn):
+            return False
+        if _has_other_workers(self._master):
+            self._expected_until = time.monotonic() + RESPAWN_SECONDS
+        node.plane.sessions.resumes_delayed_at = time.monotonic()  # no worker may accept clients at present
+        router = node.rooms.router
+        others = [each for each in self._running() if each.node_id != router.links.me.node]
+        has_successor = any(each.node_id in router.roster.eligible and not each.is_stopping for each in others)
+        may_stop = has_successor or not (others or router.rooms.open_rooms) or time.monotonic() > self._expected_until
+        self._publish(node, is_stopping=may_stop)
+        return may_stop
+
+    def _publish(self, node: SignalingNode, *, is_stopping: bool) -> None:
+        """Write this worker's record, and give up the turn."""
+        cluster = cast("ClusterMember", node.cluster)
+        record = WorkerRecord(self._port, cluster.node_id, cluster.address, is_stopping)
+        self._path(self._number).write_bytes(msgpack.encode(record))
+        self._turn.close()
+
+    def _path(self, name: str | int) -> Path:
+        return self._directory / f"{self._group}.{name}.lock"
+
+    def _running(self) -> list[WorkerRecord]:
+        return [record for record in self._records() if record.node_id]
+
+    def _records(self) -> list[WorkerRecord]:
+        """Return the records of the workers, and remove the files of all killed ones. The caller must have the turn."""
+        contents = []
+        for path in self._directory.glob("*.lock"):
+            with ExitStack() as stack, suppress(FileNotFoundError):
+                if not _try_lock(path, stack) and path.name.startswith(f"{self._group}."):
+                    contents.append(path.read_bytes())
+        return [msgpack.decode(content, type=WorkerRecord) for content in contents if content]
+
+
+def _try_lock(path: Path, stack: ExitStack) -> bool:
+    """Lock a file until `stack` closes, which also removes the file. Return False if the file is locked already."""
+    with ExitStack() as attempt, suppress(BlockingIOError):
+        file = attempt.enter_context(path.open("ab"))
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if os.fstat(file.fileno()).st_nlink:  # otherwise the previous holder has just removed the file
+            attempt.callback(path.unlink, missing_ok=True)
+            stack.push(attempt.pop_all())
+            return True
+    return False
+
+
+def _has_other_workers(master: int) -> bool:
+    """Return whether the master has another worker, which may still be importing the application. Needs Linux."""
+    with suppress(OSError):
+        children = set(Path(f"/proc/{master}/task/{master}/children").read_text().split()) - {str(os.getpid())}
+        commands = (Path(f"/proc/{pid}/cmdline").read_bytes() for pid in children)
+        return any(command and b"resource_tracker" not in command for command in commands)  # a zombie has none
+    return False
+
+
+async def _wait_until(condition: Callable[[], bool], seconds: float = math.inf) -> bool:
+    deadline = time.monotonic() + seconds
+    while not (is_met := condition()) and time.monotonic() < deadline:  # noqa: ASYNC110 - other processes decide
+        await asyncio.sleep(POLL_SECONDS)
+    return is_met

@@ -1,0 +1,46 @@
+"""Site that embeds a node in its lifespan, for tests of web servers with several workers. SETTINGS has the settings as JSON."""
+
+import json
+import logging
+import os
+from contextlib import asynccontextmanager
+
+from starlette.applications import Starlette
+from starlette.responses import JSONResponse
+from starlette.routing import Route
+
+from palaver.app import App, embed
+
+logging.basicConfig(level=os.environ.get("SITE_LOG", "WARNING"), format="%(asctime)s %(process)d %(name)s %(message)s")
+app = App()
+
+
+@app.method(role="participant")
+async def owner(node, caller):
+    return {"pid": os.getpid()}
+
+
+@app.method(role="participant")
+async def note(node, caller, params: dict[str, str]):
+    await node.admin.update(caller.room, attributes=params)
+
+
+@asynccontextmanager
+async def lifespan(site):
+    async with embed(app, json.loads(os.environ["SETTINGS"])) as node:
+        yield {"node": node}
+
+
+async def access(request):
+    node, query = request.state.node, request.query_params
+    token = node.make_token(query["user"], query["room"])
+    return JSONResponse({"url": node.url, "http": node.http_url, "token": token})
+
+
+async def admin(request):
+    """Run the operation in the path with the values of the query as its arguments."""
+    operation = getattr(request.state.node.admin, request.path_params["operation"])
+    return JSONResponse(await operation(*request.query_params.values()))
+
+
+site = Starlette(routes=[Route("/access", access), Route("/admin/{operation}", admin)], lifespan=lifespan)
