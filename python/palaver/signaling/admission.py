@@ -145,6 +145,8 @@ _RULES: Final = {
     )
     for name, method in METHODS.items()
 }
+_APP_RULE: Final = _RULES["updateRoom"]
+"""Rule for the methods of an application, whose params may also end up in events to the whole room."""
 
 RELAYED: Final = frozenset({"sdpOffer", "sdpAnswer", "iceCandidate"})
 """Methods that relay SDP and ICE candidates between peers. Their only precondition must be that the caller is in a room, because
@@ -193,7 +195,6 @@ class AdmissionController:
         """Reasons why new rooms must wait right now, in the order of OVERLOAD_LIMITS."""
         self.joins = JoinQueue()
         self._settings = settings
-        self._rules = dict(_RULES)
         self._addresses = RateLimitTable(len(RATE_CLASSES), settings.limits.remembered_callers)
         self._identities = RateLimitTable(_RECEIVED_BYTES + 1, settings.limits.remembered_callers)
         self.configure()
@@ -212,10 +213,6 @@ class AdmissionController:
         self._burst_seconds = limits.told_burst_bytes * self._byte_seconds + 1e-9
         self._received = RateLimit((limits.received_bytes_per_second, limits.received_burst_bytes))
         self._addresses.idle = self._identities.idle = limits.remembered_callers
-
-    def add_app_method(self, name: str) -> None:
-        """Admit a method of the application like `updateRoom`: its params may end up in events to the whole room."""
-        self._rules[name] = _RULES["updateRoom"]
 
     def new_caller(self, connection: Connection, session: SignalingSession) -> ClientConnectionState:
         own, address = RateLimitState(len(RATE_CLASSES)), self._state_of_address(connection.address)
@@ -294,7 +291,7 @@ class AdmissionController:
         if type(message) is not Message:
             message = self.from_dict(message)
         caller = message.caller
-        rule = self._rules[message.method]
+        rule = _RULES.get(message.method, _APP_RULE)
         state = caller.session.state
         if state == "new":
             self._limit_unauthenticated(message)
@@ -383,7 +380,7 @@ class AdmissionController:
 
     def charge_work(self, message: Message) -> None:
         """Charge an expensive request to the rate limits as several, according to the `work` that its handler reported."""
-        self._charge_extra(self.meters_of(message.caller), self._rules[message.method].rate, message.work)
+        self._charge_extra(self.meters_of(message.caller), _RULES.get(message.method, _APP_RULE).rate, message.work)
 
     def _charge_extra(self, meters: list[RateLimitState], rate: int, items: int) -> None:
         for meter, interval in zip(meters, self._rate_limits[rate].intervals, strict=False):
@@ -400,7 +397,7 @@ class AdmissionController:
         caller.early += 1
         if caller.early > self._settings.limits.requests_before_auth:
             message.close_after_reply = (CloseCode.TOO_MANY_ERRORS, "too many requests before authentication")
-            self._refuse(self._rules[message.method].rate, "newcomer", 0.0)
+            self._refuse(_RULES.get(message.method, _APP_RULE).rate, "newcomer", 0.0)
 
     def _refuse(self, rate: int, account: str, wait: float) -> NoReturn:
         self.refused[RATE_CLASSES[rate], account] += 1
@@ -515,7 +512,7 @@ class ClientErrorLimiter:
         """Number of error replies by reason."""
         self._settings = settings
 
-    def count(self, caller: ClientConnectionState, error: ProtocolError, now: float) -> None:
+    def count(self, caller: ClientConnectionState, error: ProtocolError, now: float, *, is_app: bool = False) -> None:
         self.by_reason[error.reason] = self.by_reason.get(error.reason, 0) + 1
         if isinstance(error, AppMethodError):
             return
@@ -524,7 +521,7 @@ class ClientErrorLimiter:
                 caller.refusals += 1
                 # The fast path would not reset `refusals`. A successful request in Python enables it again.
                 caller.connection.fast_path = None
-        elif error.reason in CLIENT_ERRORS:
+        elif error.reason in CLIENT_ERRORS and not is_app:  # during a deployment, a page may be newer than the node
             begin = now - self._settings.limits.error_window_seconds
             caller.errors = [*(when for when in caller.errors if when > begin), now]
 

@@ -717,7 +717,7 @@ class SignalingMessageHandler:
         if message.span is not None:
             message.span.end(message.session.session_id, message.session.room_id, error.code, error.reason)
         message.error_reason = error.reason
-        self._error_limiter.count(message.caller, error, message.now)
+        self._error_limiter.count(message.caller, error, message.now, is_app=message.method.startswith("app."))
         self.refused_joins.record_failure(message, error)
         reply = None if message.id is UNSET else message.codec.failure(message.id, error)
         self._respond(message.caller, reply, message, batch)

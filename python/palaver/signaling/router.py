@@ -77,7 +77,6 @@ class SignalingRouter:
         method = AppMethod(name, handler, params=params, role=role, seconds=seconds)
         if name in self.methods:
             raise ValueError(f"{name} is declared twice")
-        self._admission.add_app_method(name)
         self._handlers[name] = partial(method.handle, self._run_app)
         self.methods[name], self.calls[name], self.seconds[name] = _APP_METHOD, 0, Histogram(REQUEST_SECONDS)
 
@@ -91,6 +90,8 @@ class SignalingRouter:
             message = self._admission.from_dict(message)
         method = message.method
         if method not in self._handlers:
+            if method.startswith("app."):  # only the rate limits bound these errors
+                self._admission.validate(message)
             raise ProtocolError("method_not_found", f"there is no method {method!r}")
         if not message.is_admitted:
             self.calls[method] += 1
