@@ -210,6 +210,14 @@ groups:
           summary: "Another member of the cluster has the name of {{ $labels.instance }}"
           runbook: "Logs, events and `palaver members` cannot tell the two apart. Give one of them another node.name and restart it."
 
+      - alert: PalaverAppDiffers
+        expr: palaver_node_attention{kind="app"} == 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} lacks the cluster's application, or members run different ones"
+          runbook: "A node without the application owns no rooms, and joins fail while no node has it. `palaver doctor` shows what each member runs. Deploy the same App to all nodes."
+
       - alert: PalaverBanned
         expr: palaver_cluster_is_banned == 1
         labels: {severity: ticket}

@@ -14,6 +14,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="settings"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="keys"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="name"}', values: "0x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="well", kind="app"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="majority"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="media"}', values: "0x90"}
       - {series: 'palaver_media_moves_total{job="palaver", instance="well"}', values: "0x84 3x5"}
@@ -55,6 +56,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="settings"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="keys"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="name"}', values: "1x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="app"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="majority"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="joins"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="media"}', values: "1x90"}
@@ -123,6 +125,7 @@ tests:
           - {labels: '{alertname="PalaverAlone"}', value: 1}
           - {labels: '{alertname="PalaverClockWrong"}', value: 1}
           - {labels: '{alertname="PalaverSameName"}', value: 1}
+          - {labels: '{alertname="PalaverAppDiffers"}', value: 1}
           - {labels: '{alertname="PalaverBanned"}', value: 1}
           - {labels: '{alertname="PalaverUnreachable"}', value: 1}
           - {labels: '{alertname="PalaverLinksMissing"}', value: 1}

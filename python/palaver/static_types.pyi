@@ -210,6 +210,7 @@ class _Cluster(TypedDict, total=False):
     nats_ca: str | PathLike[str]
     weight: int | str
     link_timeout_seconds: float | str
+    app: str | PathLike[str]
 
 class _Tracing(TypedDict, total=False):
     endpoint: str | PathLike[str]
@@ -421,6 +422,7 @@ _Settings = TypedDict(
         "cluster.nats_ca": str | PathLike[str],
         "cluster.weight": int | str,
         "cluster.link_timeout_seconds": float | str,
+        "cluster.app": str | PathLike[str],
         "tracing.endpoint": str | PathLike[str],
         "tracing.ratio": float | str,
         "tracing.queue_spans": int | str,
@@ -599,6 +601,7 @@ _SettingName: TypeAlias = Literal[
     "cluster.nats_ca",
     "cluster.weight",
     "cluster.link_timeout_seconds",
+    "cluster.app",
     "tracing.endpoint",
     "tracing.ratio",
     "tracing.queue_spans",

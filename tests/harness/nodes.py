@@ -118,6 +118,10 @@ class Node:
         if life > 1:
             self.plane.reservations.mark_restarted()
         self.router.roster.set_location(*stage.locations.get(name, (DEFAULT_REGION, "")))
+        self.router.roster.on_app_required = partial(stage.remembering_app.add, name)
+        self.router.roster.set_app(
+            stage.apps.get(name, ()), stage.app_rules.get(name, "auto"), was_required=name in stage.remembering_app
+        )
         self.forwarding.start(self.router, self.plane.messages)
         self.router.roster.set_status(weight=1, media_capacity=1000 if self.engine else 0)
         self.clients: list[ClusterClient] = []
@@ -291,6 +295,10 @@ class Cluster(Stage):
     """Time until a node continues the work that did not fit into a room's share of a turn, in seconds."""
     workers: tuple[str, ...] = ()
     """Nodes that are workers on one machine and hand clients to each other."""
+    apps: Mapping[str, tuple[str, ...]] = {}
+    """`NodeStatus.app` of each node's next process, by name."""
+    app_rules: Mapping[str, str] = {}
+    """`cluster.app` of each node's next process, by name."""
     handed_over = 0
     """Number of clients handed to another worker."""
     is_routed: Callable[[Connection], bool] = staticmethod(lambda connection: False)
@@ -313,6 +321,8 @@ class Cluster(Stage):
         """Stored electorate of each node."""
         self.skews: dict[str, float] = {}
         """Clock skew of each node in seconds. Positive values are ahead."""
+        self.remembering_app: set[str] = set()
+        """Nodes that have stored that the cluster has an application."""
         for name in names:
             self.start(name)
         self.clock.run(1.0)

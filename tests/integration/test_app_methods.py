@@ -315,6 +315,23 @@ async def test_calls_share_the_rate_limit_and_the_metrics_of_built_in_requests()
     assert f'palaver_signaling_handler_seconds_count{{method="app.count"}} {len(calls)}.0' in metrics
 
 
+async def test_unknown_and_forbidden_calls_close_no_socket_and_count_towards_the_rate_limit():
+    app, limits = App(), {"requests_per_second": 1, "request_burst": 31}
+    app.method(role="owner")(plain)
+    async with node_of(app, limits=limits) as node, connected_client(node.url) as client:
+        await client.call("join", room="visit", token=node.make_token("ada", "visit"))
+        for method, reason in [("app.typing", "method_not_found"), ("app.plain", "forbidden")] * 15:
+            assert (await client.ask(method))["error"]["data"]["reason"] == reason
+        await client.socket.send_json([{"jsonrpc": "2.0", "id": id, "method": "app.typing"} for id in range(32)])
+        assert (await client.socket.receive_json())[-1]["error"]["data"]["reason"] == "rate_limited"
+
+
+@pytest.mark.parametrize("name", ["", "auto", "none", "two\nlines", "x" * 201])
+def test_an_app_refuses_a_name_that_a_cluster_cannot_use(name):
+    with pytest.raises(ValueError, match="needs a name"):
+        App(name)
+
+
 async def plain(node, caller): ...
 async def untyped(node, caller, params): ...
 async def of_text(node, caller, params: str): ...

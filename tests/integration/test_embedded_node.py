@@ -6,6 +6,7 @@ import asyncio
 import gc
 import logging
 import os
+import re
 import resource
 import signal
 import socket
@@ -20,7 +21,7 @@ import pytest
 from fastapi import FastAPI, Request
 from fastapi.testclient import TestClient
 
-from harness.embedding import NO_MEDIA, joined, recording_app
+from harness.embedding import NO_MEDIA, health_issues, joined, recording_app
 from harness.entrances import LIVEKIT, WORKER, entered
 from harness.raw_client import connected_client
 from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET, node_settings
@@ -29,6 +30,7 @@ from palaver.app import App, embed
 from palaver.app.embedded import create_node
 from palaver.client import TestTone
 from palaver.errors import SettingsError, StartError
+from palaver.node.cluster_rooms import APP_FILE
 from palaver.server import AdminError, TokenWarning, read_token
 from palaver.settings.embedded import EmbeddedSettings
 
@@ -347,6 +349,52 @@ async def test_room_survives_the_end_of_its_embedded_owner():
         assert (await bob.call("roomInfo"))["counts"]["peers"] == 2
         assert "participant_left" not in events and "room_finished" not in events
     assert events[-1] == "room_finished" and results[-1] == []
+
+
+async def join_error(node, room):
+    async with connected_client(node.url) as client:
+        return (await client.ask("join", room=room, token=node.make_token("mallory", room)))["error"]["data"]["reason"]
+
+
+async def test_node_without_the_app_admits_nobody_until_an_operator_removes_the_app(tmp_path):
+    school, media = App("school", version="1"), member_settings("media") | {"node.state_dir": tmp_path}
+
+    @school.on_join
+    async def refuse(node, join):
+        return {"admit": False}
+
+    async with embed(App(), media) as bare:
+        async with embed(school, member_settings("web", bare)):
+            await wait_until(lambda: bare._node.rooms.router.roster.lacks_app)
+            assert {await join_error(bare, f"room-{number}") for number in range(8)} == {"forbidden"}
+            assert "owns no rooms" in (issue := (await health_issues(bare))["app"]) and "web runs school 1" in issue
+        assert await join_error(bare, "room") == "unavailable"
+        await wait_until((tmp_path / APP_FILE).exists)
+    async with embed(settings=media | {"cluster.weight": 0}) as bare:
+        await wait_until(lambda: "app" in {issue.kind for issue in bare._node.health._find_issues()})
+        assert await join_error(bare, "room") == "unavailable"
+    async with embed(settings=media | {"cluster.app": "none"}) as bare, raw_joined(bare, "ada"):
+        assert not (tmp_path / APP_FILE).exists()
+
+
+async def test_health_issue_names_different_callbacks_and_spares_a_dedicated_media_server():
+    (old, _), (new, _) = recording_app(), recording_app()
+
+    @new.method(role="participant")
+    async def typing(node, caller): ...
+
+    def has_met(node, count):
+        return sum(bool(status.app) for status in node._node.rooms.statuses().values()) == count
+
+    async with (
+        embed(old, member_settings("old")) as first,
+        embed(settings=member_settings("media", first) | {"cluster.weight": 0}) as media,
+    ):
+        await wait_until(lambda: has_met(media, 1))
+        assert "app" not in (await health_issues(first)) | (await health_issues(media))
+        async with embed(new, member_settings("new", first)):
+            await wait_until(lambda: has_met(first, 2))
+            assert re.search(r"new runs app with callbacks \w+; old runs app", (await health_issues(first))["app"])
 
 
 async def test_next_owner_gets_the_events_that_on_event_has_not_accepted(monkeypatch):

@@ -68,6 +68,7 @@ ALERTS = {
     "parted": "PalaverNotReady",
     "majority": "PalaverNoMajority",
     "name": "PalaverSameName",
+    "app": "PalaverAppDiffers",
     "members": "PalaverUnreachable",
     "release": "PalaverLinksMissing",
     "links": "PalaverLinksMissing",
@@ -270,6 +271,10 @@ async def name(directory: Path) -> AsyncIterator[RunningNode]:
         async with watched(cluster={"enabled": True, "seeds": seeds}) as second:
             await troubled(first, "name")
             yield second
+
+
+def app(directory: Path) -> Scene:
+    return watched(cluster={"enabled": True, "app": "school"})
 
 
 @asynccontextmanager

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+import zlib
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from types import SimpleNamespace
@@ -54,7 +55,11 @@ class App:
     node starts with the App. Several nodes can share one App.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, name: str = "app", *, version: str = "") -> None:
+        """Create an App. A cluster compares `name` and `version` between its nodes. Raise ValueError for an invalid one."""
+        if name in ("", "auto", "none") or not (text := name + version).isprintable() or len(text) > 200:
+            raise ValueError("an App needs a name other than auto or none, of at most 200 characters with its version")
+        self._name, self._version = name, version
         self._join_callback: JoinCallback | None = None
         self._event_callback: EventCallback | None = None
         self._login_callback: LoginCallback | None = None
@@ -89,13 +94,13 @@ class App:
 
     def lifespan(self, generator: L) -> L:
         """Decorate the generator `(node)` that runs up to its `yield` before a node starts, and on after the last callback."""
-        self._check_new("lifespan", generator, ("node",), is_taken=self._lifespan is not None, yields=True)
+        self._check_new("lifespan", generator, ("node",), is_taken=self._lifespan is not None)
         self._lifespan = asynccontextmanager(generator)
         return generator
 
     def around(self, generator: A) -> A:
         """Decorate the generator `(node, name)` at whose `yield` each callback and method runs, in the same task."""
-        self._check_new("around", generator, ("node", "name"), is_taken=self._hook is not None, yields=True)
+        self._check_new("around", generator, ("node", "name"), is_taken=self._hook is not None)
         self._hook = asynccontextmanager(generator)
         return generator
 
@@ -132,18 +137,13 @@ class App:
         return add
 
     def _check_new(
-        self,
-        what: str,
-        function: Callable[..., object],
-        arguments: Sequence[str],
-        *,
-        is_taken: bool,
-        yields: bool = False,
+        self, what: str, function: Callable[..., object], arguments: tuple[str, ...], *, is_taken: bool
     ) -> None:
         if self._is_in_use:
             raise RuntimeError(f"{what} comes too late: a node has already started with this App")
         if is_taken:
             raise ValueError(f"{what} is declared twice")
+        yields = what in ("lifespan", "around")
         if yields and not inspect.isasyncgenfunction(function):
             raise TypeError(f"{what} must be an `async def` function with one `yield`, without @asynccontextmanager")
         if not (yields or any(map(inspect.iscoroutinefunction, (function, type(function).__call__)))):
@@ -152,6 +152,12 @@ class App:
             _signature(function).bind(*arguments)
         except TypeError:
             raise TypeError(f"{what} must take the arguments ({', '.join(arguments)})") from None
+
+    def _describe(self) -> tuple[str, ...]:
+        """Return the value for `NodeStatus.app`. An App has no say in rooms without `on_join`, `on_event` or a method."""
+        names = [*self._methods, self._join_callback and "on_join", self._event_callback and "on_event"]
+        text = " ".join(sorted(name for name in names if isinstance(name, str)))
+        return (self._name, self._version, f"with callbacks {zlib.crc32(text.encode()):08x}") if text else ()
 
     def _register_methods(self, router: SignalingRouter, node: RunningNode) -> None:
         """Add the methods to the router of a node. The App cannot be changed afterwards, because the node would not notice."""

@@ -96,6 +96,8 @@ def create_node(
     node.on_start, node.on_close = start, close
     if authenticate := bind(app._login_callback, join_calls):
         node.gateway.table.log_in = partial(log_in, node, running, authenticate)
+    if node.rooms is not None:
+        node.rooms.app = app._describe()
     app._register_methods(node.plane.router, running)
     return node, running
 

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from itertools import count
+from pathlib import Path
 from typing import Final, TypeVar
 
 from palaver.core import events
@@ -26,6 +27,7 @@ from palaver.settings.workers import Worker
 from palaver.sharing.majority import Majority
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
+from palaver.sharing.roster import NodeRoster
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
 from palaver.sharing.wire import NodeStatus
 from palaver.signaling.plane import SignalingPlane
@@ -33,6 +35,8 @@ from palaver.signaling.ports import MediaNode
 
 T = TypeVar("T")
 
+APP_FILE: Final = "requires-app"
+"""Name of an empty file in the state directory, by which a node remembers that its cluster has an application."""
 RETRY_SECONDS: Final = 1.0
 """Delay before a failed search for a room's owner is repeated, in seconds."""
 LAST_HANDOVER_SECONDS: Final = 2.0
@@ -86,6 +90,8 @@ class RoomRouterDriver:
         self._weight = settings.cluster.weight
         self._location = settings.node.region, settings.cluster.zone
         self._has_worker_replicas = self._replicates_to_siblings = settings.gateway.worker_replicas
+        self.app: tuple[str, ...] = ()
+        """Value for `NodeStatus.app`, which must be set before `start`."""
         self._is_draining = False
         self._load = Load()
         self._cluster: Membership
@@ -126,6 +132,7 @@ class RoomRouterDriver:
             voter=load_voter(self._settings, self._worker, cluster),
         )
         router.roster.set_location(*self._location)
+        self._announce_app(router.roster)
         self.forwarding.start(router, plane.messages)
         gateway.table.may_read = router.native_may_read
         if self._worker_handoff is not None:
@@ -137,6 +144,16 @@ class RoomRouterDriver:
         cluster.on_event(self._handle_event)
         self._knows_all_members = not cluster.may_know_others
         self._update_members()
+
+    def _announce_app(self, roster: NodeRoster) -> None:
+        """Announce this node's App, and keep APP_FILE unless the cluster ends with the supervisor of its workers."""
+        rule, directory = self._settings.cluster.app, self._settings.node.state_dir
+        file = Path(directory, APP_FILE) if directory and not (self._worker and self._worker.invitation) else None
+        if file is not None:
+            roster.on_app_required = lambda: asyncio.get_running_loop().run_in_executor(None, file.touch)
+            if rule == "none":
+                file.unlink(missing_ok=True)
+        roster.set_app(self.app, rule, was_required=file is not None and file.exists())
 
     @property
     def has_started(self) -> bool:

@@ -51,6 +51,7 @@ ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "parted": HealthIssuePolicy(refuses_clients=True),
     "majority": HealthIssuePolicy(report_after_seconds=2, log_after_seconds=10),
     "name": HealthIssuePolicy(report_after_seconds=30),
+    "app": HealthIssuePolicy(log_after_seconds=10),
     "release": HealthIssuePolicy(log_after_seconds=0),
     "links": HealthIssuePolicy(report_after_seconds=60),
     "members": HealthIssuePolicy(report_after_seconds=600),

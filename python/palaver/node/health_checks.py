@@ -50,6 +50,7 @@ def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
     yield from check_acme(node)
     yield from check_expiries(node)
     yield from check_cluster(node)
+    yield from check_app(node)
     yield from check_media(node)
     yield from check_connections(node)
     yield from check_pipes(node)
@@ -226,6 +227,22 @@ def _release_issue(member: Member) -> HealthIssue:
 
 def _names(members: Iterable[Member]) -> str:
     return ", ".join(sorted(member.name or member.node_id for member in members))
+
+
+def check_app(node: NodeParts) -> Iterator[HealthIssue]:
+    """Yield a missing or different application. A dedicated media server needs none, as long as another node owns the rooms."""
+    if node.rooms is None or not node.rooms.has_started:
+        return
+    roster = node.rooms.router.roster
+    apps = {status.name: " ".join(filter(None, status.app)) for status in roster.statuses.values() if status.app}
+    running = "; ".join(f"{name} runs {app}" for name, app in sorted(apps.items())) or "no member runs one"
+    if roster.lacks_app and (node.live.tree.cluster.weight or not roster.eligible):
+        effect = "owns no rooms" if roster.eligible else "no node is available that can admit participants"
+        advice = f'run the application, or remove it with cluster.app = "none" at all nodes ({running})'
+        yield HealthIssue("app", f"this node lacks the cluster's application, and {effect}", advice)
+    elif len({*apps.values()}) > 1:
+        advice = f"deploy the same name, version and callbacks to all nodes ({running})"
+        yield HealthIssue("app", "the members run different applications", advice, may_wait=True)
 
 
 def check_media(node: NodeParts) -> Iterator[HealthIssue]:

@@ -332,7 +332,7 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     errors_per_window: Annotated[
         Count,
         "Number of malformed or forbidden requests within error_window_seconds that closes a connection with code 4505. Errors "
-        "that depend on the room's state (held, not_found, …) do not count.",
+        "that depend on the room's state (held, not_found, …) do not count, and neither do those of an application's methods.",
     ] = 10
     error_window_seconds: Annotated[PositiveSeconds, "Time window for the limit errors_per_window."] = 10.0
     requests_per_second: Annotated[
@@ -775,6 +775,11 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Time without data from another node or worker after which it counts as failed, and its rooms are taken over. Raise the "
         "value on busy machines, where processes stall. Rooms then pause that long when a machine fails.",
     ] = 1.5
+    app: Annotated[
+        Annotated[str, Meta(min_length=1)],
+        "Name of the App that this node must run to own rooms. auto: any App, once a member has run one. none: the node owns "
+        "rooms without an App, and forgets that the cluster had one.",
+    ] = "auto"
 
 
 class LogSettings(Struct, frozen=True, forbid_unknown_fields=True):

@@ -32,6 +32,8 @@ from palaver.signaling.plane import SignalingPlane
 REPLICATION_DELAY_SECONDS: Final = 0.25
 """Delay before a room that was taken over after a failure is replicated, in seconds, so that its participants get their replies
 first."""
+ROOMS_PER_TICK: Final = 50
+"""Number of rooms that `give_up_rooms` moves in one call, so that the event loop does not stall."""
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -203,6 +205,12 @@ class LocalRooms:
         self.remote_clients.redirect(local_room)
         self._release_room(successor, room, reason)
         return True
+
+    def give_up_rooms(self) -> None:
+        """Give up some rooms, because this node has turned out to lack the cluster's application. Call this regularly."""
+        for room in [*self.open_rooms][:ROOMS_PER_TICK]:
+            if not self.hand_over(room):
+                self._suspend(room)
 
     def _release_room(self, owner: NodeIncarnation, room: str, reason: ReleaseReason) -> None:
         participants = len(self.plane.sessions.rooms[room].participants)

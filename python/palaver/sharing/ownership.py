@@ -617,6 +617,10 @@ class Ownership:
         holder = claim.holder if is_outdated and claim.holder in self._members else None
         if not claim.is_won and self._pass_on(room, holder, claim.region):
             return
+        if self.roster.lacks_app and not claim.is_won and (holder or replica is not None or self._is_wanted(room)):
+            del self._claims[room]
+            self._notify_callbacks(room, None)
+            return
         if holder is not None:
             if replica is not None:
                 replica.is_superseded = True

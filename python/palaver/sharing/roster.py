@@ -85,6 +85,9 @@ class NodeRoster:
         nothing."""
         self._eligible: dict[str, wire.NodeStatus] | None = None
         """Cached value of `eligible`; None after a change."""
+        self._app_rule = "auto"
+        self.on_app_required: Callable[[], object] = lambda: None
+        """Called when this node learns that its cluster has an application."""
         self._update_client_urls()
         self._start_timeout()
 
@@ -213,6 +216,8 @@ class NodeRoster:
     def set_status(self, **fields: object) -> None:
         """Change fields of this node's `wire.NodeStatus`, and announce the status if it has changed."""
         before, self._own_status = self._own_status, replace(self._own_status, **fields)
+        if self.lacks_app:
+            self._own_status = replace(self._own_status, weight=0)
         if self._own_status == before:
             return
         if self.is_settled:
@@ -228,6 +233,24 @@ class NodeRoster:
     def set_location(self, region: str, zone: str) -> None:
         """Announce this node's `node.region` and `cluster.zone`."""
         self.set_status(region="" if region == DEFAULT_REGION else region, zone=zone)
+
+    def set_app(self, app: tuple[str, ...], rule: str, *, was_required: bool) -> None:
+        """Announce this node's App. `rule` is `cluster.app`, and `was_required` the `requires_app` of an earlier process."""
+        self._app_rule = rule
+        self.set_status(app=app)
+        if app or was_required or rule != "auto":
+            self._require_app()
+
+    def _require_app(self) -> None:
+        if self._app_rule != "none" and not self._own_status.requires_app:
+            self.set_status(requires_app=True)
+            self.on_app_required()
+
+    @property
+    def lacks_app(self) -> bool:
+        """Whether this node must own no rooms, because it would admit participants without asking the cluster's application."""
+        status = self._own_status
+        return status.requires_app and not (status.app and self._app_rule in ("auto", status.app[0]))
 
     def announce_new_engine(self, **fields: object) -> None:
         """Tell the other nodes that this node has replaced its media engine. `fields` of the status describe the new one."""
@@ -253,6 +276,8 @@ class NodeRoster:
         self.report_change()
 
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
+        if status.requires_app:
+            self._require_app()
         before, self._statuses[member] = self._statuses[member], status
         (self._slotless.add if status.id_slot is None else self._slotless.discard)(member.node)
         self._status_changed(before, status)

@@ -243,6 +243,8 @@ class RoomRouter:
         self._keep_logs_for_merge()
         if self.majority.is_minority and self.roster.is_settled:
             self.rooms.give_up_leases()
+        if self.roster.lacks_app and self.roster.is_settled:
+            self.rooms.give_up_rooms()
         self.proxies.update_slow_clients()
         self.proxies.caches.set_behind(self._plane.is_behind)
         self.ownership.release_unopened()

@@ -220,6 +220,10 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     """Sender's `EventIdAllocator.slot`. Releases before 0.6 have none."""
     max_spare_sessions: int = 0
     """Upper bound of the sessions that the sender can still accept. 0 from releases before 0.6, which reserve no places."""
+    app: tuple[str, ...] = ()
+    """Name, version and checksum of the callbacks of the sender's App. Empty without one, and from releases before 0.6."""
+    requires_app: bool = False
+    """Whether the sender knows that the cluster has an application, even if no node runs it at present."""
 
 
 class VoterStatus(Message, frozen=True):

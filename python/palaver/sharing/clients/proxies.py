@@ -306,6 +306,8 @@ class ClientProxies:
         if self.ownership.is_cut_off:
             cause = "this node reaches no majority of its cluster, and rooms.partition is refuse"
             reject_requests(connection, messages, "elsewhere", cause)
+        elif self.ownership.roster.lacks_app and not self.ownership.roster.eligible:
+            reject_requests(connection, messages, "same", "no node with the cluster's application is available")
         else:
             reject_requests(connection, messages, "same", "the node that owns the room is unreachable right now")
 
