@@ -33,7 +33,9 @@ class AppCalls:
         self._running.add(task)
         task.add_done_callback(self._forget)
         try:
-            await asyncio.wait([task], timeout=seconds)
+            await asyncio.sleep(0)  # a handler that ends in its first step needs neither a wait nor a timer
+            if not task.done():
+                await asyncio.wait([task], timeout=seconds)
         finally:
             is_late = task.cancel()
         if is_late:
