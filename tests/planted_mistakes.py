@@ -72,3 +72,24 @@ async def timed(node: RunningNode, name: str) -> AsyncIterator[None]:
 def generators() -> None:
     app.lifespan(timed)  # type: ignore[type-var]
     app.around(pool)  # type: ignore[type-var]
+
+
+@dataclass
+class Lesson:
+    hands: list[str]
+
+
+async def rooms(node: RunningNode) -> int:
+    room = node.room("maths")
+    async with room.state(Lesson) as lesson:
+        lesson.hands.append("ada")
+        lesson.hands.append(7)  # type: ignore[arg-type]
+        lesson.hand = []  # type: ignore[attr-defined]
+    room.state(lesson)  # type: ignore[arg-type]
+    await room.send("grade", Grade(), identities="ada")  # type: ignore[arg-type]
+    await room.send("grade", Grade(), identity="ada")  # type: ignore[call-arg]
+    room.send("grade", Grade())  # type: ignore[unused-coroutine]
+    await node.send_to(["ada"], "grade", Grade())  # type: ignore[arg-type]
+    for participant in await node.admin.participants(room.name):
+        await node.send_to(participant["identiy"], "grade", Grade())  # type: ignore[typeddict-item]
+    return await room.send("grade", Grade(), identities=lesson.hands)

@@ -1,7 +1,7 @@
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
 from fastapi import FastAPI, Request
@@ -36,11 +36,18 @@ class Consent:
     given: bool = True
 
 
+@dataclass
+class Visit:
+    consents: dict[str, bool] = field(default_factory=dict)
+
+
 @clinic.method(role="participant")
 async def consent(node: RunningNode, caller: Caller, params: Consent) -> dict[str, bool]:
-    key = f"consent.{params.purpose}.{caller.identity}"
-    await node.admin.update(caller.room, attributes={key: "yes" if params.given else "no"})
-    return {"given": params.given}
+    room = node.room(caller.room)
+    async with room.state(Visit) as visit:
+        visit.consents[f"{caller.identity}.{params.purpose}"] = params.given
+    await room.send("consents", visit.consents, identities=[VISITS[caller.room]["doctor"]])
+    return visit.consents
 
 
 @asynccontextmanager

@@ -23,6 +23,5 @@ async def test_a_patient_consents_with_the_token_of_the_web_server() -> None:
     with TestClient(api) as web:
         access = web.get("/visits/visit-1/access?user=ada").json()
         async with connect(access["url"], access["token"]) as client:
-            room = await client.join("visit-1")
-            await client.call("app.consent", purpose="recording")
-            assert room.attributes == {"consent.recording.ada": "yes"}
+            await client.join("visit-1")
+            assert await client.call("app.consent", purpose="recording") == {"ada.recording": True}

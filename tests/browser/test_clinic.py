@@ -26,13 +26,10 @@ async def test_a_consent_survives_the_kill_of_the_owner(meeting: Meeting, tmp_pa
         refusal = await stranger.call_method("join", {"room": ROOM, "token": other.token("mallory")})
         assert refusal["reason"] == "forbidden" and "no appointment" in refusal["message"]
 
-        assert await patient.call("app.consent", {"purpose": "recording"}) == {"given": True}
+        assert await patient.call("app.consent", {"purpose": "recording"}) == {"ada.recording": True}
         owner.running.kill()
         second = await patient.call("app.consent", {"purpose": "treatment", "given": False}, TIMEOUT_SECONDS * 1000)
-        assert second == {"given": False}
+        assert second == {"ada.recording": True, "ada.treatment": False}
 
         doctor = await BrowserClient.join(page, other.url, other.token("dr-lee"), ROOM)
-        consents = {"consent.recording.ada": "yes", "consent.treatment.ada": "no"}
-        for client in (patient, doctor):
-            assert await client.evaluate("client.room.attributes") == consents
         assert await doctor.evaluate("client.you.role") == "moderator"

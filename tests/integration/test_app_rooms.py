@@ -18,6 +18,7 @@ from harness.waiting import wait_until
 from integration.test_embedded_node import member_settings, raw_joined
 from palaver.admin import room_state
 from palaver.app import App, ProtocolError, embed
+from palaver.sharing import owner_requests
 
 
 @dataclass
@@ -67,7 +68,8 @@ async def messages(client):
 
 @pytest.fixture(autouse=True)
 def long_turns(monkeypatch):
-    """Keep a stall of the test's process from ending a block's turn."""
+    """Keep a stall of the test's process from ending a block's turn, or its wait for another node."""
+    monkeypatch.setattr(owner_requests, "ANSWER_SECONDS", 600.0)
     monkeypatch.setattr(room_state, "TURN_SECONDS", 600.0)
 
 

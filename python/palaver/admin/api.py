@@ -52,11 +52,10 @@ class AdminApi:
         is_change = operation.method != "GET" and not is_direct
         try:
             call = decode_request(operation, request)
-            forwarder = self._forwarder
-            if forwarder is None or (response := await forwarder.forward(operation, request, call)) is None:
+            if not self._forwarder or (response := await self._forwarder.forward(operation, request, call)) is None:
                 response = encode_result(operation, await operation.execute(call))
-                if forwarder is not None and is_change:
-                    await forwarder.wait_until_replicated(call)
+                if self._forwarder and is_change:
+                    await self._forwarder.wait_until_replicated(call)
         except Exception as error:
             return failure_response(operation, error)
         finally:

@@ -13,7 +13,6 @@ from palaver.protocol.errors import ProtocolError
 from palaver.signaling.app_types import encode_result, to_params
 
 S = TypeVar("S")
-
 WAIT_SECONDS: Final = 10.0
 """Time for which a block waits for its turn, and for a new owner of the room, in seconds."""
 _open_blocks: Final[set[tuple[object, str]]] = set()

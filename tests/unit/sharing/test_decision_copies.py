@@ -9,6 +9,7 @@ import pytest
 
 from harness.nodes import Cluster, ClusterClient, DelayedCluster
 from harness.settings import node_settings
+from palaver.admin.room_state import StateBlock, read_state, write_state
 from palaver.protocol.webhooks import WebhookDecision
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.sharing import wire
@@ -127,6 +128,26 @@ def test_a_decision_survives_the_death_of_either_owner_at_any_moment_of_a_merge(
         cluster.kill(loser if dying == "loser" else winner, with_machine=True)
         cluster.advance(CUT_SECONDS)
         assert (step, consent_in(cluster)) == (step, "no")
+
+
+def test_an_applications_state_survives_a_partition_and_then_the_death_of_its_owner() -> None:
+    def write(node: str, **fields: str) -> None:
+        write_state(cluster.nodes[node].plane.sessions.rooms["room"], StateBlock("token", "version", fields))
+        cluster.advance(0.1)
+
+    cluster = Cluster("a", "b", "c")
+    _, owner, successor = with_host(cluster)
+    write(owner, quiz="1", hands="[]")
+    cluster.partition([successor], cluster.others(successor))
+    cluster.advance(CUT_SECONDS)
+    cluster.enter_at(successor, "ben")
+    write(owner, quiz="2")
+    write(successor, hands='["ben"]')
+    cluster.heal_partition()
+    cluster.advance(1.0)
+    cluster.kill(cluster.owner(), with_machine=True)
+    cluster.advance(CUT_SECONDS)
+    assert read_state(cluster.nodes[cluster.owner()].plane.sessions.rooms["room"]) == {"quiz": "2", "hands": '["ben"]'}
 
 
 def test_a_suspended_rooms_decisions_survive_the_death_of_its_owner_in_the_minority() -> None:
