@@ -13,7 +13,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn bench-web fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -189,7 +189,7 @@ MEASURE = @$(BIN)/python benches/program.py $@
 bench: $(VENV)/.release ## measure the rates of the README beside rivals, in a few minutes once built; writes a table and a chart to target/bench
 	$(MEASURE) $(BIN)/python benches/headline.py $(ARGS)
 
-PAGE_BENCHES := servers machines gateway people rooms overload claims media small-calls recording turn networks regions calls livekit agents broadcasts cluster core node start
+PAGE_BENCHES := servers web machines gateway people rooms overload claims media small-calls recording turn networks regions calls livekit agents broadcasts cluster core node start
 
 bench-page: $(VENV)/.release ## measure all benchmarks of the manual and rewrite their tables, in about two hours (needs root, ip, nft, go, node, chromium)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going bench $(PAGE_BENCHES:%=bench-%) ARGS="--write"
@@ -202,6 +202,9 @@ bench-gateway: $(VENV)/.release ## compare the gateway with relays in C and Go, 
 
 bench-servers: $(VENV)/.release ## compare a node with Centrifugo and LiveKit's server (needs go; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/compare_servers.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
+
+bench-web: $(VENV)/.release ## compare Palaver in uvicorn with python-socketio (needs redis-server); ARGS=--write writes docs/benchmarks/
+	$(MEASURE) $(BIN)/python benches/web_servers.py $(ARGS)
 
 bench-machines: $(VENV)/.release ## compare workers and a cluster with separate nodes and Centrifugo (needs go, redis-server, and root or eight cores; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
 	$(MEASURE) $(BIN)/python benches/compare_machines.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)

@@ -20,6 +20,7 @@ PYTHON_LOCKS: Final = {
     "tests/locks/tools.txt": ("pyproject.toml", "--extra=dev", "--extra=dist"),
     "tests/locks/broadcast-rivals.txt": ("tests/locks/broadcast-rivals.in",),
     "tests/locks/livekit-agents.txt": ("tests/locks/livekit-agents.in",),
+    "tests/locks/socketio.txt": ("tests/locks/socketio.in",),
     # With Palaver's own dependencies, the lock also shows that both packages fit into one environment.
     "tests/locks/pipecat.txt": ("tests/locks/pipecat.in", "pyproject.toml"),
 }

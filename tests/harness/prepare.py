@@ -22,6 +22,7 @@ HERE = Path(__file__).parent
 def install_packages() -> None:
     python_with("livekit-agents")
     python_with("broadcast-rivals")
+    python_with("socketio")
     if shutil.which("npm"):
         for lock_file in HERE.glob("*/package-lock.json"):
             installed("", lock_file.parent)
