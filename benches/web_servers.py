@@ -22,12 +22,12 @@ sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
 import uvloop
 from aiohttp import ClientSession, ClientWebSocketResponse
-from janus import free_port
 from page import Row, Section, check_condition, describe_origin, format_ratio, options, report
 from pairs import LOAD_CORE, quartiles
 from program import Skipped, WorkMissing
 from server import Server
 
+from harness.ports import free_port
 from harness.venvs import python_with
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 
