@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import time
 from contextlib import AsyncExitStack
 
 import pytest
@@ -110,7 +111,12 @@ async def test_an_invalid_identity_admits_nobody_and_is_logged(identity, cause, 
 
 
 async def test_a_long_call_checks_the_login_again_and_ends_after_a_logout():
-    app, sessions = login_app()
+    app, sessions = login_app(iat=time.time() + 20)  # as if each login came later than the join
+
+    @app.on_join
+    async def admit(node, join):
+        return {"admit": True, "grants": {"canPublish": False}}
+
     rtc = app.asgi(NO_MEDIA)
     async with web_server(site(rtc)) as host, connect(f"ws://{host}/rtc/v1", headers=cookie("ada")) as ada:
         peer = (await ada.join("room")).you.id
@@ -123,10 +129,22 @@ async def test_a_long_call_checks_the_login_again_and_ends_after_a_logout():
         reach_half_of_the_lifetime()
         await wait_until(lambda: rtc.node.gateway.counters.closes[4005])
         assert await ada.call("app.whoami") == ADA and ada.room.you.id == peer
+        assert not rtc.node.sessions.rooms["room"].participants[peer].grants.can_publish
         del sessions["ada"]
         reach_half_of_the_lifetime()
         with pytest.raises(RequestRefused, match="log in"):
             _ = [event async for event in ada.events()]
+
+
+async def test_a_revocation_of_tokens_refuses_earlier_logins_only():
+    async with AsyncExitStack() as stack:
+        for offset, is_in in ((-20, False), (20, True)):
+            node = await stack.enter_async_context(embed(login_app(iat=time.time() + offset)[0], NO_MEDIA))
+            first = await stack.enter_async_context(connected_client(node.url, headers=cookie("ada")))
+            peer = (await first.call("join", room="room"))["you"]["peer"]
+            await node.admin.kick("room", peer=peer, revoke_before=int(time.time()))
+            ada = await stack.enter_async_context(connected_client(node.url, headers=cookie("ada")))
+            assert ("result" in await ada.ask("join", room="room")) == is_in
 
 
 async def test_private_data_reaches_the_owner_at_another_node_and_its_successor():

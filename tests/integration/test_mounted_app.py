@@ -198,9 +198,10 @@ async def test_django_and_palaver_share_the_port_of_a_real_server(server, tmp_pa
             pass_fds=[listener.fileno()],
         )
     try:
-        async with aiohttp.ClientSession() as http, connect(f"ws://{host}/rtc/v1", headers=cookie("ada")) as ada:
+        async with aiohttp.ClientSession() as http, AsyncExitStack() as stack:
             assert await (await http.get(f"http://{host}/")).text() == "home"
             assert (await http.get(f"http://{host}/rtc/palaver.js")).status == 200
+            ada = await stack.enter_async_context(connect(f"ws://{host}/rtc/v1", headers=cookie("ada")))
             await ada.join("room")
             assert await ada.call("app.whoami") == {"identity": "ada", "knows": True}
             if "gunicorn" in server:  # which cannot refuse a WebSocket with a status of the application's choice

@@ -56,7 +56,7 @@ def create_node(
     from palaver.webhooks.callbacks import ApplicationCallbacks
 
     # Each callback has its own bound, so that a flood of joins does not hold up events.
-    join_calls, event_calls = AppCalls(), AppCalls()
+    join_calls, event_calls, login_calls = AppCalls(), AppCalls(), AppCalls()
 
     def bind(callback: Callable[[RunningNode, Any], Awaitable[object]] | None, calls: AppCalls) -> Callback | None:
         if callback is None:
@@ -79,7 +79,7 @@ def create_node(
             raise StartError(f"the application's lifespan has failed: {type(error).__name__}: {error}") from error
 
     async def close() -> None:
-        await asyncio.gather(join_calls.close(), event_calls.close())
+        await asyncio.gather(join_calls.close(), event_calls.close(), login_calls.close())
         try:
             async with asyncio.timeout(LIFESPAN_END_SECONDS):
                 await lifespan.aclose()
@@ -94,7 +94,7 @@ def create_node(
     admin = LocalAdmin(node)
     running = RunningNode(node, admin)
     node.on_start, node.on_close = start, close
-    if authenticate := bind(app._login_callback, join_calls):
+    if authenticate := bind(app._login_callback, login_calls):
         node.gateway.table.log_in = partial(log_in, node, running, authenticate)
     if node.rooms is not None:
         node.rooms.app = app._describe()

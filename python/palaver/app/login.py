@@ -58,7 +58,9 @@ def log_in(
                 private = msgspec.convert(options.pop("private", {}), dict[str, str])
                 if len(msgspec.json.encode(private)) > MAX_PRIVATE_BYTES:
                     raise ValueError(f"the private data of an identity has more than {MAX_PRIVATE_BYTES} bytes as JSON")
-                token = node.plane.verifier.add_claims(running.make_token(**options), {"palaver_login": private})
+                # With its real issue time, each resume would undo the decisions of moderators and of `on_join`.
+                claims = {"palaver_login": private, "orig_iat": 0}
+                token = node.plane.verifier.add_claims(running.make_token(**options), claims)
                 client.bearer, client.may_reset = token, False  # a resume needs a new handshake, with the cookie
         except Exception:
             node.gateway.table.log_exception("authenticate has failed")

@@ -144,7 +144,7 @@ async def serve(gateway: ClientGateway, scope: Scope, receive: Receive, send: Se
         headers = [*UPGRADE_HEADERS.items(), *(header for header in headers if header[0] not in UPGRADE_HEADERS)]
     line = b"GET %b?%b HTTP/1.1" % (quote(path).encode(), scope["query_string"])
     head = b"\r\n".join([line, *map(b": ".join, headers)])
-    request = parse_page_request(head, is_secure=False) if path.startswith("/palaver") else None
+    request = None if path in ("/", "/config.json") else parse_page_request(head, False)  # all but the meeting page
     if request and table.pages and (page := table.pages(request, True)):
         return await _respond(page, scope, send)
     peer = normal_address((scope.get("client") or [""])[0]) or ""  # a Unix socket has no address

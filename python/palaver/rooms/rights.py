@@ -283,8 +283,8 @@ class Claims(Struct, frozen=True):
     """Whether the token lacks the grant canUpdateOwnMetadata, so that `grants` has the node's default. Renewals omit it, too."""
     worker: WorkerClaim | None = None
     """Worker that runs the agent of a job."""
-    private: dict[str, str] | None = None
-    """Private data of a login by the application's `authenticate`, whose token must never reach a client. None for others."""
+    private: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
+    """Private data of a login by the application's `authenticate`, whose token must never reach a client. Unset for others."""
 
     @property
     def original_expiry(self) -> float:

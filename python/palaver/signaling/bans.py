@@ -90,7 +90,8 @@ class BanRecord(Struct, frozen=True):
         if self.token_id:
             return self.token_id == claims.token_id
         # A renewed token counts as old as the original. Otherwise, a renewal would circumvent the revocation.
-        return claims.decided_at is None or claims.decided_at < (self.before or 0)
+        issued_at = claims.issued_at if isinstance(claims.private, dict) else claims.decided_at  # a login decides anew
+        return issued_at is None or issued_at < (self.before or 0)
 
     def extended_by(self, later: BanRecord) -> BanRecord:
         """Return this record, extended to the duration, cutoff and rank of a later one for the same target if greater."""

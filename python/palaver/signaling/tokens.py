@@ -235,7 +235,7 @@ class BaseJwtPayload(Struct, kw_only=True):
     room_config: Raw = msgspec.field(default=_NULL, name="roomConfig")
     job: Raw = _NULL
     worker: Raw = _NULL
-    palaver_login: dict[str, str] | None = None
+    palaver_login: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def audiences(self) -> list[str]:
@@ -520,7 +520,7 @@ class TokenVerifier:
         For a participant in a room, the new token lasts as long as the old one did, but at most `auth.renewal_seconds` beyond the
         expiry of the application's original token. For other clients, the expiry time stays the same.
         """
-        if claims.private is not None or not self.can_sign(claims.key_id):
+        if claims.private is not msgspec.UNSET or not self.can_sign(claims.key_id):
             return None
         issued_at, expires_at = claims.issued_at, claims.expires_at
         if is_in_room:
@@ -867,7 +867,7 @@ class TokenExpiryManager:
             code = CloseCode.BANNED if error.reason == "banned" else CloseCode.BAD_TOKEN
             self.sessions.kick(session, code, str(error))
             return
-        if claims.private is not None:  # only a new handshake shows whether the client is still logged in
+        if claims.private is not msgspec.UNSET:  # only a new handshake shows whether the client is still logged in
             if session.sink is not None:
                 session.sink.close(CloseCode.TOKEN_EXPIRED, "the login must be checked again")
             return

@@ -324,7 +324,7 @@ class AuthHandler:
             current = session.token_claims
             assert current is not None, "the method requires an authenticated session"
             self.check_bans(current, session.room_id)
-            if not current.invitation and current.private is None:  # invitations and logins have no token to renew
+            if not current.invitation and not isinstance(current.private, dict):  # guests and logins have no token
                 renewed = self.verifier.reissue(
                     claims_to_renew(current, session.room), is_in_room=session.room is not None
                 )
