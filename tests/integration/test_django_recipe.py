@@ -1,10 +1,11 @@
-"""The Django recipe of the manual, under `palaver serve --app` with a real PostgreSQL."""
+"""The Django recipe of the manual, under `palaver serve --app` and in uvicorn, with a real PostgreSQL."""
 
 from __future__ import annotations
 
 import asyncio
 from contextlib import AsyncExitStack, contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import psycopg
 import pytest
@@ -12,7 +13,10 @@ import pytest
 from harness.postgres import needs_postgres, running_postgres
 from harness.process import serving_process
 from harness.raw_client import connected_client
+from harness.settings import KEY_ID, SECRET
 from harness.waiting import wait_until
+from harness.web_workers import web_server
+from palaver.server import ANY_ROOM, make_token
 
 pytestmark = needs_postgres
 
@@ -23,6 +27,7 @@ DATABASE = {{"ENGINE": "django.db.backends.postgresql", "HOST": {host!r}, "NAME"
 DATABASES = {{"default": DATABASE | {{"CONN_MAX_AGE": None, "CONN_HEALTH_CHECKS": True}}}}
 """
 APPS = """
+from django.core.asgi import get_asgi_application
 from school import admit, profile, school
 
 from palaver.app import App
@@ -31,6 +36,8 @@ without_hook = App()
 without_hook.on_join(admit)
 for app in (school, without_hook):  # the recipe's method, with time for a busy machine
     app.method("slow_profile", role="participant", seconds=60)(profile)
+settings = {{"auth.keys": {keys}, "auth.ask_seconds": 60, "media.embedded": False}}
+application = school.asgi(settings).beside(get_asgi_application(), "/rtc")
 """
 USERS = """
 create table auth_user as
@@ -56,12 +63,19 @@ def postgres():
         yield server
 
 
+def write_site(postgres, directory):
+    """Write the modules of a Django project, and return the environment variables that run it."""
+    (directory / "site_settings.py").write_text(SETTINGS.format(host=postgres.host))
+    (directory / "site_apps.py").write_text(APPS.format(keys={KEY_ID: SECRET}))
+    return {"PYTHONPATH": f"{directory}:{RECIPE}", "DJANGO_SETTINGS_MODULE": "site_settings"}
+
+
 @contextmanager
 def serving(app, postgres, directory):
-    (directory / "site_settings.py").write_text(SETTINGS.format(host=postgres.host))
-    (directory / "site_apps.py").write_text(APPS)
-    environment = {"PYTHONPATH": f"{directory}:{RECIPE}", "DJANGO_SETTINGS_MODULE": "site_settings"}
-    environment |= {"PALAVER_AUTH__ASK_SECONDS": "60", "PALAVER_MEDIA__EMBEDDED": "false"}
+    environment = write_site(postgres, directory) | {
+        "PALAVER_AUTH__ASK_SECONDS": "60",
+        "PALAVER_MEDIA__EMBEDDED": "false",
+    }
     with serving_process(directory, "", "--app", f"site_apps:{app}", **environment) as node:
         yield node
 
@@ -98,6 +112,17 @@ async def test_recipe_survives_a_restart_of_the_database_and_leaks_no_connection
             outcomes = [outcome(reply) for client in clients for reply in await client.socket.receive_json()]
             assert outcomes == ["ada@example.org"] * 200
             await wait_until(lambda: open_connections(postgres) == 0)
+
+
+@pytest.mark.release
+async def test_recipe_survives_a_restart_of_the_database_in_the_workers_of_a_web_server(postgres, tmp_path):
+    environment = write_site(postgres, tmp_path)
+    async with web_server("uvicorn", "site_apps:application", tmp_path, workers=2, **environment) as server:
+        await server.wait_for_workers(2)
+        node = SimpleNamespace(
+            url=f"{server.url}/rtc/v1", token=lambda identity: make_token(KEY_ID, SECRET, identity, ANY_ROOM)
+        )
+        assert await outcomes_after_a_restart(node, postgres) == ({"ada@example.org"}, "joined")
 
 
 @pytest.mark.release
