@@ -1,5 +1,9 @@
-"""Site that embeds a node in its lifespan, for tests of web servers with several workers. SETTINGS has the settings as JSON."""
+"""Site that embeds a node in its lifespan, for tests of web servers with several workers.
 
+The variable SETTINGS has the settings as JSON. EVENTS can name a file that gets the names of finished rooms.
+"""
+
+import asyncio
 import json
 import logging
 import os
@@ -23,6 +27,19 @@ async def owner(node, caller):
 @app.method(role="participant")
 async def note(node, caller, params: dict[str, str]):
     await node.admin.update(caller.room, attributes=params)
+
+
+if os.environ.get("EVENTS"):
+
+    @app.on_event
+    async def record(node, event):
+        if event["event"] == "room_finished":
+            await asyncio.to_thread(append, event["room"]["name"])
+
+
+def append(line):
+    with open(os.environ["EVENTS"], "a") as file:
+        print(line, file=file)
 
 
 @asynccontextmanager

@@ -13,10 +13,11 @@ from pathlib import Path
 
 import aiohttp
 
-from harness.waiting import wait_until
+from harness.waiting import poll_until, wait_until
+from palaver.doctor.system_processes import locker_of
 
 SERVERS = {
-    "uvicorn": ["uvicorn", "--timeout-worker-healthcheck", "60", "--no-access-log"],
+    "uvicorn": ["uvicorn", "--timeout-worker-healthcheck", "60", "--log-level", "warning"],
     "gunicorn": ["gunicorn", "--no-control-socket", "--worker-class", "asgi"],
     "uvicorn-worker": ["gunicorn", "--no-control-socket", "--worker-class", "uvicorn_worker.UvicornWorker"],
 }
@@ -38,6 +39,12 @@ class WebServer:
         """Return the process ids of the workers that run."""
         children = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split()
         return {pid for pid in map(int, children) if (command := _command(pid)) and b"resource_tracker" not in command}
+
+    def first_worker(self) -> int:
+        """Return the process id of the worker that runs the media engine."""
+        return poll_until(
+            lambda: locker_of(next(self.directory.glob(f"palaver-*/{self.process.pid}-*.first.lock")))
+        ).pid
 
     async def wait_for_workers(self, count: int, *, without: set[int] = frozenset()) -> set[int]:
         """Wait until exactly `count` workers run, whose nodes have started and which are not in `without`. Return their ids."""

@@ -14,9 +14,9 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from harness.coturn import free_port
 from harness.embedding import NO_MEDIA
 from harness.media import LOOPBACK
+from harness.ports import free_port
 from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_workers import web_server
@@ -32,9 +32,9 @@ ROOMS = [f"room-{number}" for number in range(8)]
 
 
 @asynccontextmanager
-async def site(kind, directory, *options, workers, settings=NO_MEDIA, waits=True):
+async def site(kind, directory, *options, workers, settings=NO_MEDIA, waits=True, **environ):
     settings = json.dumps({"cluster.link_timeout_seconds": LONG_LINK_TIMEOUT_SECONDS, **settings})
-    environ = {"SETTINGS": settings, "PYTHONPATH": str(Path(__file__).parents[1])}
+    environ |= {"SETTINGS": settings, "PYTHONPATH": str(Path(__file__).parents[1])}
     async with web_server(
         kind, "harness.embedding_site:site", directory, *options, workers=workers, **environ
     ) as server:
@@ -148,7 +148,7 @@ async def test_rooms_outlast_a_killed_worker_and_new_rooms_open_after_most_are_k
         async with visitor(server, "ada", "new") as ada, visitor(server, "bob", "new") as bob:
             await ada.call("app.note", topic="fractions")
             await wait_until(lambda: bob.room.attributes == {"topic": "fractions"})
-        assert len(lock_files(tmp_path)) <= 2 * 3 + 2  # a number and a node for each worker, "first" and "turn"
+        assert len(lock_files(tmp_path)) <= 3 + 2  # one for each worker, "first" and "turn"
 
 
 @release
@@ -164,6 +164,33 @@ async def test_rooms_outlast_workers_that_reach_max_requests_together(tmp_path):
             await asyncio.gather(server.get("/admin/rooms"), return_exceptions=True)
         await server.wait_for_workers(2, without=old)
         await lessons.check_survival()
+
+
+@release
+async def test_worker_whose_only_seed_never_answers_owns_rooms_and_is_joined_by_the_next_worker(tmp_path):
+    async with site("gunicorn", tmp_path, "--preload", workers=1) as server:
+        os.kill(*(frozen := server.workers()), signal.SIGSTOP)
+        server.process.send_signal(signal.SIGTTIN)
+        (survivor,) = await server.wait_for_workers(2) - frozen
+        os.kill(*frozen, signal.SIGKILL)
+        await server.wait_for_workers(2, without=frozen)
+        async with Lessons(server) as lessons:
+            os.kill(survivor, signal.SIGTERM)
+            await server.wait_for_workers(2, without={survivor})
+            await lessons.check_survival()
+
+
+@release
+async def test_undelivered_events_of_former_workers_arrive_after_a_restart(tmp_path):
+    settings, events = NO_MEDIA | {"node.state_dir": "state"}, tmp_path / "events/finished"
+    async with site("gunicorn", tmp_path, "--preload", workers=2, settings=settings, EVENTS=str(events)) as server:
+        await server.reload()
+        async with Lessons(server):
+            pass
+        await server.stop()
+    events.parent.mkdir()  # `on_event` has failed so far
+    async with site("gunicorn", tmp_path, "--preload", workers=2, settings=settings, EVENTS=str(events)):
+        await wait_until(lambda: events.exists() and set(events.read_text().split()) == set(ROOMS))
 
 
 @release

@@ -42,7 +42,7 @@ class AsgiApp:
             async with run_embedded(self._app, self._settings) as self._node:
                 yield
         finally:
-            self._node = None
+            self._node = self._settings.worker = None
 
     def beside(self, other: Callable[..., Awaitable[None]], path: str) -> Callable[[Any, Any, Any], Awaitable[None]]:
         """Return an ASGI application with this one below `path`, and `other` elsewhere. `other` gets no lifespan events."""

@@ -15,6 +15,7 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import ExitStack, asynccontextmanager, suppress
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Final, cast
@@ -37,6 +38,8 @@ WAIT_SECONDS: Final = 20.0
 """Maximum wait for a predecessor or a successor, in seconds. gunicorn kills a silent worker after 30 s."""
 RESPAWN_SECONDS: Final = 1.0
 """Time in which a web server starts the replacement of a worker, in seconds. uvicorn checks twice a second."""
+_ordinals: Final[set[int]] = set()
+"""Ordinals of this process's nodes. If a program embeds two nodes, each joins its counterparts in the other workers."""
 
 
 class WorkerRecord(Struct):
@@ -61,28 +64,30 @@ class WebWorker:
             raise StartError(f"{directory} is not private to this user: remove it, or set TMPDIR to another directory")
         stack.callback(os.close, descriptor := os.open(directory, os.O_RDONLY))
         fcntl.flock(descriptor, fcntl.LOCK_SH)  # systemd-tmpfiles does not clean up a locked directory
-        # If a program embeds two nodes, each joins its counterparts in the other workers.
-        ordinal = next(each for each in count() if _try_lock(directory / f"{os.getpid()}-{each}.node.lock", stack))
+        _ordinals.add(ordinal := next(number for number in count() if number not in _ordinals))
+        stack.callback(_ordinals.remove, ordinal)
         self._group = f"{self._master}-{ordinal}"
         with suppress(OSError):  # adds the master's start time, because process ids are reused (proc_pid_stat(5))
             self._group += "-" + Path(f"/proc/{self._master}/stat").read_text().rpartition(")")[2].split()[19]
-        self.secret = hmac.digest(
-            read_or_create_secret(directory / "key/secret").encode(), self._group.encode(), "sha256"
-        )
+        user_key = read_or_create_secret(directory / "key/secret")
+        self.secret = hmac.digest(user_key.encode(), self._group.encode(), "sha256")
         """Secret of this master's workers, which also outlasts the replacement of an only worker."""
 
     async def claim(self, settings: Settings) -> Worker | None:
         """Return this worker's number and ports. In a configured cluster, only wait for the predecessor and return None."""
         gateway, http, cluster, state_dir = settings.gateway, settings.http, settings.cluster, settings.node.state_dir
+        try_to_be_first = partial(_try_lock, self._path("first"), self._stack)
         if cluster.enabled:
             is_exclusive = any((state_dir, gateway.port, http.port, settings.media.port, cluster.port))
-            if is_exclusive and not await _wait_until(
-                lambda: _try_lock(self._path("first"), self._stack), WAIT_SECONDS
-            ):
+            if is_exclusive and not await _wait_until(try_to_be_first, WAIT_SECONDS):
                 raise StartError("with cluster.enabled, run one worker on each machine, or use `palaver serve --app`")
             return None
         await _wait_until(lambda: _try_lock(self._path("turn"), self._turn))
         others, port = self._records(), gateway.port
+        for number in count(1):  # the first worker locks the directories of former workers whose events it delivers
+            is_free = _try_lock(self._path(number), self._stack)
+            if is_free and (not state_dir or can_lock(Path(state_dir, f"node-{number}"))):
+                break
         if state_dir:
             self._stack.callback((lock := StateLock.of(Path(state_dir))).release, None)
             if not others:  # another program may use the directory, or the workers of a killed master may still drain
@@ -90,19 +95,15 @@ class WebWorker:
                 lock.acquire()
                 lock.release(None)
             lock.acquire(shared=True)
-        if not others:
+        if not others:  # sharing a port would hide that another program has it
             reserve_port(self._stack, "http", http.host, http.port)
             port = reserve_port(self._stack, "gateway", gateway.host, port)
-        for number in count(1):  # the first worker locks the directories of former workers whose events it delivers
-            if _try_lock(self._path(number), self._stack) and (
-                not state_dir or can_lock(Path(state_dir, f"node-{number}"))
-            ):
-                break
-        self._number, self._port = number, port or others[0].port
-        self._path(number).write_bytes(msgpack.encode(WorkerRecord(self._port)))
+        self._number, port = number, port or others[0].port
+        self._path(number).write_bytes(msgpack.encode(WorkerRecord(port)))
         invitation = invite_founding_node(cluster.name, self.secret, number).token()
-        is_first = _try_lock(self._path("first"), self._stack)
-        return Worker(number, self._port, (), (http.port,) * number, (0,) * number, invitation, is_first=is_first)
+        side_ports, gossip_ports = (http.port,) * number, (0,) * number
+        first = number if try_to_be_first() else 0
+        return Worker(number, port, (), side_ports, gossip_ports, invitation, in_web_server=True, first_number=first)
 
     async def on_start(self, node: SignalingNode, start_application: Callable[[], Awaitable[None]]) -> None:
         """Give up the turn while the application's lifespan starts, and then take the running workers as seeds."""
@@ -155,7 +156,7 @@ class WebWorker:
     def _publish(self, node: SignalingNode, *, is_stopping: bool) -> None:
         """Write this worker's record, and give up the turn."""
         cluster = cast("ClusterMember", node.cluster)
-        record = WorkerRecord(self._port, cluster.node_id, cluster.address, is_stopping)
+        record = WorkerRecord(node.gateway_address[1], cluster.node_id, cluster.address, is_stopping)
         self._path(self._number).write_bytes(msgpack.encode(record))
         self._turn.close()
 

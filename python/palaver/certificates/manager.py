@@ -38,7 +38,6 @@ from palaver.gateway.client_hello import ACME_PROTOCOL
 from palaver.net.http_client import HttpClient, HttpResponse
 from palaver.net.outgoing import RequestFailed
 from palaver.settings import Settings, Worker
-from palaver.settings.workers import is_first
 from palaver.storage.private_file import write_private
 from palaver.tasks import cancel_and_wait, run_in_daemon_thread
 
@@ -81,7 +80,7 @@ class CertificateManager:
         self.wall_clock: Callable[[], float] = time.time
         self._settings, self._gateway = settings, gateway
         self._store = CertificateStore(state_dir if worker is None else state_dir.parent, settings.acme)
-        self.is_ordering_process = is_first(worker)
+        self.is_ordering_process = worker is None or worker.is_first
         self._history = OrderHistory()
         self._local_problem = ""
         """Cause of a failure that could not be stored in the history."""

@@ -126,7 +126,7 @@ class SidePortHttpServer:
         self._ready = ready
         self._exporter = exporter
         self._worker_metrics = WorkerMetrics(exporter, worker)
-        self._is_web_worker = worker is not None and worker.is_first is not None
+        self._is_web_worker = worker is not None and worker.in_web_server
         self._remark = remark
         self._is_late = is_late
         self._gateway = gateway
@@ -276,9 +276,7 @@ class SidePortHttpServer:
             case None:
                 body = self._exporter.export()
             case "all" if self._is_web_worker:
-                raise web.HTTPBadRequest(
-                    text="workers=all needs `palaver serve`: a web server's workers share http.port\n"
-                )
+                raise web.HTTPBadRequest(text="workers=all needs `palaver serve`, but this node runs in a web server\n")
             case "all":
                 body = await self._worker_metrics.export(self.address[0], self._tls is not None)
             case _:

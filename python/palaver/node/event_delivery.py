@@ -10,7 +10,6 @@ from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.state_lock import can_lock
 from palaver.rooms.observer import RoomIncarnation
 from palaver.settings import LiveSettings, Settings, Worker
-from palaver.settings.workers import is_first
 from palaver.webhooks import WebhookService
 from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.journal import has_pending
@@ -73,7 +72,7 @@ def abandoned_journals(settings: Settings, worker: Worker | None) -> list[str]:
 
     The directories are locked, and the caller releases them. Of several workers, only the first one takes them over.
     """
-    if not settings.node.state_dir or not is_first(worker):
+    if not settings.node.state_dir or (worker is not None and not worker.is_first):
         return []
     own = Path(settings.node.state_dir)
     base, worker_count = (own, 0) if worker is None else (own.parent, len(worker.own_ports))

@@ -22,7 +22,6 @@ from palaver.node.shared_port import SharedPort
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import NodeComponents
 from palaver.settings import Settings, Worker
-from palaver.settings.workers import is_first
 from palaver.tasks import cancel_and_wait
 from palaver.webhooks.callbacks import ApplicationCallbacks
 
@@ -141,7 +140,7 @@ class SignalingNode:
             if worker is not None and not listeners:
                 listeners = SharedPort(worker).listen(worker.number)
             await self.gateway.start(own_port=own_port, listeners=listeners, shared=worker is not None)
-            await parts.turn.start(has_port=is_first(worker))
+            await parts.turn.start(has_port=worker is None or worker.is_first)
             await self.side_port.start(shared=worker is not None)
             self._http_address = self.side_port.address
             if self.settings.http.demo:

@@ -32,7 +32,7 @@ def load_voter(settings: Settings, worker: Worker | None, cluster: Membership) -
     """Return a node's voter. Without a usable state directory, the node learns the electorate from the others at each start."""
     voter = Voter(
         name=cluster.name,
-        is_seeking=lambda: cluster.why_alone() is not None,
+        is_seeking=lambda: cluster.why_alone() is not None and not (worker and worker.in_web_server),
         has_left=lambda: not cluster.is_member if isinstance(cluster, ClusterMember) else cluster.is_banned,
     )
     if worker is not None:

@@ -56,7 +56,6 @@ from palaver.recording.upload_scheduler import why_no_upload
 from palaver.rooms.session_manager import RandomBytePool
 from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings, Worker, rulings_file
-from palaver.settings.workers import is_first
 from palaver.sharing.router import DeferredRoomRouter
 from palaver.signaling.media import T
 from palaver.signaling.plane import SignalingPlane
@@ -229,7 +228,7 @@ class NodeComponents(NodeParts):
 
         # Rooms, and media for rooms that other nodes own.
         hosts_media, expects_media = settings.media.embedded, False
-        if hosts_media and settings.cluster.enabled and not is_first(worker):
+        if hosts_media and settings.cluster.enabled and worker and not worker.is_first:
             from palaver.media import is_at_first_worker
 
             expects_media = is_at_first_worker(settings.media)

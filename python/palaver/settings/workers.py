@@ -46,13 +46,13 @@ class Worker(Struct, frozen=True):
     """Descriptors of listening sockets at the gateway's port, which a service manager has opened for all workers."""
     shared_sockets: tuple[int, ...] = ()
     """Without `listeners`: descriptors of sockets that are bound to the gateway's port. For each address, one for each worker."""
-    is_first: bool | None = None
-    """Whether a worker of a web server starts as the first. None under a supervisor, where worker 1 is the first."""
+    in_web_server: bool = False
+    first_number: int = 1
+    """Number of the worker that starts what a machine has only once, such as its media engine. 0: some other worker."""
 
-
-def is_first(worker: Worker | None) -> bool:
-    """Return whether a process starts with the tasks that a machine has only once, such as its media engine."""
-    return worker is None or (worker.number == 1 if worker.is_first is None else worker.is_first)
+    @property
+    def is_first(self) -> bool:
+        return self.number == self.first_number
 
 
 def is_auto(value: object) -> bool:
