@@ -149,7 +149,7 @@ CLIPPY := PYO3_NO_PYTHON=1 cargo clippy -q --features pyo3/extension-module
 	$(BIN)/ruff check python rust/core tests tools benches docs deploy examples
 	$(BIN)/ruff format --check python rust/core tests tools benches docs deploy examples
 	$(BIN)/mypy
-	$(BIN)/mypy examples/clinic tests/planted_mistakes.py
+	$(BIN)/mypy examples/clinic examples/classroom tests/planted_mistakes.py
 	$(BIN)/lint-imports
 	$(BIN)/python -m mypy.stubtest palaver.core._native palaver.media._engine
 .lint-rust:

@@ -135,7 +135,8 @@ async def test_rooms_seats_and_ports_outlast_a_reload(kind, options, workers, tm
     assert lock_files(tmp_path) == []
 
 
-@pytest.mark.parametrize(("kind", "options"), [("gunicorn", ["--preload"]), pytest.param("uvicorn", [], marks=release)])
+@release
+@pytest.mark.parametrize(("kind", "options"), [("gunicorn", ["--preload"]), ("uvicorn", [])])
 async def test_rooms_outlast_a_killed_worker_and_new_rooms_open_after_most_are_killed(kind, options, tmp_path):
     async with site(kind, tmp_path, *options, workers=3) as server:
         async with Lessons(server) as lessons:
