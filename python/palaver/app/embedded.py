@@ -143,9 +143,10 @@ async def run_embedded(app: App, given: EmbeddedSettings) -> AsyncIterator[Runni
 
 
 def _find_worker_frame() -> FrameType | None:
-    """Return the call in which a web server runs this process as its worker, or None."""
-    frames = traceback.walk_stack(sys._current_frames().get(threading.main_thread().ident or 0))
-    return next((frame for frame, _ in frames if frame.f_globals.get("__name__") in WORKER_MODULES), None)
+    """Return the call in which a web server runs this process as its worker, or None. Hypercorn's master can serve, too."""
+    calls = traceback.walk_stack(sys._current_frames().get(threading.main_thread().ident or 0))
+    frames = {frame.f_globals.get("__name__"): frame for frame, _ in calls}
+    return next((frames[name] for name in WORKER_MODULES if name in frames and "hypercorn.run" not in frames), None)
 
 
 async def _create_with_lock(app: App, settings: Settings, given: EmbeddedSettings) -> tuple[SignalingNode, RunningNode]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import hmac
-import math
 import os
 import tempfile
 import time
@@ -197,7 +196,7 @@ def _has_other_workers(master: int) -> bool:
     return False
 
 
-async def _wait_until(condition: Callable[[], bool], seconds: float = math.inf) -> bool:
+async def _wait_until(condition: Callable[[], bool], seconds: float = float("inf")) -> bool:
     deadline = time.monotonic() + seconds
     while not (is_met := condition()) and time.monotonic() < deadline:  # noqa: ASYNC110 - other processes decide
         await asyncio.sleep(POLL_SECONDS)
