@@ -28,15 +28,16 @@ groups:
           summary: "{{ $labels.instance }} accepts no new clients: {{ $labels.kind }}"
           runbook: "GET /readyz shows the cause. disk: free space for node.state_dir, or let the node write there; the node then recovers by itself. descriptors: see PalaverOutOfDescriptors. parted: repair the network between the nodes."
 
+      # The health issue tells a late renewal from a certificate that is valid for only a few days.
       - alert: PalaverCertificateEnded
-        expr: palaver_certificate_end_timestamp_seconds - time() < 86400
+        expr: palaver_certificate_end_timestamp_seconds - time() < 86400 and on (job, instance) palaver_node_attention{kind="certificate"} == 1
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.setting }} of {{ $labels.instance }} expires within a day, or has expired"
           runbook: "Clients that check an expired certificate cannot connect. Renew the certificate: the node loads new files by itself. A new ticket (cluster.invitation) comes from `palaver cluster invite`."
 
       - alert: PalaverCertificateEnds
-        expr: palaver_certificate_end_timestamp_seconds - time() < 14 * 86400
+        expr: palaver_certificate_end_timestamp_seconds - time() < 14 * 86400 and on (job, instance) palaver_node_attention{kind="certificate"} == 1
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.setting }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"

@@ -20,6 +20,8 @@ tests:
       - {series: 'palaver_media_moves_total{job="palaver", instance="well"}', values: "0x84 3x5"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="connectivity"}', values: "0x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="well", setting="gateway.tls_certificate"}', values: "2592000x90"}
+      - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="well", setting="acme.domain"}', values: "518400x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="well", kind="certificate"}', values: "0x90"}
       - {series: 'palaver_agent_waiting_seconds{job="palaver", instance="well"}', values: "0x90"}
       - {series: 'palaver_node_overload{job="palaver", instance="well", cause="offers"}', values: "0x90"}
       - {series: 'palaver_node_loop_lag_seconds{job="palaver", instance="well"}', values: "0.002x90"}
@@ -64,6 +66,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="connectivity"}', values: "1x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="gateway.tls_certificate"}', values: "604800x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="http.tls_certificate"}', values: "3600x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="certificate"}', values: "1x90"}
       - {series: 'palaver_node_overload{job="palaver", instance="ill", cause="offers"}', values: "1x90"}
       - {series: 'palaver_node_loop_lag_seconds{job="palaver", instance="ill"}', values: "0.3x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="full"}', values: "1x90"}

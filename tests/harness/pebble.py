@@ -6,6 +6,7 @@ import json
 import shutil
 import ssl
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -20,6 +21,8 @@ from harness.waiting import poll_until
 needs_pebble = pytest.mark.skipif(shutil.which("pebble") is None, reason="pebble is not installed (Debian: pebble)")
 DOMAIN = "call.localhost"
 """Name that a node takes for loopback without asking a name server. The node must be able to resolve any other name."""
+FINALIZATION = "/finalize-order"
+"""Start of the path of the request that has a certificate issued."""
 
 
 class Pebble:
@@ -37,6 +40,7 @@ class Pebble:
         """Both root certificates."""
         self.environment = {"SSL_CERT_FILE": str(self.trust_file)}
         self.log_file = directory / "pebble.log"
+        self.outage_file = directory / "outage"
 
     def settings(self, domain: str = DOMAIN) -> dict[str, str]:
         """Return the settings of the group `acme`."""
@@ -52,6 +56,20 @@ class Pebble:
     def count_orders(self) -> int:
         return self.log_file.read_text().count("Added order")
 
+    def count_certificates(self) -> int:
+        return self.log_file.read_text().count("Issued certificate")
+
+    def count_failed_requests(self) -> int:
+        return self.log_file.read_text().count("Failed request")
+
+    def fail(self, path: str) -> None:
+        """Answer the requests whose path starts like this with status 500. Requires the option `failing`."""
+        self.outage_file.with_suffix(".new").write_text(path)
+        self.outage_file.with_suffix(".new").replace(self.outage_file)
+
+    def recover(self) -> None:
+        self.fail("")
+
 
 @contextmanager
 def pebble(
@@ -62,6 +80,7 @@ def pebble(
     resolves_to: str | None = "127.0.0.1",
     host: str = "127.0.0.1",
     before: tuple[str, ...] = (),
+    failing: str | None = None,
     **variables: str,
 ) -> Iterator[Pebble]:
     """Run an authority at the IPv4 address `host` during the block, with its files in a new directory below `directory`.
@@ -69,11 +88,14 @@ def pebble(
     The authority looks for every name at the IPv4 address `resolves_to`, or with None asks the system's resolver. Without a
     `challenge_port`, a free one is chosen. A node renews after two thirds of `validity_seconds`. `before` is a prefix of the
     commands, such as `HostNetwork.command(1)`. `variables` are added to the environment.
+
+    With `failing`, such as FINALIZATION, the authority starts in the outage of `Pebble.fail`. With "", it can fail later.
     """
     api_port, management_port, dns_port = free_port(), free_port(), free_port()
+    public_port = api_port if failing is None else free_port()
     directory = directory / f"pebble-{api_port}"
     directory.mkdir(parents=True)
-    server = Pebble(directory, f"https://{host}:{api_port}", challenge_port or free_port())
+    server = Pebble(directory, f"https://{host}:{public_port}", challenge_port or free_port())
     api_authority, api_certificate = trustme.CA(), directory / "api.pem"
     api_authority.cert_pem.write_to_path(server.api_authority_file)
     api_authority.issue_cert(host).private_key_and_cert_chain_pem.write_to_path(api_certificate)
@@ -106,6 +128,11 @@ def pebble(
                 *("-http01", "", "-https01", "", "-tlsalpn01", "", "-management", "127.0.0.1:0"),
             )
         start("pebble", "-config", directory / "config.json", *resolver)
+        if failing is not None:
+            server.fail(failing)
+            front = (sys.executable, "-I", Path(__file__).with_name("failing_front.py"))
+            start(*front, host, str(public_port), str(api_port), api_certificate, server.outage_file)
+            poll_until(lambda: "Front is listening" in server.log_file.read_text(), server.log_file.read_text)
         fetch_root = [
             *(*before, "curl", "--silent", "--fail", "--noproxy", "*", "--cacert", server.api_authority_file),
             *("--output", server.root_file, f"https://{host}:{management_port}/roots/0"),

@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import os
+import re
 import signal
 import socket
 import ssl
@@ -21,7 +22,7 @@ from harness.doctor import VALID_SETTINGS, doctor
 from harness.host_network import HostNetwork, needs_hosts
 from harness.node import running_node
 from harness.operator import ask, metrics
-from harness.pebble import DOMAIN, needs_pebble, pebble
+from harness.pebble import DOMAIN, FINALIZATION, needs_pebble, pebble
 from harness.ports import free_port
 from harness.process import serving_process
 from harness.raw_client import connected_client
@@ -30,7 +31,9 @@ from harness.tls import trusting_anybody
 from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.certificates import manager
 from palaver.certificates.schedule import DAY, HOUR
+from palaver.certificates.store import CertificateStore
 from palaver.errors import SettingsError
+from palaver.settings import AcmeSettings
 from palaver.storage import private_file
 
 pytestmark = needs_pebble
@@ -38,7 +41,7 @@ pytestmark = needs_pebble
 
 @pytest.fixture(scope="module")
 def authority(tmp_path_factory):
-    with pebble(tmp_path_factory.mktemp("authority")) as server:
+    with pebble(tmp_path_factory.mktemp("authority"), failing="") as server:
         yield server
 
 
@@ -104,6 +107,7 @@ def site(authority, tmp_path, monkeypatch):
     monkeypatch.setattr(manager, "CHECK_SECONDS", 0.01)
     monkeypatch.setattr(manager, "RETRY_SECONDS", (0.01, 0.01))
     monkeypatch.setattr(manager, "RECORD_SECONDS", 0.01)
+    authority.recover()
     return Site(authority, tmp_path, trust)
 
 
@@ -187,11 +191,27 @@ async def test_renewal_follows_a_jump_of_the_clock_and_keeps_connections(site):
         assert site.orders == 2, "a clock that is ahead causes no series of orders"
 
 
-async def test_damaged_files_and_another_domain_lead_to_new_orders(site):
+async def test_damaged_files_and_another_domain_lead_to_new_orders(site, caplog):
     first = await site.get_certificate()
+    store = CertificateStore(site.directory, AcmeSettings(**site.authority.settings()))
+    content = store.certificate_file.read_bytes()
+    store.certificate_file.write_bytes(content.replace(b"\n", b"\r\n"))
+    assert store.read_certificate().is_from_directory
+    store.certificate_file.write_bytes(re.sub(rb"SHA-256: .*\n", b"", content))  # as release 0.5 wrote it
+    assert store.read_certificate().is_from_directory
+    last_block = content.rindex(b"-----BEGIN")
+    other_signature = content[:-60] + content[-60:-40].swapcase() + content[-40:]
+    for damaged in (content[:last_block], other_signature, b""):
+        store.certificate_file.write_bytes(damaged)
+        assert store.read_certificate() is None
+    store.certificate_file.write_bytes(content)
     for file in site.files.iterdir():
         file.write_bytes(file.read_bytes()[:-40])
+    warnings = " ".join((await run_doctor(site)).warnings)
+    assert "certificate.pem is not used" in warnings and "orders.json is damaged" in warnings
+    caplog.clear()
     assert await site.get_certificate() != first
+    assert all(file.name in caplog.text for file in site.files.iterdir())
     await site.get_certificate("xn--fa-hia.localhost", domain="Faß.localhost")
     assert site.orders == 3
 
@@ -213,20 +233,60 @@ async def test_other_directory_leads_to_a_new_order_and_its_renewal_information_
             await wait_until(lambda: node.node.gateway.certificate != before, lambda: issue_text(node))
 
 
-async def test_closed_port_is_explained_and_a_restart_keeps_the_back_off(site):
+async def test_closed_port_is_explained_and_a_restart_orders_at_once(site):
     async with site.run(port=0) as node:
         text = await wait_for_issue(node, "open TCP port 443")
         assert f"the gateway listens at port {node.node.gateway_address[1]}" in text
+        assert "or at once after a reload" in text
         assert (await node.ask("/readyz")).status == 200, "a load balancer must pass the challenge on"
         with pytest.raises((ConnectionError, ssl.SSLError)):
             await asyncio.to_thread(read_serial, site.authority, node.node.gateway_address[1])
     assert "open TCP port 443" in " ".join((await run_doctor(site)).warnings)
+    await site.get_certificate()
+
+
+async def test_reload_orders_at_once_within_five_failures_an_hour_and_an_outage_costs_no_certificates(site):
+    site.authority.fail(FINALIZATION)
+    failed = site.authority.count_failed_requests()
     async with site.run() as node:
+        for attempts in (1, 2, 3, 4, 5, 5):
+            await wait_until(lambda n=attempts: site.authority.count_failed_requests() == failed + n)
+            await wait_for_checks(node)
+            assert await node.node.reload()
         await wait_for_checks(node)
-        assert (site.orders, "the next attempt is at" in issue_text(node)) == (1, True)
-        move_clock(node, 61)
+        assert site.authority.count_failed_requests() == failed + 5
+        assert "outage" in issue_text(node) and "at once" not in issue_text(node)
+        site.authority.recover()
+        move_clock(node, 1.1 * HOUR)
         await wait_until(lambda: not issue_text(node), lambda: issue_text(node))
         await site.read_serial()
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "/certZ",
+        *(
+            pytest.param(path, marks=pytest.mark.release)
+            for path in ("/dir", "/nonce", "/sign-me-up", "/order-plz", "/authZ", "/chalZ", "/my-order", FINALIZATION)
+        ),
+    ],
+)
+async def test_outage_of_hours_at_any_request_ends_with_one_certificate(site, path):
+    authority = site.authority
+    authority.fail(path)
+    failed, issued = authority.count_failed_requests(), authority.count_certificates()
+    async with site.run() as node:
+        for hours in range(6):
+            move_clock(node, hours * 1.1 * HOUR)
+            await wait_until(lambda n=hours: authority.count_failed_requests() > failed + n)
+            await wait_for_issue(node, "outage")
+        await wait_for_checks(node)
+        authority.recover()
+        assert await node.node.reload()
+        await wait_until(lambda: not issue_text(node), lambda: issue_text(node))
+        await site.read_serial()
+    assert authority.count_certificates() == issued + 1
 
 
 async def test_rate_limit_is_reported_with_its_end_and_obeyed_after_a_restart(site):

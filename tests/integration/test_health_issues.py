@@ -37,6 +37,8 @@ from palaver.cli.local_node import store_connection_info
 from palaver.client import connect
 from palaver.cluster import ClusterMember
 from palaver.core import events as told
+from palaver.doctor import CheckTarget
+from palaver.doctor.certificate import check as check_certificates
 from palaver.errors import PalaverError
 from palaver.media import engine_choice
 from palaver.net.acceptor import RESERVED_DESCRIPTORS
@@ -495,6 +497,18 @@ async def test_health_issue_has_a_remedy_and_a_stable_start_time() -> None:
         assert (await attention(node))["draining"]["since"] == first["draining"]["since"]
         node.node.undrain()
         assert await attention(node) == {}
+
+
+@pytest.mark.parametrize(("days_left", "is_reported"), [(5.9, False), (2, False), (1, True)])
+async def test_certificate_of_six_days_is_only_reported_once_its_renewal_is_late(
+    tmp_path: Path, days_left: float, is_reported: bool
+) -> None:
+    end = datetime.now(UTC) + timedelta(days=days_left)
+    files = tls.certificate(tmp_path, trustme.CA(), not_before=end - timedelta(days=6), not_after=end)
+    async with watched(gateway=files) as node:
+        assert ("certificate" in await attention(node)) == is_reported
+        findings = await check_certificates(CheckTarget(node_settings(http=files), tmp_path))
+        assert any("expires" in finding.message for finding in findings) == is_reported
 
 
 async def test_expiring_certificate_is_logged_at_startup_after_a_reload_and_daily(

@@ -10,7 +10,7 @@ from palaver.certificates.schedule import DAY, HOUR, ORDER_SECONDS, WEEK, OrderH
 
 START = 1_800_000_000.0
 LIFETIME = 90 * DAY
-OUTCOMES = ("invalid", "crash in validation", "rate limit", "refused", "crash in finalization", "lost file")
+OUTCOMES = ("invalid", "crash in validation", "rate limit", "outage", "lost file")
 
 
 def restart(history):
@@ -31,20 +31,18 @@ def test_orders_stay_within_the_limits_through_failures_and_restarts(seed):
         history = restart(history).clamp(now)
         now = max(now + 1, history.next_order_time())
         assert now >= paused_until
-        history, deadline = history.with_order(now), now + ORDER_SECONDS
+        history = history.with_order(now)
         now += chance.choice((0, chance.uniform(0, ORDER_SECONDS)))
         if outcome in ("invalid", "crash in validation"):
             failed.append(now)
         elif outcome == "rate limit":
             seconds = chance.uniform(1, DAY)
             history, paused_until = history.with_pause(now, seconds), now + seconds
-        elif outcome == "refused":
-            history = history.with_issuance(now).without_issuance()
-        else:
-            history = history.with_issuance(now)
-            issued.append(now := chance.uniform(now, deadline))
-            if outcome == "lost file":
-                history = history.with_success(LIFETIME)
+        elif outcome == "lost file":
+            issued.append(now)
+            history = history.with_success(now, LIFETIME)
+        if chance.random() < 0.5:
+            history = history.without_back_off()
     assert most_within(failed, HOUR) <= 5
     assert most_within(issued, WEEK) <= 5
 
@@ -63,7 +61,7 @@ def test_limits_never_delay_a_regular_renewal(lifetime):
     history, now = OrderHistory(), START
     for _ in range(30):
         assert history.next_order_time(lifetime) <= now
-        history = history.with_order(now).with_issuance(now).with_success(lifetime)
+        history = history.with_order(now).with_success(now, lifetime)
         now = renewal_time(Period(now, lifetime))
 
 

@@ -11,7 +11,6 @@ import pytest
 from harness.settings import node_settings
 from palaver.doctor import CHECKS, CheckTarget, Finding, checks, run_checks
 from palaver.doctor.certificate_trust import explain_error
-from palaver.doctor.finding import warning
 
 
 @pytest.fixture(autouse=True)
@@ -44,7 +43,7 @@ async def test_doctor_command_finishes_local_checks_although_remote_checks_time_
     monkeypatch.setattr(checks, "PROGRESS_SECONDS", 0.01)
     waited: list[Sequence[str]] = []
     found = await run_checks(CheckTarget(node_settings(), tmp_path, timeout=0.1), waited.append)
-    unknown = warning(
+    unknown = Finding(
         "members: this check has no result, because there was no answer within 0.3 s; use --timeout to wait longer"
     )
     assert found == [Finding("the disk is full"), unknown]

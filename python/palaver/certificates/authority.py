@@ -23,6 +23,7 @@ from josepy.jwa import ES256
 from josepy.jwk import JWK, JWKEC
 
 from palaver.certificates.causes import AuthorityError
+from palaver.certificates.schedule import HOUR, MAX_PAUSE
 from palaver.certificates.store import create_key, encode_key
 from palaver.net.http_client import HttpResponse
 from palaver.net.outgoing import RequestFailed
@@ -174,15 +175,21 @@ class AuthoritySession:
         request = x509.load_pem_x509_csr(crypto_util.make_csr(key, [self._settings.ascii_domain]))
         with self._translate_errors():
             self._post(self._order.finalize, messages.CertificateRequest(csr=request))
+            order = self._poll(self._order_url, "processing")
+            if order["status"] != "valid":
+                raise _refusal(order.get("error") or {"detail": f"the order is {order['status']}"})
+            return key + self._post(order["certificate"]).content
+
+    def recover(self, failed: AuthoritySession) -> bytes | None:
+        """Return what `finalize` of an earlier session has missed, or None if its order has no certificate (RFC 8555 § 7.4)."""
         try:
             with self._translate_errors():
-                order = self._poll(self._order_url, "processing")
-                if order["status"] == "valid":
-                    return key + self._post(order["certificate"]).content
-        except AuthorityError as error:
-            error.is_refusal = False  # the certificate may exist
+                url = self._post(failed._order_url).json().get("certificate")
+                return encode_key(failed._key) + self._post(url).content if url else None
+        except AuthorityError:
+            if self._adapter.last_response.status_code in (400, 401, 403, 404):  # the order or its account is gone
+                return None
             raise
-        raise _refusal(order.get("error") or {"detail": f"the order is {order['status']}"})
 
     def _post_order(self, predecessor: bytes | None) -> requests.Response:
         url = self._client.directory["newOrder"]
@@ -223,15 +230,15 @@ class AuthoritySession:
                 failure = _refusal(error.to_partial_json())
             else:
                 failure = AuthorityError(f"the response with status {status} is not ACME ({type(error).__name__})")
-            failure.retry_after = _retry_after(response) if status >= 400 else 0.0
-            failure.is_refusal = 400 <= status < 500
+            if status >= 400:
+                failure.retry_after = min(_retry_after(response), MAX_PAUSE if failure.kind == "rateLimited" else HOUR)
             raise failure from error
 
 
 def _refusal(problem: Mapping[str, Any]) -> AuthorityError:
     """Return the error for a problem document (RFC 8555 § 6.7)."""
     kind = str(problem.get("type", "")).rpartition(":")[2][:40]
-    return AuthorityError(str(problem.get("detail", "")), kind, is_refusal=True)
+    return AuthorityError(str(problem.get("detail", "")), kind)
 
 
 def _retry_after(response: requests.Response) -> float:

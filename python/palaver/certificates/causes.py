@@ -34,6 +34,7 @@ _CAUSES: Final = {
     "invalidContact": "the authority refuses acme.email",
     "rateLimited": "a rate limit of the authority is reached",
     "rejectedIdentifier": "the authority issues no certificates for {domain}",
+    "serverInternal": "the authority has an outage",
     "tls": _OTHER_SERVER,
     "unauthorized": (  # authorities use this type both for a closed port and for a wrong answer
         "the challenge has not reached the gateway: open TCP port 443 of {domain}, and check that no other server answers there"
@@ -48,14 +49,12 @@ _ROUTE_ERRORS: Final = frozenset({"connection", "incorrectResponse", "tls", "una
 class AuthorityError(Exception):
     """Failure of a request to the certificate authority."""
 
-    def __init__(self, detail: str, kind: str = "", *, retry_after: float = 0.0, is_refusal: bool = False) -> None:
+    def __init__(self, detail: str, kind: str = "") -> None:
         super().__init__(" ".join(detail.split())[:MAX_DETAIL_CHARACTERS])
         self.kind = kind
         """Type of the authority's error without its prefix, such as "caa". Empty if the authority has named none."""
-        self.retry_after = retry_after
+        self.retry_after = 0.0
         """Time for which the authority wants no further request, in seconds."""
-        self.is_refusal = is_refusal
-        """Whether the request has certainly had no effect."""
 
 
 def format_time(timestamp: float) -> str:

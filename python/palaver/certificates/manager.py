@@ -59,6 +59,8 @@ RECORD_PATIENCE_SECONDS: Final = 1_800.0
 """Time after which a name without a record is ordered anyway, in seconds. The authority may see another zone than this host."""
 ADVICE_SECONDS: Final = (60.0, 6 * HOUR, DAY)
 """Shortest, default and longest interval of requests for renewal information, in seconds (RFC 9773 § 4.3.2)."""
+RECOVERY_SECONDS: Final = 6 * HOUR
+"""Time for which the node asks for the result of a failed finalization before it risks a second certificate, in seconds."""
 
 FileVersion = tuple[int, int, int] | None
 
@@ -87,6 +89,9 @@ class CertificateManager:
         self._logged_problem = ""
         self._unsaved: bytes | None = None
         """Content of the certificate's file between the issuance and a successful write."""
+        self._unfinished: AuthoritySession | None = None
+        """Session whose finalization has failed. The authority may have issued its certificate nevertheless."""
+        self._skips_back_off = True
         self._versions: dict[Path, FileVersion] = {}
         self._challenge: tuple[FileVersion, ssl.SSLContext | None] = None, None
         self._suggested_renewal: float | None = None
@@ -103,17 +108,21 @@ class CertificateManager:
         """Return as soon as the gateway serves an unexpired certificate from the authority in the settings."""
         await self._has_certificate.wait()
 
+    def retry_now(self) -> None:
+        """Repeat a failed order as soon as the limits of the authority allow, because the operator may have removed the cause."""
+        self._skips_back_off, self._retry_at = True, -math.inf
+
     @property
     def problem(self) -> str:
         """Reason why the certificate is missing or not renewed, with the time of the next order. Empty if nothing has failed."""
         now, history = self.wall_clock(), self._history
         problem = self._local_problem or history.problem
-        if not problem and self._is_due(now) and history.weekly_limit_end() > now and not history.failures_in_a_row:
-            problem = (
-                f"the node has ordered {MAX_CERTIFICATES} certificates in a week, which is the limit of Let's Encrypt"
-            )
+        if not problem and self._is_due(now) and history.weekly_limit_end() > now:
+            problem = f"the node has got {MAX_CERTIFICATES} certificates in a week, which is Let's Encrypt's limit"
         if problem and (next_order := history.next_order_time()) > now:
-            return f"{problem}; the next attempt is at {format_time(next_order)}"
+            problem += f"; the next attempt is at {format_time(next_order)}"
+            if history.without_back_off().next_order_time() <= now:
+                problem += ", or at once after a reload (systemctl reload, or SIGHUP) or a restart"
         return problem
 
     async def run(self) -> None:
@@ -147,7 +156,9 @@ class CertificateManager:
             self._local_problem = ""
             await self._record(replace(self._history, problem=""))
             return
-        await self._record(self._history.clamp(now))
+        history = self._history.without_back_off() if self._skips_back_off else self._history
+        self._skips_back_off = False
+        await self._record(history.clamp(now))
         current = self._current_certificate()
         if now >= self._history.next_order_time(current.validity.seconds if current else 0.0):
             await self._attempt_order()
@@ -196,8 +207,7 @@ class CertificateManager:
         validity = self._store.parse_certificate(content).validity
         log.info("got a certificate for %s, valid until %s", self.domain, format_time(validity.end))
         self._local_problem, self._retry_seconds = "", RETRY_SECONDS[0]
-        if self._history.issuances:
-            await self._record(self._history.with_success(validity.seconds))
+        await self._record(self._history.with_success(self.wall_clock(), validity.seconds))
 
     def _remove_challenge(self) -> None:
         if self.is_ordering_process:
@@ -247,7 +257,7 @@ class CertificateManager:
         log.info("ordering a certificate for %s", self.domain, extra=notes)
         try:
             async with self._open_session() as session:
-                content = await self._order(session)
+                content = self._store.encode_certificate(await self._order(session))
         except AuthorityError as error:
             self._delay_retry()
             history = (
@@ -255,6 +265,7 @@ class CertificateManager:
             )
             await self._report(history, explain_error(error, self.domain, route_problems))
         else:
+            self._unfinished = None
             await self._save_certificate(content)
 
     def _waits_for_record(self, records: tuple[str, ...] | None) -> bool:
@@ -282,7 +293,7 @@ class CertificateManager:
             log.warning("cannot get a certificate for %s: %s", self.domain, self.problem)
 
     async def _order(self, session: AuthoritySession) -> bytes:
-        """Return the content of the file of a new certificate. Raises AuthorityError and SettingsError."""
+        """Return the private key and the chain of a new certificate. Raises AuthorityError and SettingsError."""
         store, current = self._store, self._current_certificate()
         try:
             await run_in_daemon_thread(session.register, await asyncio.to_thread(store.load_or_create_account_key))
@@ -292,6 +303,10 @@ class CertificateManager:
             raise AuthorityError(
                 f"the account is refused: delete {store.account_file} for a new one ({error})"
             ) from error
+        is_recent = self.wall_clock() < max(self._history.failures, default=0) + RECOVERY_SECONDS
+        if self._unfinished and is_recent and (found := await run_in_daemon_thread(session.recover, self._unfinished)):
+            return found
+        self._unfinished = None
         await self._record(self._history.with_order(self.wall_clock()))
         challenge = await run_in_daemon_thread(session.create_order, current.pem if current else None)
         if challenge is not None:
@@ -300,17 +315,8 @@ class CertificateManager:
                 await run_in_daemon_thread(session.validate)
             finally:
                 self._remove_challenge()
-        await self._record(self._history.with_issuance(self.wall_clock()))
-        try:
-            content = store.encode_certificate(await run_in_daemon_thread(session.finalize))
-            store.parse_certificate(content)
-        except ValueError as error:
-            raise AuthorityError(str(error)) from error
-        except AuthorityError as error:
-            if error.is_refusal:
-                await self._record(self._history.without_issuance())
-            raise
-        return content
+        self._unfinished = session
+        return await run_in_daemon_thread(session.finalize)
 
     @asynccontextmanager
     async def _open_session(self) -> AsyncIterator[AuthoritySession]:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 HOUR: Final = 3_600.0
@@ -12,7 +12,7 @@ DAY: Final = 24 * HOUR
 WEEK: Final = 7 * DAY
 
 ORDER_SECONDS: Final = 300.0
-"""Time limit of one order. The authority counts a failure or a certificate at most this much later than the node does."""
+"""Time limit of one order. The authority counts a failure at most this much later than the node does."""
 MAX_FAILURES: Final = 5
 """Let's Encrypt's limit of failed validations for one name in an hour."""
 MAX_CERTIFICATES: Final = 5
@@ -25,10 +25,13 @@ RETRY_DELAYS: Final = (60.0, 300.0, 600.0, 1_200.0, 1_800.0, *[HOUR] * 24, 6 * H
 MAX_PAUSE: Final = WEEK + DAY
 """Longest Retry-After that is obeyed. No limit of Let's Encrypt lasts longer than a week."""
 
+Timestamp = Annotated[float, Meta(ge=0, le=1e11)]
+"""Unix time. This limit and that of a period's length only apply to decoding, where they reveal a damaged file."""
+
 
 class Period(Struct, frozen=True):
-    start: float
-    seconds: float
+    start: Timestamp
+    seconds: Annotated[float, Meta(le=MAX_PAUSE)]
 
     @property
     def end(self) -> float:
@@ -38,11 +41,10 @@ class Period(Struct, frozen=True):
 class OrderHistory(Struct, frozen=True):
     """Recent orders for one name at one authority.
 
-    Store the result of `with_order` before an order is created, and that of `with_issuance` before it is finalized. An order
-    thereby counts as failed, and its certificate as issued, even if the process does not live to see the answer.
+    Store the result of `with_order` before an order is created, so that the order counts as failed if the process dies.
     """
 
-    failures: tuple[float, ...] = ()
+    failures: tuple[Timestamp, ...] = ()
     """Start times of the last orders that have not succeeded."""
     failures_in_a_row: int = 0
     issuances: tuple[Period, ...] = ()
@@ -56,19 +58,14 @@ class OrderHistory(Struct, frozen=True):
         failures = (*self.failures, now)[-MAX_FAILURES:]
         return replace(self, failures=failures, failures_in_a_row=self.failures_in_a_row + 1)
 
-    def with_issuance(self, now: float) -> OrderHistory:
+    def with_success(self, now: float, lifetime: float) -> OrderHistory:
         counted = (period for period in self.issuances if period.end > now)
-        return replace(self, issuances=(*counted, Period(now, WEEK + ORDER_SECONDS)))
+        issuance = Period(now, lifetime if lifetime < SHORT_LIFETIME else WEEK)
+        return OrderHistory(failures=self.failures[:-1], issuances=(*counted, issuance))
 
-    def without_issuance(self) -> OrderHistory:
-        """Return the history after the authority has refused to finalize the order."""
-        return replace(self, issuances=self.issuances[:-1])
-
-    def with_success(self, lifetime: float) -> OrderHistory:
-        *earlier, last = self.issuances
-        if lifetime < SHORT_LIFETIME:
-            last = Period(last.start, lifetime)
-        return OrderHistory(failures=self.failures[:-1], issuances=(*earlier, last))
+    def without_back_off(self) -> OrderHistory:
+        """Return the history after a start or a reload, in which only the authority's limits delay the next order."""
+        return replace(self, failures_in_a_row=0)
 
     def with_pause(self, now: float, seconds: float) -> OrderHistory:
         return replace(self, pause=Period(now, min(seconds, MAX_PAUSE)))
@@ -100,7 +97,8 @@ class OrderHistory(Struct, frozen=True):
 
     def weekly_limit_end(self) -> float:
         """Return the time from which fewer than MAX_CERTIFICATES count."""
-        ends = sorted(period.end for period in self.issuances)
+        # Longer periods are from release 0.5, which also counted finalizations that had failed.
+        ends = sorted(period.end for period in self.issuances if period.seconds <= WEEK)
         return ends[-MAX_CERTIFICATES] if len(ends) >= MAX_CERTIFICATES else 0.0
 
 

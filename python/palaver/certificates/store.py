@@ -3,7 +3,7 @@
 | file            | content                                                     |
 |-----------------|-------------------------------------------------------------|
 | account.pem     | key of the account                                          |
-| certificate.pem | URL of the authority's directory, private key and chain     |
+| certificate.pem | URL of the authority's directory, checksum, key and chain   |
 | challenge.pem   | key and certificate of a challenge, while it is pending     |
 | orders.json     | `OrderHistory` by name and authority                        |
 
@@ -12,7 +12,10 @@ Each file is valid by itself and replaced atomically, so a power loss cannot sep
 
 from __future__ import annotations
 
+import hashlib
 import logging
+import re
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -23,6 +26,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from palaver.certificates.causes import AuthorityError
 from palaver.certificates.schedule import OrderHistory, Period
 from palaver.settings import AcmeSettings
 from palaver.storage.private_file import read_private, write_private
@@ -51,24 +55,32 @@ def encode_key(key: ec.EllipticCurvePrivateKey) -> bytes:
     )
 
 
-class CertificateStore:
-    """Reader and writer of the files. Damaged content counts as missing; a file that is inaccessible raises SettingsError."""
+def _checksum(key_and_chain: bytes) -> bytes:
+    """Return a digest in which white space does not count, because a copy may change line endings."""
+    return hashlib.sha256(b"".join(key_and_chain.split())).hexdigest().encode()
 
-    def __init__(self, state_dir: Path, settings: AcmeSettings) -> None:
+
+class CertificateStore:
+    """Reader and writer of the files. A damaged file goes to `warn` and counts as missing. Raises SettingsError."""
+
+    def __init__(self, state_dir: Path, settings: AcmeSettings, warn: Callable[[str], None] = log.warning) -> None:
+        self._warn = warn
         directory = state_dir / "acme"
         self.account_file = directory / "account.pem"
         self.certificate_file = directory / "certificate.pem"
         self.challenge_file = directory / "challenge.pem"
         self.history_file = directory / "orders.json"
         self._domain = settings.ascii_domain
-        self._header = f"Directory: {settings.directory}\n".encode()
+        self._header = f"Directory: {settings.directory}".encode()
         self._history_key = f"{self._domain} {settings.directory}"
 
     def load_or_create_account_key(self) -> ec.EllipticCurvePrivateKey:
-        with suppress(ValueError, TypeError, UnsupportedAlgorithm):
-            stored = serialization.load_pem_private_key(read_private(self.account_file) or b"", None)
-            if isinstance(stored, ec.EllipticCurvePrivateKey) and isinstance(stored.curve, ec.SECP256R1):
-                return stored
+        if (content := read_private(self.account_file)) is not None:
+            with suppress(ValueError, TypeError, UnsupportedAlgorithm):
+                stored = serialization.load_pem_private_key(content, None)
+                if isinstance(stored, ec.EllipticCurvePrivateKey) and isinstance(stored.curve, ec.SECP256R1):
+                    return stored
+            self._warn(f"{self.account_file} is damaged, so the node creates a new account")
         key = create_key()
         write_private(self.account_file, encode_key(key))
         return key
@@ -78,15 +90,22 @@ class CertificateStore:
         try:
             return None if content is None else self.parse_certificate(content)
         except ValueError as error:
-            log.warning("%s is not used: %s", self.certificate_file, error)
+            self._warn(f"{self.certificate_file} is not used: {error}")
             return None
 
     def encode_certificate(self, key_and_chain: bytes) -> bytes:
-        """Return the content of the certificate's file. PEM allows text before the first block (RFC 7468 § 2)."""
-        return self._header + key_and_chain
+        """Return the content of the certificate's file. Raise AuthorityError if the gateway cannot use the certificate."""
+        # PEM allows text before the first block (RFC 7468 § 2).
+        content = b"%b\nSHA-256: %b\n%b" % (self._header, _checksum(key_and_chain), key_and_chain)
+        try:
+            self.parse_certificate(content)
+        except ValueError as error:
+            raise AuthorityError(str(error)) from error
+        return content
 
     def parse_certificate(self, content: bytes) -> StoredCertificate:
         """Return the certificate in the content of its file. Raise ValueError with the reason if the gateway cannot use it."""
+        checksum = re.search(rb"SHA-256: (\w*)(.*)", content, re.DOTALL)  # release 0.5 wrote no checksum
         try:
             key = serialization.load_pem_private_key(content, None)
             leaf = x509.load_pem_x509_certificates(content)[0]
@@ -94,13 +113,13 @@ class CertificateStore:
             is_intact = leaf.public_key() == key.public_key() and content.rstrip().endswith(b"END CERTIFICATE-----")
         except (ValueError, TypeError, UnsupportedAlgorithm, x509.ExtensionNotFound, x509.InvalidVersion):
             is_intact = False
-        if not is_intact:
+        if not is_intact or (checksum and checksum[1] != _checksum(checksum[2])):
             raise ValueError("the certificate or its key is damaged")
         if self._domain not in names.get_values_for_type(x509.DNSName):
             raise ValueError(f"the certificate is not for {self._domain}")
         start, end = leaf.not_valid_before_utc.timestamp(), leaf.not_valid_after_utc.timestamp()
         pem = leaf.public_bytes(serialization.Encoding.PEM)
-        return StoredCertificate(pem, Period(start, end - start), content.startswith(self._header))
+        return StoredCertificate(pem, Period(start, end - start), content.splitlines()[0] == self._header)
 
     def read_history(self) -> OrderHistory:
         return self._read_histories().get(self._history_key, OrderHistory())
@@ -111,7 +130,9 @@ class CertificateStore:
         write_private(self.history_file, msgspec.json.encode(histories))
 
     def _read_histories(self) -> dict[str, OrderHistory]:
+        content = read_private(self.history_file)
         try:
-            return msgspec.json.decode(read_private(self.history_file) or b"{}", type=dict[str, OrderHistory])
+            return {} if content is None else msgspec.json.decode(content, type=dict[str, OrderHistory])
         except ValueError:  # includes DecodeError
+            self._warn(f"{self.history_file} is damaged, so the next order may exceed a limit of the authority")
             return {}

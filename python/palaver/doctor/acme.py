@@ -17,7 +17,8 @@ async def check(target: CheckTarget) -> list[Finding]:
     from palaver.certificates.causes import NO_RECORD, find_route_problems, format_time, resolve_records
     from palaver.certificates.store import CertificateStore
 
-    store = CertificateStore(target.state_dir, settings.acme)
+    problems: list[str] = []
+    store = CertificateStore(target.state_dir, settings.acme, problems.append)
     try:
         certificate = await run_in_daemon_thread(store.read_certificate)
         history = await run_in_daemon_thread(store.read_history)
@@ -26,11 +27,12 @@ async def check(target: CheckTarget) -> list[Finding]:
     records = await resolve_records(settings.acme.ascii_domain)
     if records == ():
         return [Finding(f"acme.domain: {NO_RECORD.format(domain=settings.acme.domain)}")]
+    if records is None:
+        problems.append(f"the name server does not answer, so the records of {settings.acme.domain} are unchecked")
     if history.problem:
-        next_order = history.next_order_time()
+        next_order = history.without_back_off().next_order_time()
         delay = f"; the node does not try again before {format_time(next_order)}" if next_order > time.time() else ""
-        return [warning(f"acme.domain: the last attempt to get a certificate has failed: {history.problem}{delay}")]
-    if certificate is not None:  # a challenge has arrived, so a port forwarding makes the differences right
-        return []
-    address = settings.gateway.host, settings.gateway.port
-    return [warning(f"acme.domain: {problem}") for problem in find_route_problems(settings, address, records or ())]
+        problems.append(f"the last attempt to get a certificate has failed: {history.problem}{delay}")
+    elif certificate is None:  # otherwise a challenge has arrived, so a port forwarding makes the differences right
+        problems += find_route_problems(settings, (settings.gateway.host, settings.gateway.port), records or ())
+    return [warning(f"acme.domain: {problem}") for problem in problems]

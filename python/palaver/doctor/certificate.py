@@ -11,7 +11,7 @@ from palaver.doctor.certificate_trust import CERTIFICATE_EXPIRED, explain_error,
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
 from palaver.doctor.system_processes import belongs_to, locker_of
-from palaver.node.expiry import WARNING_SECONDS
+from palaver.node.expiry import WARNING_SECONDS, warning_seconds_for
 from palaver.node.reload import CHECK_SECONDS
 from palaver.node.state_lock import LOCK_FILE
 from palaver.settings import GatewaySettings, HttpSettings
@@ -44,22 +44,22 @@ def _check_certificate(
 
     host = urlsplit(target.settings.gateway.url).hostname or ""
     try:
-        first = load_pem_x509_certificate(read_pem(file))
+        first = load_pem_x509_certificate(pem := read_pem(file))
         error = verification_error(file, settings.tls_key, host) if group == "gateway" else None
     except (OSError, ValueError):  # reported by the validation of the settings (SSLError is an OSError)
         return
     if error is not None and error.verify_code != CERTIFICATE_EXPIRED:
         yield Finding(explain_error(error.verify_code, error.verify_message, what=what, file=file, host=host))
     elif target.running is None or not target.running.reports_issues:
-        yield from check_expiry(first.not_valid_after_utc, datetime.now(UTC), what)
+        yield from check_expiry(first.not_valid_after_utc, datetime.now(UTC), what, warning_seconds_for(pem))
     if target.running is not None and not target.running.is_overloaded:
         yield from _check_served_certificate(url, first.public_bytes(Encoding.DER), _reloading_process(target), what)
 
 
-def check_expiry(end: datetime, now: datetime, what: str) -> Iterator[Finding]:
+def check_expiry(end: datetime, now: datetime, what: str, seconds: float = WARNING_SECONDS) -> Iterator[Finding]:
     if end <= now:
         yield Finding(explain_error(CERTIFICATE_EXPIRED, "", what=what, file="", host=""))
-    elif end - now <= timedelta(seconds=WARNING_SECONDS):
+    elif end - now <= timedelta(seconds=seconds):
         days = (end - now).days
         left = f"in {days} days" if days > 1 else "within two days"
         yield warning(

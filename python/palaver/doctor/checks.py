@@ -29,7 +29,7 @@ from palaver.doctor import (
     webhooks,
 )
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.finding import Finding, warning
+from palaver.doctor.finding import Finding
 
 Check = Callable[[CheckTarget], Awaitable[Iterable[Finding]]]
 
@@ -111,6 +111,6 @@ async def _run_check(name: str, check: Check, target: CheckTarget) -> list[Findi
             return [*await check(target)]
     except TimeoutError:
         reason = f"there was no answer within {seconds:g} s"
-        return [warning(f"{name}: this check has no result, because {reason}; use --timeout to wait longer")]
+        return [Finding(f"{name}: this check has no result, because {reason}; use --timeout to wait longer")]
     except Exception as error:  # the other checks must still run
-        return [warning(f"{name}: the check failed ({type(error).__name__}: {error})")]
+        return [Finding(f"{name}: the check failed ({type(error).__name__}: {error})")]

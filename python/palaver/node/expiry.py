@@ -28,6 +28,15 @@ class CredentialExpiry(NamedTuple):
     timestamp: float
     """Expiry as Unix time, in seconds."""
     advice: str = RENEWAL_ADVICE
+    warning_seconds: float = WARNING_SECONDS
+
+
+def warning_seconds_for(certificate: bytes) -> float:
+    """Return WARNING_SECONDS, or less for a short-lived PEM certificate, which is renewed with a third of its lifetime left."""
+    from cryptography.x509 import load_pem_x509_certificate
+
+    first = load_pem_x509_certificate(certificate)
+    return min(WARNING_SECONDS, (first.not_valid_after_utc - first.not_valid_before_utc).total_seconds() / 4)
 
 
 def find_expiries(node: NodeParts) -> Iterator[tuple[str, CredentialExpiry]]:
@@ -37,7 +46,7 @@ def find_expiries(node: NodeParts) -> Iterator[tuple[str, CredentialExpiry]]:
     in_use = {source: node.gateway.certificate, "http.tls_certificate": node.side_port.certificate}
     for setting, certificate in in_use.items():
         if certificate and (timestamp := certificate_expiry(certificate)) is not None:
-            yield setting, CredentialExpiry(timestamp)
+            yield setting, CredentialExpiry(timestamp, warning_seconds=warning_seconds_for(certificate.encode()))
     if node.cluster is not None and (ticket := node.cluster.keeper.credentials) is not None:
         advice = "give the node a new ticket (palaver cluster invite)"
         yield "cluster.invitation", CredentialExpiry(ticket.not_after, advice)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from palaver.node.cluster_rooms import RoomRouterDriver, may_link
 from palaver.node.connection_checks import check_peer_connections, check_sfu_connections
-from palaver.node.expiry import WARNING_SECONDS, find_expiries
+from palaver.node.expiry import find_expiries
 from palaver.node.health import HealthIssue
 from palaver.node.voter import VOTERS_FILE
 from palaver.observe.load import Resource
@@ -137,8 +137,8 @@ def check_acme(node: NodeParts) -> Iterator[HealthIssue]:
 def check_expiries(node: NodeParts) -> Iterator[HealthIssue]:
     now = time.time()
     for setting, expiry in find_expiries(node):
-        # A certificate from ACME may be valid for less than the warning period. `check_acme` reports a failed renewal.
-        if setting != "acme.domain" and expiry.timestamp - now < WARNING_SECONDS:
+        # The authority may advise a later renewal than usual. `check_acme` reports a failed renewal.
+        if setting != "acme.domain" and expiry.timestamp - now < expiry.warning_seconds:
             day = f"{datetime.fromtimestamp(expiry.timestamp, UTC):%Y-%m-%d}"
             summary = f"{setting} {'expires' if expiry.timestamp > now else 'expired'} on {day}"
             yield HealthIssue("certificate", summary, expiry.advice, subject=setting, may_wait=expiry.timestamp > now)

@@ -21,6 +21,7 @@ from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
 from palaver.settings.workers import Worker, machine_directory
 
 if TYPE_CHECKING:
+    from palaver.certificates.manager import CertificateManager
     from palaver.gateway import ClientGateway
     from palaver.http import KeySets, SidePortHttpServer
     from palaver.node.address_watcher import AddressWatcher
@@ -47,6 +48,7 @@ class ReloadableParts(Protocol):
     worker: Worker | None
     plane: SignalingPlane
     gateway: ClientGateway
+    certificates: CertificateManager | None
     side_port: SidePortHttpServer
     key_sets: KeySets
     join_authorizer: JoinAuthorizer
@@ -150,6 +152,8 @@ class SettingsReloader:
         self._node.live.replace(settings)
         if settings.media.advertise != before.media.advertise:
             self._node.address_watcher.announce()
+        if self._node.certificates is not None:
+            self._node.certificates.retry_now()
         self._secret_files, self._files = secret_files, files
         self.problem, self._rejected, self._has_failed = "", None, False
         await self._node.key_sets.configure(settings.auth)
