@@ -48,7 +48,7 @@ DURATIONS: Final = {
     "bench-small-calls": Duration(3, 15),
     "bench-start": Duration(2, 20),
     "bench-turn": Duration(4, 20),
-    "bench-web": Duration(2, 10),
+    "bench-web": Duration(1, 10),
 }
 PAGE_MINUTES: Final = sum(duration.usual for target, duration in DURATIONS.items() if target != "bench-signaling")
 """Usual duration of `make bench-page`, in minutes."""

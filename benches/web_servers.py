@@ -1,6 +1,6 @@
 """Processor time for a method call and for a push to four: Palaver mounted in uvicorn, beside python-socketio.
 
-make bench-web                  # two minutes; prints the table
+make bench-web                  # a minute; prints the table
 make bench-web ARGS="--write"   # and puts it into docs/benchmarks/
 """
 
@@ -34,8 +34,8 @@ from harness.waiting import TIMEOUT_SECONDS, wait_until
 
 class WorkAmount(NamedTuple):
     rooms: int = 16
-    pairs: int = 10
-    requests: int = 100
+    pairs: int = 8
+    requests: int = 32
     """Number of requests of each room in one burst."""
 
 
