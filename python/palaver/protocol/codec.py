@@ -32,7 +32,7 @@ from palaver.protocol.request import (
     UndecodableRequest,
     is_id,
 )
-from palaver.protocol.text import find_invalid_text, is_clean, normalize_fields
+from palaver.protocol.text import find_invalid_text, is_clean, normalize_fields, normalized_data
 from palaver.protocol.types import Params
 
 _DECODE_ERRORS: Final = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
@@ -244,13 +244,13 @@ class Codec(ABC):
         return self.decode_params(Raw(replace_lone_surrogates(data, self._is_msgpack)), kind)
 
     def decode_data(self, raw: Raw) -> dict[Any, Any]:
-        """Decode params whose type only the application knows. Raise ProtocolError invalid_params unless they are an object."""
+        """Decode and normalize an object of params whose type only the application knows. Raise ProtocolError invalid_params."""
         data = bytes(raw)
         try:
             params: dict[Any, Any] = self._decode(data if data and data != self._null else self._empty, dict)
         except (*_DECODE_ERRORS, TypeError, ValueError) as error:
             raise ProtocolError("invalid_params", split_path(str(error))[0], path="$") from None
-        return params
+        return params if self._needs_no_text_check(data) else dict(normalized_data(params))
 
     def reply(self, request: int | str, result: Any) -> bytes:
         return self._encode(_Reply("2.0", request, result))

@@ -15,7 +15,6 @@ import msgspec
 from palaver.protocol.codec import MSGPACK
 from palaver.protocol.errors import AppMethodError, ExceededLimit, ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA
-from palaver.protocol.text import normalized_data
 from palaver.protocol.types import Role
 from palaver.rooms.rights import RANK
 from palaver.signaling.app_types import check_params_type, encode_result, to_params
@@ -110,7 +109,7 @@ class AppMethod:
                 path="$",
                 limit=ExceededLimit("paramsBytes", MAX_PARAMS_BYTES),
             )
-        data = normalized_data(message.codec.decode_data(message.raw))
+        data = message.codec.decode_data(message.raw)
         return None if self._params is None else to_params(data, self._params)
 
     async def _call(self, run: AppCallRunner, handler: Callable[[], Awaitable[object]]) -> dict[str, Any]:

@@ -71,14 +71,14 @@ def to_params(data: dict[str, Any], kind: Any) -> Any:
 
 def _store_defaults(value: Any) -> None:
     """Copy the defaults of dataclasses into their instances. msgspec leaves them in the class, and omits them when it encodes."""
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+    if hasattr(type(value), "__dataclass_fields__"):
         for field in dataclasses.fields(value):
             if hasattr(value, field.name):
                 object.__setattr__(value, field.name, item := getattr(value, field.name))
                 _store_defaults(item)
     elif isinstance(value, Struct):
         _store_defaults(msgspec.structs.astuple(value))
-    elif isinstance(value, dict | list | tuple | set | frozenset):
+    elif isinstance(value, (dict, list, tuple, set, frozenset)):
         for item in value.values() if isinstance(value, dict) else value:
             _store_defaults(item)
 

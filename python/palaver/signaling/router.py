@@ -96,7 +96,7 @@ class SignalingRouter:
         if not message.is_admitted:
             self.calls[method] += 1
             self._admission.validate(message)
-        if message.params is None:
+        if message.params is None and method in METHODS:  # AppMethod decodes its own params
             try:
                 message.params = message.codec.decode_params(message.raw, self.methods[method].params)
             except ProtocolError as error:
