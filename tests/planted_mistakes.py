@@ -11,7 +11,7 @@ from typing import Any, Generic, TypedDict, TypeVar
 import msgspec
 import pydantic
 
-from palaver.app import App, Caller, ProtocolError, RunningNode, embed
+from palaver.app import App, Caller, Identity, LoginRequest, ProtocolError, RunningNode, embed
 
 T = TypeVar("T")
 app = App()
@@ -28,6 +28,16 @@ def settings(keys: dict[str, str], loaded: Mapping[str, Any]) -> None:
     embed(app, {"gateway": {"prot": 7880}})  # type: ignore[dict-item]
     embed(app, {"gateway.port": [7880]})  # type: ignore[list-item]
     embed(app, {"log.level": "info"})  # type: ignore[dict-item]
+
+
+def logins(request: LoginRequest) -> list[Identity]:
+    app.asgi({"gateway.prot": 7880})  # type: ignore[dict-item]
+    return [
+        {"identity": request.cookies["user"], "room": "lesson", "role": "presenter", "private": {"plan": "free"}},
+        {"identity": "ada"},  # type: ignore[typeddict-item]
+        {"identity": "ada", "room": "lesson", "role": "teacher"},  # type: ignore[typeddict-item]
+        {"identity": "ada", "room": "lesson", "private": {"age": 7}},  # type: ignore[dict-item]
+    ]
 
 
 def errors() -> None:

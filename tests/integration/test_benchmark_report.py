@@ -91,6 +91,12 @@ def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None
 
 
 @pytest.mark.release
+def test_web_benchmark_prints_a_ratio_for_a_call_and_for_a_push() -> None:
+    output = subprocess.check_output([sys.executable, ROOT / "benches" / "web_servers.py", "--quick"], text=True)
+    assert len(re.findall(r"one worker \| \d+ µs \| python-socketio: \d+ µs \| \d", output)) == 2, output
+
+
+@pytest.mark.release
 def test_node_benchmark_prints_a_ratio_for_every_operation() -> None:
     command = [sys.executable, ROOT / "benches" / "node_operations.py", "--quick", "--earlier", sys.executable]
     output = subprocess.check_output(command, text=True)

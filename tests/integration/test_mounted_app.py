@@ -56,6 +56,7 @@ async def test_clients_of_both_encodings_exchange_messages_of_all_sizes(library)
             await ada.say(text)
             assert (await anext(event async for event in carl.events() if event.name == "message"))["data"] == text
         assert node.gateway.counters.connections_open == 2
+        assert node.gateway.address[0] == "127.0.0.1" and node.http_url.startswith("http://127.0.0.1:")
 
 
 async def test_scripts_and_the_diagnosis_of_a_failed_handshake_are_served_below_the_mount():
