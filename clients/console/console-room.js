@@ -4,6 +4,7 @@
 import { explain, pathOf, ApiError } from "./console-api.js";
 import { confirmAction, showNotice } from "./console-dialog.js";
 import { $, build, caption, formatCount, formatTime, reconcile } from "./console-dom.js";
+import { showMeetings } from "./console-meetings.js";
 import { countPeople } from "./console-rooms.js";
 import { displayName, SOURCE_LABELS } from "./console-sentences.js";
 import { Timeline } from "./console-timeline.js";
@@ -18,7 +19,7 @@ const MUTE_OPTIONS = [["", "Everything"], ["microphone", "Microphone"], ["camera
 /** @type {[string, string][]} */
 const BAN_OPTIONS = [["", "Immediately"], ["600", "In ten minutes"], ["86400", "Tomorrow"], ["never", "Never again"]];
 /** Label of each quality score, from 0 to 5. */
-const GRADES = ["poor", "poor", "fair", "good", "excellent", "excellent"];
+const GRADES = ["poor", "poor", "poor", "fair", "good", "excellent"];
 /** @type {Record<string, string>} */
 const DIRECTIONS = { send: "sending", recv: "receiving" };
 
@@ -27,6 +28,9 @@ export class RoomPage {
   /** @type {any} */ #room = null;
   #hasLog = false;
   #isLoading = false;
+  /** Ended calls of all meetings; null until they are loaded. Loading scans the journal, so later calls come from the event stream.
+   * @type {{events: any[], more?: boolean} | null} */
+  #calls = null;
 
   /** @param {import("./console-api.js").Api} api @param {() => void} onAction called after an action */
   constructor(api, onAction) {
@@ -43,6 +47,7 @@ export class RoomPage {
     this.name = name;
     this.#room = null;
     this.#hasLog = false;
+    this.#calls = null;
     this.#isLoading = true;
     this.timeline.clear();
     $("room").hidden = !name;
@@ -70,10 +75,27 @@ export class RoomPage {
     if (log) this.timeline.setEvents(log.events, Boolean(log.more));
     this.#hasLog = this.timeline.events.length > 0;
     this.draw();
+    if (!this.#calls) await this.#loadCalls();
+  }
+
+  async #loadCalls() {
+    const { name } = this;
+    /** @type {{events: any[]}} */
+    const live = (this.#calls = { events: [] });
+    try {
+      // An owner of release 0.5 refuses the parameter.
+      const log = await this.#get(`${pathOf(name)}/log`, { quality: true }, ["unavailable", "invalid_params"]);
+      if (this.#calls !== live) return;
+      this.#calls = { ...log, events: [...(log?.events ?? []), ...live.events] };
+      this.draw();
+    } catch (error) {
+      this.#calls = null;
+      throw error;
+    }
   }
 
   /** Send a GET request. Return null if the request fails with one of the reasons in `missing`.
-   * @param {string} path @param {Record<string, number>} [query] @param {string[]} [missing] */
+   * @param {string} path @param {Record<string, number | boolean>} [query] @param {string[]} [missing] */
   async #get(path, query, missing = ["not_found"]) {
     try {
       return await this.api.get(path, query);
@@ -85,11 +107,13 @@ export class RoomPage {
 
   /** Handle an event of this room. @param {import("./console-timeline.js").RoomEvent} roomEvent */
   addEvent(roomEvent) {
+    if ("quality" in roomEvent) this.#calls?.events.push(roomEvent);
     if (!this.timeline.add(roomEvent)) this.#hasLog = false;
   }
 
   /** Load the log again at the next refresh, because events were missed. */
   invalidateLog() {
+    this.#calls = null;
     this.#hasLog = false;
   }
 
@@ -115,6 +139,7 @@ export class RoomPage {
     $("people-empty").textContent = this.#emptyText();
     $("timeline").hidden = this.#isLoading;
     this.timeline.draw();
+    showMeetings(this.#calls?.events ?? [], Boolean(this.#calls?.more));
   }
 
   #emptyText() {

@@ -13,7 +13,6 @@ import { clearNotices, dropStaleNotices, hasNotice, showNotice } from "./demo-no
 import { openPanel } from "./demo-panels.js";
 import { setUpPeopleList } from "./demo-people.js";
 import { PictureInPicture } from "./demo-picture-in-picture.js";
-import { QualityMonitor } from "./demo-quality.js";
 import { setUpReactions } from "./demo-reactions.js";
 import { setUpRecording } from "./demo-recording.js";
 import { isWebinar } from "./demo-roles.js";
@@ -63,13 +62,12 @@ export class MeetingController extends CallController {
   #setUp(call, publisher, records) {
     const { client } = this;
     this.#tearDown();
-    const qualityMonitor = new QualityMonitor(call);
-    const stage = new Stage(call, qualityMonitor);
+    const stage = new Stage(call);
     const pip = new PictureInPicture(call, stage);
-    this.#cleanups = [() => pip.end(), keepScreenAwake(), () => qualityMonitor.end(), () => stage.end(), listenForShortcuts(call, publisher)];
+    this.#cleanups = [() => pip.end(), keepScreenAwake(), () => stage.end(), listenForShortcuts(call, publisher)];
     setUpControls(call, publisher);
     setUpReactions(call, stage);
-    setUpPeopleList(call, qualityMonitor);
+    setUpPeopleList(call);
     setUpRecording(call, records);
     setUpActivityNotices(call);
     call.on("state", dropStaleNotices);

@@ -14,8 +14,8 @@ import { avatar, nameOf, ParticipantViews } from "./demo-tile.js";
 
 const QUALITY_LABELS = /** @type {const} */ ({ good: "people.goodLine", weak: "people.weakLine", bad: "people.badLine" });
 
-/** @param {import("./palaver-call.js").Call} call @param {import("./demo-quality.js").QualityMonitor} qualityMonitor */
-export function setUpPeopleList(call, qualityMonitor) {
+/** @param {import("./palaver-call.js").Call} call */
+export function setUpPeopleList(call) {
   const { client } = call;
   const rows = new ParticipantViews($("roll"), () => new ParticipantRow());
   const all = { target: { allExcept: [], source: /** @type {const} */ ("microphone") } };
@@ -29,7 +29,7 @@ export function setUpPeopleList(call, qualityMonitor) {
     const [you] = participants;
     if (!you) return;
     rows.draw(participants, (row, who) => {
-      const quality = qualityMonitor.qualityOf(who);
+      const { quality } = who;
       row.draw(who, quality ? translate(QUALITY_LABELS[quality]) : "", actionsFor(client, you, who));
     });
     const listed = participants.length - (client.you?.unlisted ? 1 : 0);

@@ -26,10 +26,9 @@ export class Stage {
   /** @type {TileId | null} */ #pinned = null;
   /** @type {TileId | null} */ #large = null;
 
-  /** @param {import("./palaver-call.js").Call} call @param {import("./demo-quality.js").QualityMonitor} qualityMonitor */
-  constructor(call, qualityMonitor) {
+  /** @param {import("./palaver-call.js").Call} call */
+  constructor(call) {
     this.call = call;
-    this.qualityMonitor = qualityMonitor;
     call.on("state", () => this.draw());
     this.#resizeObserver.observe(this.#list, { box: "border-box" }); // `arrange` changes the padding
   }
@@ -41,7 +40,7 @@ export class Stage {
     const cameras = (onStage.length > 0 ? onStage : participants).flatMap(splitByCamera);
     this.#tiles.draw(cameras, (tile, who) => {
       const isFaded = !who.isYou && (who.suspended || isBroken(who));
-      if (tile.draw(who, noteOf(who, this.call.kind), isFaded, this.qualityMonitor.qualityOf(who))) this.#playVideo(tile.video);
+      if (tile.draw(who, noteOf(who, this.call.kind), isFaded)) this.#playVideo(tile.video);
     });
     const sharing = participants.filter(({ isYou, on, call }) => !isYou && on.screen && call === this.call.kind);
     this.#screens.draw(sharing, (screen, who) => {

@@ -11,12 +11,11 @@ import { playThroughSpeaker } from "./palaver-playback.js";
 import { Viewer } from "./palaver-viewer.js";
 
 /** @typedef {import("./palaver-call-state.js").Participant} Participant */
-/** @typedef {import("./palaver-stats.js").Quality} Quality */
 
 /** Text key of the label for each connection quality. A good connection has no label. */
 const QUALITY_LABELS = /** @type {const} */ ({ good: null, weak: "tile.weakLine", bad: "tile.badLine" });
 /** Text key of the label for each value of `Participant.reduced`: a low layer, no video for lack of bandwidth, or no codec. */
-const REDUCED_LABELS = /** @type {const} */ ({ small: "tile.weakLine", none: "tile.noPicture", codec: "tile.noCodec" });
+const REDUCED_LABELS = /** @type {const} */ ({ small: "tile.yourLine", none: "tile.noPicture", codec: "tile.noCodec" });
 
 /** Return the text key for a video that is not received in full. @param {Participant} who @param {"camera" | "screen"} source */
 function reducedLabel(who, source) {
@@ -116,10 +115,10 @@ export class CameraTile extends Tile {
   }
 
   /** @param {Participant} who @param {string} note about the connection; empty if all is well
-   * @param {boolean} isFaded @param {Quality} [quality] @returns {boolean} whether a new track has to be played */
-  draw(who, note, isFaded, quality = "good") {
+   * @param {boolean} isFaded @returns {boolean} whether a new track has to be played */
+  draw(who, note, isFaded) {
     const { dataset } = this.element;
-    const problem = QUALITY_LABELS[quality] ?? reducedLabel(who, "camera");
+    const problem = QUALITY_LABELS[who.quality ?? "good"] ?? reducedLabel(who, "camera");
     this.setName(nameOf(who), who.encrypted ? "tile.encrypted" : missingLabel(who, false) ?? problem);
     if (this.#avatarName !== who.name) {
       this.#avatarName = who.name;

@@ -11,6 +11,7 @@ import pytest
 from playwright.async_api import Browser, Page, Route, expect
 
 from harness.agent_worker import agent_worker
+from harness.command import palaver
 from harness.console import console, node_of_an_operator
 from harness.event_reader import event_stream
 from harness.node import running_node
@@ -42,6 +43,34 @@ async def test_admin_event_stream_delivers_events_and_replays_missed_ones_after_
             assert [each.event for each in await again.read_events(8)] == CALL_EVENTS[4:] + CALL_EVENTS
         async with event_stream(node, "room=attic", last=told[0].id) as choosy:
             assert {each.data["room"]["name"] for each in await choosy.read_events(6)} == {"attic"}
+
+
+async def test_command_and_console_show_the_calls_of_earlier_meetings_after_a_restart(
+    browser: Browser, tmp_path: Path
+) -> None:
+    markup = "<img src=x>[red]"
+    for room, identity, report in (
+        ("garden", "alice", {"lossDown": 0.5}),
+        ("attic", "eve", {"lossUp": 0.5}),
+        ("garden", "bob", {}),
+    ):
+        async with node_of_an_operator(state_dir=str(tmp_path)) as node, joined_client(node, identity, room) as client:
+            await client.call("networkQuality", rttMs=30, browser=markup, **report)
+    async with node_of_an_operator(state_dir=str(tmp_path)) as node, console(browser, node) as page:
+        arguments = "rooms", "garden", "--history", "--url", node.http, "--admin-token", ADMIN_TOKEN
+        _, *rows = (await asyncio.to_thread(palaver, *arguments)).splitlines()
+        assert [row.split()[2:] for row in rows] == [
+            f"alice 0 ▂ poor 50% receiving 30 ms - {markup}".split(),
+            f"bob 0 █ good none 30 ms - {markup}".split(),
+        ]
+        assert (await node.ask("/v1/rooms/garden/log?quality=true&before=3")).status == 400
+        await page.evaluate("location.hash = 'room=garden'")
+        await expect(page.locator("#meetings table")).to_contain_text(["bob", "50% receiving"])
+        await expect(page.locator("#meetings tbody th small")).to_contain_text([markup, markup])
+        async with joined_client(node, "cleo", "garden") as client:
+            await client.call("networkQuality", lossUp=0.2)
+            await client.call("leave")
+        await expect(page.locator("#meetings table")).to_contain_text(["20% sending", "bob", "alice"])
 
 
 async def test_admin_event_stream_reports_missed_events_that_are_no_longer_buffered() -> None:

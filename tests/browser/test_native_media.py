@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import Any
 
 import pytest
 from playwright.async_api import Browser, expect
 
 from harness.browser import KEPT, Participant, WebSocketProxy, participant
+from harness.command import palaver
+from harness.console import console
 from harness.limited_udp_proxy import limited_udp_proxy
 from harness.meeting_page import MODES, ROOM, SILENT, Meeting, join_url, wait_for_mutual_video
 from harness.node import RunningNode
+from harness.operator import ADMIN_TOKEN
 from harness.restored_audio import wait_for_restored_audio
 from harness.still_screen import STILL_SCREEN, wait_until_sharp
 from harness.waiting import TIMEOUT_SECONDS, wait_until
@@ -149,7 +153,7 @@ async def test_low_bandwidth_selects_a_low_layer_until_the_bandwidth_recovers(me
     await gets(ben, "anna", 1280)
     line.limit_bandwidth(100_000)
     await gets(ben, "anna", 320)
-    await expect(ben.tile("anna").locator(".line")).to_have_text("weak line")
+    await expect(ben.tile("anna").locator(".line")).to_have_text("your line is weak")
     line.rate = 1e9
     await gets(ben, "anna", 1280)
 
@@ -172,6 +176,40 @@ async def test_lost_audio_packets_are_recovered_at_5_percent_packet_loss(meeting
     await ben.wait_for_audio("anna")
     line.lost_every = 20
     await wait_for_restored_audio(ben.page, losses=12)
+
+
+@pytest.mark.release  # tests/unit/signaling/test_quality.py has the ratings
+@pytest.mark.shaped_link
+async def test_a_guest_who_loses_half_of_the_packets_is_warned_and_named_afterwards(
+    browser: Browser, meeting: Meeting
+) -> None:
+    node = await meeting.node(media={"engine": "native"}, http={"admin_token": ADMIN_TOKEN})
+    line = await meeting.enter_context(limited_udp_proxy(port_of(node)))
+    anna = await meeting.join("anna")
+    ben = await meeting.join("ben", scripts=[KEPT, line.script])
+    await ben.wait_until_connected(2)
+    await ben.wait_for_audio("anna")
+    participants = node.node.plane.sessions.rooms[ROOM].participants.values()
+    await wait_until(
+        lambda: all(who.history and who.history.report.browser for who in participants), "both have reported"
+    )
+    line.reply_loss = 0.5
+    for viewer in (ben, anna):
+        await expect(viewer.tile("ben").locator(".line")).to_have_text("bad line")
+    await expect(anna.tile("anna").locator(".line")).to_be_hidden()
+    history = next(who.history for who in participants if who.identity == "ben")
+    await wait_until(lambda: history.summarize(node.node.plane.sessions.now()).poor, "a whole interval was poor")
+    line.reply_loss = 0
+    await expect(ben.tile("ben").locator(".line")).to_be_hidden()
+    await node.ask(f"/v1/rooms/{ROOM}", "DELETE")
+    table = await asyncio.to_thread(
+        palaver, "rooms", ROOM, "--history", "--url", node.http, "--admin-token", ADMIN_TOKEN
+    )
+    assert re.search(r"ben .* poor +\d+% receiving .* udp +Chrome/\d+", table), table
+    assert re.search(r"anna .* good ", table), table
+    async with console(browser, node) as page:
+        await page.evaluate("room => void (location.hash = `room=${room}`)", ROOM)
+        await expect(page.locator("#meetings tbody tr").first).to_contain_text(re.compile(r"ben.*poor\d+% receiving"))
 
 
 async def test_a_guest_whose_network_blocks_media_sees_a_notice_and_can_chat(meeting: Meeting) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import cast
@@ -26,12 +27,15 @@ _LED = """{
 class LimitedUdpProxy(asyncio.DatagramProtocol):
     """Forwards datagrams to a local port, and replies at `rate` bits per second. A rate of 0 drops everything.
 
-    With `lost_every` n, every nth datagram is dropped, counted over both directions.
+    With `lost_every` n, every nth datagram is dropped, counted over both directions. `reply_loss` is the share of
+    replies that are dropped at random.
     """
 
     def __init__(self, target: int, rate: float) -> None:
         self.rate = rate
         self.lost_every = 0
+        self.reply_loss = 0.0
+        self._rng = random.Random(1)
         self._carried = 0
         self._target = target
         self._backs: dict[Address, asyncio.Task[asyncio.DatagramTransport]] = {}
@@ -68,6 +72,8 @@ class LimitedUdpProxy(asyncio.DatagramProtocol):
 
     def carry(self, data: bytes, browser: Address) -> None:
         loop = asyncio.get_running_loop()
+        if self._rng.random() < self.reply_loss:
+            return
         begin = max(loop.time(), self._free_at)
         if self.rate and begin - loop.time() < QUEUE_SECONDS and not self._is_lost():
             self._free_at = begin + 8 * len(data) / self.rate

@@ -96,6 +96,8 @@ class RecordedMediaEvents:
 
     def connection_quality(self, handle: SfuTransportId, loss: float, rtt_ms: float) -> None: ...
 
+    def connection_path(self, handle: SfuTransportId, path: str) -> None: ...
+
     def data_channel(self, handle: SfuTransportId, label: str, is_open: bool) -> None:
         self.channels.append((handle.peer, label, is_open))
 

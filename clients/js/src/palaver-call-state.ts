@@ -1,9 +1,9 @@
 /** View model of a call: participants, their tracks, and problems with bandwidth, derived from the room and the connections. */
 
 import type { Call, Local, Source } from "./palaver-call.js";
-import type { Peer, Producer } from "./palaver-room.js";
+import type { LocalPeer, Peer, Producer } from "./palaver-room.js";
+import type { Quality } from "./palaver-stats.js";
 import type { MissingReason, VideoDemand } from "./palaver-subscriptions.js";
-import type { OwnPeerInfo } from "./protocol.js";
 
 export const SOURCES = ["microphone", "camera", "screen", "screenAudio"] as const;
 
@@ -73,6 +73,8 @@ export interface Participant {
   call: string;
   /** State of the connection that carries the participant's media. */
   connection: RTCPeerConnectionState | undefined;
+  /** The node's rating of the participant's own connection, by its worse direction. Absent before the first measurement. */
+  quality?: Quality;
   /** Videos that you do not receive in full: `small` or `none` for lack of bandwidth, `codec` if your browser cannot decode them. */
   reduced?: Partial<Record<Source, "small" | "none" | "codec">>;
   /** Whether a video is `reduced` because the media node is overloaded, and not because of your bandwidth. */
@@ -206,12 +208,13 @@ export class CallStateTracker implements CallState {
     return new Map([...received, ...received.filter(isLive)].map((entry) => [entry.source, entry]));
   }
 
-  #localParticipant({ peer, identity, name, role, attributes = {} }: OwnPeerInfo): Participant {
+  #localParticipant({ peer, identity, name, role, attributes = {}, quality }: LocalPeer): Participant {
     const { local, kind } = this.#call;
     const isOn = (sent?: Local) => sent !== undefined && !sent.muted && !sent.held;
     return {
       id: peer, peer, identity, name: name || identity, role, attributes, isYou: true, suspended: false,
       speaks: this.speakers.includes(peer), sends: true, call: kind, connection: "connected", reduced: {},
+      ...rated(quality),
       on: perSource((source) => isOn(local.get(source))),
       tracks: Object.fromEntries([...local].map(([source, { track }]) => [source, track])),
     };
@@ -226,7 +229,7 @@ export class CallStateTracker implements CallState {
     });
   }
 
-  #remoteParticipant({ peer, identity, name, role, attributes, suspended }: Peer, producers: Producer[]): Participant {
+  #remoteParticipant({ peer, identity, name, role, attributes, suspended, quality }: Peer, producers: Producer[]): Participant {
     const { kind } = this.#call;
     const received = [...(this.#tracks.get(peer)?.values() ?? [])];
     const main = this.#mainTracks(received);
@@ -245,6 +248,7 @@ export class CallStateTracker implements CallState {
       sends: producers.length > 0 || Object.values(on).includes(true),
       call: attributes["call"] ?? (producers.length > 0 ? announcedKind : kind),
       connection: this.#connections.get(kind === "p2p" ? peer : null),
+      ...rated(quality),
       ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
       ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
       ...(missing.length > 0 && { missing: Object.fromEntries(missing) }),
@@ -258,6 +262,10 @@ export class CallStateTracker implements CallState {
     };
   }
 }
+
+/** Return the property `quality` for one of the node's scores, from 0 to 5, or no property without a score. */
+const rated = (score?: number | null): Pick<Participant, "quality"> =>
+  score == null ? {} : { quality: score < 2.5 ? "bad" : score < 3.5 ? "weak" : "good" };
 
 const perSource = <Value>(of: (source: Source) => Value): Record<Source, Value> =>
   Object.fromEntries(SOURCES.map((source) => [source, of(source)])) as Record<Source, Value>;

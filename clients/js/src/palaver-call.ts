@@ -8,7 +8,7 @@ import { CallStateTracker, SOURCES, tracksOf, type CallState, type Kind } from "
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { newId } from "./palaver-requests.js";
-import { StatsMeter, type CallStats } from "./palaver-stats.js";
+import { qualityReport, StatsMeter, type CallStats } from "./palaver-stats.js";
 import type { MissingReason, VideoDemand, VideoPolicy } from "./palaver-subscriptions.js";
 import type { ClientEvents, Palaver } from "./palaver.js";
 import type { ConsumerLayers, CreateProducer, SdpOffer, SdpOfferResult } from "./protocol.js";
@@ -94,6 +94,8 @@ const MEDIA_CHECK_MS = 200;
 const IDLE_CHECKS = 2;
 /** Minimum interval of heartbeats triggered by missing RTP, in ms. Static screens and muted participants send no RTP either. */
 const PROBE_INTERVAL_MS = 5000;
+/** Interval at which the connection's quality is measured, and at which an unchanged report is repeated for a room's next owner, in ms. */
+const [MEASURE_MS, REPEAT_MS] = [4000, 60_000];
 
 /** Time after an SDP answer, or after the loss of the last working connection, within which a connection must succeed, in ms. */
 export const BLOCKED_MS = 12_000;
@@ -308,6 +310,8 @@ export class Call extends Emitter<CallEvents> {
   missing: readonly MissingTrack[] = [];
   #cleanups: (() => void)[] = [];
   #meter = new StatsMeter();
+  /** Rounded values of the last quality report that the node has accepted. */
+  #reported = "";
   #blockedTimer: ReturnType<typeof setTimeout> | undefined;
   /** State for detecting that incoming RTP has stopped: newest packet timestamp, checks since then, and time of the last heartbeat probe. */
   #received = { newest: 0, idleChecks: 0, probedAt: -Infinity };
@@ -331,10 +335,23 @@ export class Call extends Emitter<CallEvents> {
     }
   }
 
-  /** Start the periodic check for incoming RTP, which detects a lost network early. */
+  /** Start the periodic check for incoming RTP, which detects a lost network early, and the quality reports. */
   protected watchMedia(): void {
-    const timer = setInterval(() => this.#checkMedia(), MEDIA_CHECK_MS);
-    this.#cleanups.push(() => clearInterval(timer));
+    const meter = new StatsMeter();
+    const report = () => this.#reportQuality(meter).catch(() => {}); // a busy node refuses reports
+    for (const timer of [setInterval(() => this.#checkMedia(), MEDIA_CHECK_MS), setInterval(report, MEASURE_MS)])
+      this.#cleanups.push(() => clearInterval(timer));
+  }
+
+  /** Report the quality to the node after a noticeable change. A large audience must not send a request for each measurement. */
+  async #reportQuality(meter: StatsMeter): Promise<void> {
+    const reports = await Promise.all(this.connections.map((pc) => pc.getStats()));
+    const report = qualityReport(meter.read(reports, this.#trackOwners()), reports);
+    const steps = [report.lossUp * 50, report.lossDown * 50, (report.rttMs ?? 0) / 100, performance.now() / REPEAT_MS].map(Math.round);
+    const coarse = [this.client.you?.peer, report.relay, steps].join();
+    if (coarse === this.#reported || reports.length === 0 || this.isCutOff || this.client.state !== "joined") return;
+    await this.client.call("networkQuality", report);
+    this.#reported = coarse;
   }
 
   /** Whether incoming RTP has stopped after flowing earlier. */
@@ -435,10 +452,15 @@ export class Call extends Emitter<CallEvents> {
 
   /** Return round-trip time, loss and bitrate of sent media and of each peer's media, measured since the previous `stats()`. */
   async stats(): Promise<CallStats> {
+    return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), this.#trackOwners());
+  }
+
+  /** Return the peer of each received track, by track id. */
+  #trackOwners(): Map<string, string> {
     const owners = new Map<string, string>();
     for (const participant of this.state.participants.filter(({ isYou }) => !isYou))
       for (const track of SOURCES.flatMap((source) => tracksOf(participant, source))) owners.set(track.id, participant.peer);
-    return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), owners);
+    return owners;
   }
 
   #setModeratorMute(producers: string[], held: boolean): void {

@@ -13,7 +13,7 @@ export type Peer = PeerInfo & {
   grants: Record<string, unknown>;
 };
 /** The local participant. `peer` is an alias of `id`. */
-export type LocalPeer = OwnPeerInfo & { id: string };
+export type LocalPeer = OwnPeerInfo & Pick<PeerInfo, "quality"> & { id: string };
 type Source = ProducerInfo["source"];
 export type Producer = ProducerInfo;
 /** Properties of the room. `locked` is a Boolean after a snapshot, and the lock mode after a `roomLocked` event. */
@@ -106,6 +106,7 @@ export class Room {
     if (method === "createProducer") this.#ownProducers.add(result.id);
     else if (method === "closeProducer") this.#ownProducers.delete(params.id) || this.producers.delete(params.id);
     else if (method === "sendMessage") this.#recordMessage(result.id);
+    else if (method === "networkQuality" && !params?.peer && this.you) this.you.quality = result.score;
     else if (method === "updatePeer") this.apply("peerUpdated", { ...result, peer: params.peer ?? this.you?.peer });
     else if (method === "updateRoom" && this.details) {
       const attributes = Object.entries({ ...this.details.attributes, ...params.attributes }).filter(([, text]) => text !== null);
@@ -162,6 +163,7 @@ export class Room {
     else if (type === "peerLeft") this.peers.delete(params.peer);
     else if (type === "peerSuspended" && peer) peer.suspended = true;
     else if (type === "peerResumed" && peer) peer.suspended = false;
+    else if (type === "peerQuality") Object.assign((isYou ? this.you : peer) ?? {}, { quality: params.score });
     else if (type === "peerRole" && peer) Object.assign(peer, { role: params.role, grants: params.grants ?? {} });
     else if (type === "mediaMuted" && peer) peer.muted = [...new Set([...peer.muted, ...(params.sources ?? [])])];
     else if (type === "mediaUnmuted" && peer) peer.muted = peer.muted.filter((source) => !params.sources?.includes(source));

@@ -20,10 +20,7 @@ export interface AdmitResult {
 }
 
 /** @deprecated Use `AdmitResult`. */
-export interface Admitted {
-  /** Whether the person was waiting for admission. */
-  changed: boolean;
-}
+export interface Admitted extends AdmitResult {}
 
 export interface AgentReportParams {
   /** Number of jobs that the worker has. */
@@ -109,15 +106,10 @@ export interface BanView {
 }
 
 /** @deprecated Use `ProducerIdParams`. */
-export interface ById {
-  id: string;
-}
+export interface ById extends ProducerIdParams {}
 
 /** @deprecated Use `ConsumerIdsParams`. */
-export interface ByIds {
-  id?: string | null | undefined;
-  ids?: string[] | null | undefined;
-}
+export interface ByIds extends ConsumerIdsParams {}
 
 /** W3C RTCIceCandidateInit (webrtc-pc § 4.8.1.1) with its own field names. An empty `candidate` means end-of-candidates. */
 export interface Candidate {
@@ -147,25 +139,7 @@ export interface ChangeEncodingResult {
 }
 
 /** @deprecated Use `ChangeRoomSettings`. */
-export interface ChangeRoom {
-  /** Attributes to set, or to remove with null. Others stay unchanged. */
-  attributes?: Record<string, string | null> | undefined;
-  /** Maximum number of participants; 0: the node's limit. */
-  maxPeers?: number | null | undefined;
-  ifVersion?: number | null | undefined;
-  /** Number of listed participants from which newcomers join the audience; 0: the node's setting. */
-  listedPeers?: number | null | undefined;
-  /** Group that may chat. `participants`, the default, excludes observers. */
-  chat?: "everybody" | "moderators" | "participants" | null | undefined;
-  lock?: LockRoom | null | undefined;
-  call?: "node" | "p2p" | null | undefined;
-  /** Opening time in seconds since the Unix epoch. Earlier joins are refused (`room_not_open`). */
-  opensAt?: number | null | undefined;
-  /** Closing time in seconds since the Unix epoch. The room then stays closed for a day (`room_over`). */
-  endsAt?: number | null | undefined;
-  /** Time that the empty room stays open, in seconds. Default: `rooms.empty_seconds`. */
-  emptyS?: number | null | undefined;
-}
+export interface ChangeRoom extends ChangeRoomSettings {}
 
 /** Admin API request that changes a room. null resets a setting.
 
@@ -191,9 +165,7 @@ export interface ChangeRoomSettings {
 }
 
 /** @deprecated Use `ChangedFlagResult`. */
-export interface Changed {
-  changed: boolean;
-}
+export interface Changed extends ChangedFlagResult {}
 
 export interface ChangedFlagResult {
   changed: boolean;
@@ -215,14 +187,7 @@ export interface ChaosInjectResult {
 }
 
 /** @deprecated Use `ClaimLease`. */
-export interface Claim {
-  /** Name of the lease, chosen by the application. */
-  name: string;
-  /** Lifetime in milliseconds, which a new claim extends. Omitted: until the connection is lost. */
-  ttlMs?: number | null | undefined;
-  /** Renew only: fail with not_found unless the caller holds the lease with this fencing token. */
-  number?: number | null | undefined;
-}
+export interface Claim extends ClaimLease {}
 
 /** Request to acquire or extend a lease, a named lock that one participant of a room holds at a time. */
 export interface ClaimLease {
@@ -289,18 +254,7 @@ export interface ConsumerIdsParams {
 }
 
 /** @deprecated Use `ConsumerBatchItem`. */
-export interface ConsumerItem {
-  producer: string;
-  transport?: string | null | undefined;
-  id?: string | null | undefined;
-  layers?: Record<string, number> | null | undefined;
-  priority?: number | null | undefined;
-  paused?: boolean | undefined;
-  /** Whether to receive the track in one stream with others of the participant, for lip sync. */
-  sync?: boolean | undefined;
-  /** Whether to send padding for a paused producer. Pion reports a track only with its first packet. */
-  pad?: boolean | undefined;
-}
+export interface ConsumerItem extends ConsumerBatchItem {}
 
 /** Event with the simulcast layer that a subscriber now receives, or the reason why the subscriber receives none. */
 export interface ConsumerLayers {
@@ -410,9 +364,7 @@ export interface Deletion {
 }
 
 /** @deprecated Use `RelayDeliveryResult`. */
-export interface Delivered {
-  delivered: boolean;
-}
+export interface Delivered extends RelayDeliveryResult {}
 
 export interface Disconnect {
   keep?: boolean | undefined;
@@ -516,10 +468,7 @@ export interface InvitationList {
 }
 
 /** @deprecated Use `RevokeInvitationResult`. */
-export interface InvitationRevoked {
-  /** False if the invitation had already expired or been revoked. */
-  changed: boolean;
-}
+export interface InvitationRevoked extends RevokeInvitationResult {}
 
 /** Progress of a job offer that an agent worker has accepted. */
 export interface JobOfferStatus {
@@ -586,11 +535,7 @@ export interface Join {
 }
 
 /** @deprecated Use `JoinSdpAnswer`. */
-export interface JoinAnswer {
-  transport: string;
-  sdp: string;
-  generation: number;
-}
+export interface JoinAnswer extends JoinSdpAnswer {}
 
 /** Request in which a node asks the application's server to authorize a join. */
 export interface JoinAuthorizationRequest {
@@ -646,37 +591,10 @@ export interface JoinOffer {
 }
 
 /** @deprecated Use `JoinAuthorizationRequest`. */
-export interface JoinQuestion {
-  /** Id of the request, unchanged when the node retries. */
-  id: string;
-  /** Node that owns the room and sends the request. */
-  node: string;
-  room: string;
-  identity: string;
-  /** IP address of the client. */
-  address: string;
-  role: "moderator" | "observer" | "owner" | "participant" | "presenter";
-  /** All grants, in the format of a token's `video`. */
-  grants: Record<string, unknown>;
-  name?: string | undefined;
-  attributes?: Record<string, string> | undefined;
-  /** Invitation id of a guest. Omitted for others. */
-  invitation?: string | undefined;
-  /** Private data from `authenticate`. Only for `on_join`. */
-  private?: Record<string, string> | undefined;
-}
+export interface JoinQuestion extends JoinAuthorizationRequest {}
 
 /** @deprecated Use `JoinAuthorizationResponse`. */
-export interface JoinReply {
-  admit: boolean;
-  /** Reason for a refusal, shown to the client. */
-  reason?: string | undefined;
-  role?: "moderator" | "observer" | "owner" | "participant" | "presenter" | null | undefined;
-  grants?: JoinGrants | null | undefined;
-  name?: string | null | undefined;
-  /** Attributes to add or replace. */
-  attributes?: Record<string, string> | undefined;
-}
+export interface JoinReply extends JoinAuthorizationResponse {}
 
 export interface JoinResult {
   session: SessionInfo;
@@ -730,10 +648,7 @@ export interface LayerIndices {
 }
 
 /** @deprecated Use `LayerIndices`. */
-export interface Layers {
-  spatial: number;
-  temporal: number;
-}
+export interface Layers extends LayerIndices {}
 
 /** Current holder of a lease, with the fencing token. */
 export interface Lease {
@@ -761,11 +676,7 @@ export interface Leave {
 }
 
 /** @deprecated Use `MediaTransportView`. */
-export interface LineView {
-  id: string;
-  state: "closed" | "connected" | "connecting" | "failed" | "new";
-  direction?: "recv" | "send" | null | undefined;
-}
+export interface LineView extends MediaTransportView {}
 
 export type ListInvitations = Record<string, never>;
 
@@ -786,13 +697,7 @@ export interface LockView {
 }
 
 /** @deprecated Use `MediaErrorReport`. */
-export interface MediaError {
-  where: string;
-  name: string;
-  message?: string | undefined;
-  transport?: string | null | undefined;
-  generation?: number | null | undefined;
-}
+export interface MediaError extends MediaErrorReport {}
 
 export interface MediaErrorReport {
   where: string;
@@ -943,17 +848,7 @@ export interface MuteTarget {
 }
 
 /** @deprecated Use `NetworkQualityParams`. */
-export interface NetworkQuality {
-  peer?: string | null | undefined;
-  rttMs?: number | null | undefined;
-  lossUp?: number | null | undefined;
-  lossDown?: number | null | undefined;
-  jitterMs?: number | null | undefined;
-  bitrateUp?: number | null | undefined;
-  bitrateDown?: number | null | undefined;
-  /** Outcome of your attempt to connect with `peer` directly, for the node's metrics and health. */
-  connection?: "connected" | "failed" | null | undefined;
-}
+export interface NetworkQuality extends NetworkQualityParams {}
 
 export interface NetworkQualityParams {
   peer?: string | null | undefined;
@@ -965,6 +860,8 @@ export interface NetworkQualityParams {
   bitrateDown?: number | null | undefined;
   /** Outcome of your attempt to connect with `peer` directly, for the node's metrics and health. */
   connection?: "connected" | "failed" | null | undefined;
+  relay?: "tcp" | "tls" | "udp" | null | undefined;
+  browser?: string | null | undefined;
 }
 
 export interface NetworkQualityResult {
@@ -984,15 +881,7 @@ export interface NotModifiedResult {
 }
 
 /** @deprecated Use `JobOfferStatus`. */
-export interface OfferStatus {
-  job: string;
-  /** Number of the offer. */
-  number: number;
-  /** `starting` lasts as long as the agent runs. `done` ends the job, `failed` the attempt. */
-  state: "done" | "failed" | "starting";
-  /** Reason why the attempt has failed. */
-  error?: string | undefined;
-}
+export interface OfferStatus extends JobOfferStatus {}
 
 /** The caller's own participant, in the result of a join. */
 export interface OwnPeerInfo {
@@ -1013,28 +902,7 @@ export interface OwnPeerInfo {
 }
 
 /** @deprecated Use `OwnProducerInfo`. */
-export interface OwnProducer {
-  id: string;
-  paused: boolean;
-  layers: Encoding[];
-  limits: Record<string, number>;
-  /** Whether the media are end-to-end encrypted. Only receivers with the key can decode them. */
-  encrypted?: boolean | undefined;
-  transport: string;
-  kind: "audio" | "data" | "video";
-  source: "camera" | "data" | "microphone" | "screen" | "screenAudio";
-  pausedBy: ProducerPauseFlags;
-  label?: string | undefined;
-  mid?: string | null | undefined;
-  /** Identities that may receive the track. Missing if everybody may. */
-  allow?: string[] | null | undefined;
-  /** Name of a codec in SDP, such as `VP9` or `opus`. */
-  codec?: string | undefined;
-  /** Name of a codec in SDP, such as `VP9` or `opus`. */
-  backupCodec?: string | undefined;
-  backupMid?: string | null | undefined;
-  metadata?: string | undefined;
-}
+export interface OwnProducer extends OwnProducerInfo {}
 
 /** Current state of one of the caller's own producers, in the result of a join. */
 export interface OwnProducerInfo {
@@ -1098,10 +966,7 @@ export interface ParticipantView {
 }
 
 /** @deprecated Use `ProducerPauseFlags`. */
-export interface PauseBits {
-  self: boolean;
-  moderator: boolean;
-}
+export interface PauseBits extends ProducerPauseFlags {}
 
 export interface PauseProducerResult {
   paused: ProducerPauseFlags;
@@ -1246,20 +1111,7 @@ export interface PreparedRoomView {
 }
 
 /** @deprecated Use `PreparedRoomView`. */
-export interface PreparedView {
-  id: string;
-  version: number;
-  attributes?: Record<string, string> | undefined;
-  maxPeers?: number | null | undefined;
-  lock?: LockView | null | undefined;
-  call?: "node" | "p2p" | null | undefined;
-  opensAt?: number | null | undefined;
-  endsAt?: number | null | undefined;
-  emptyS?: number | null | undefined;
-  listedPeers?: number | null | undefined;
-  /** Group that may chat. `participants`, the default, excludes observers. */
-  chat?: "everybody" | "moderators" | "participants" | null | undefined;
-}
+export interface PreparedView extends PreparedRoomView {}
 
 export interface ProducerAdded {
   id: string;
@@ -1426,20 +1278,7 @@ export interface ReplaceTrack {
 }
 
 /** @deprecated Use `AgentReportParams`. */
-export interface ReportAgent {
-  /** Number of jobs that the worker has. */
-  jobs?: number | undefined;
-  /** Number of further jobs that the worker accepts. */
-  free?: number | undefined;
-  /** State of the agent's job, which the next agent gets if this one fails. */
-  state?: string | null | undefined;
-  /** Offers that the worker has accepted. */
-  offers?: JobOfferStatus[] | undefined;
-  /** Last event that the agent has received. The next agent gets later messages. */
-  seqSeen?: number | null | undefined;
-  /** Hand the job over to another worker now. This does not count as a failure. */
-  release?: boolean | undefined;
-}
+export interface ReportAgent extends AgentReportParams {}
 
 export interface ReportRecording {
   /** Reason why published media do not reach the disk. Empty: all do. */
@@ -1488,31 +1327,10 @@ export interface RevokeInvitationResult {
 }
 
 /** @deprecated Use `CloseRoomResult`. */
-export interface RoomClosed {
-  /** Number of ended sessions. */
-  closed: number;
-}
+export interface RoomClosed extends CloseRoomResult {}
 
 /** @deprecated Use `RoomProperties`. */
-export interface RoomHead {
-  id: string;
-  epoch: number;
-  locked: boolean;
-  attributes: Record<string, string>;
-  version: number;
-  maxPeers?: number | undefined;
-  lock?: "closed" | "knock" | undefined;
-  /** Kind of call: media node or peer to peer. */
-  call?: "node" | "p2p" | undefined;
-  leases?: Record<string, Lease> | undefined;
-  /** Whether the call is being recorded. */
-  recorded?: boolean | undefined;
-  listedPeers?: number | undefined;
-  /** Number of unlisted participants, if any. It changes without a new version. */
-  audience?: number | undefined;
-  /** Group that may chat. Omitted: `participants`. */
-  chat?: "everybody" | "moderators" | "participants" | undefined;
-}
+export interface RoomHead extends RoomProperties {}
 
 export interface RoomInfo {
   room?: string | null | undefined;
@@ -1706,11 +1524,7 @@ export interface StartRecording {
 }
 
 /** @deprecated Use `StatsParams`. */
-export interface Stats {
-  producer?: string | null | undefined;
-  consumer?: string | null | undefined;
-  samples?: (Record<string, number | boolean | string | Record<string, number> | null>)[] | null | undefined;
-}
+export interface Stats extends StatsParams {}
 
 export interface StatsParams {
   producer?: string | null | undefined;
@@ -1784,9 +1598,7 @@ export interface TransportState {
 }
 
 /** @deprecated Use `NotModifiedResult`. */
-export interface Unchanged {
-  unchanged: boolean;
-}
+export interface Unchanged extends NotModifiedResult {}
 
 export interface UnlockRoom {
   ifVersion?: number | null | undefined;
@@ -1844,10 +1656,7 @@ export interface ValidateTokenResult {
 }
 
 /** @deprecated Use `RoomVersionResult`. */
-export interface VersionResult {
-  version: number;
-  changed: boolean;
-}
+export interface VersionResult extends RoomVersionResult {}
 
 /** Participant who caused an event. For the admin API, `identity` and `sid` are both `operator`. */
 export interface WebhookActor {
@@ -1917,6 +1726,7 @@ export interface WebhookEvent {
   /** Only if `webhooks.format` is `livekit`. */
   state?: WebhookState | null | undefined;
   decision?: WebhookDecision | null | undefined;
+  quality?: WebhookQuality | null | undefined;
 }
 
 /** Invitation link for guests, without its secret code. The guests' identities begin with `guest-` and the invitation's id. */
@@ -1982,6 +1792,20 @@ export interface WebhookParticipant {
   joinedAt?: number | undefined;
 }
 
+/** Quality of a call: the mean score of each of up to 24 intervals, and the highest mean losses and delay among them. */
+export interface WebhookQuality {
+  poor: boolean;
+  scores: number[];
+  seconds: number;
+  loss: number;
+  lossUp: number;
+  lossDown: number;
+  rttMs: number;
+  path?: string | undefined;
+  relay?: string | undefined;
+  browser?: string | undefined;
+}
+
 export interface WebhookRoom {
   /** Id of the room from its opening to its closing. */
   sid: string;
@@ -2000,17 +1824,7 @@ export interface WebhookRoom {
 }
 
 /** @deprecated Use `WebhookBanOrRevocation`. */
-export interface WebhookRuling {
-  id: string;
-  identity: string;
-  /** Name of the room. Omitted if it applies to all rooms. */
-  room?: string | undefined;
-  /** Unix time when a ban expires. Omitted if permanent. */
-  until?: number | null | undefined;
-  /** Unix time. Tokens issued before are revoked. */
-  before?: number | null | undefined;
-  reason?: string | undefined;
-}
+export interface WebhookRuling extends WebhookBanOrRevocation {}
 
 /** State of the room and of the event's participant after an event. The fields are those of the admin API. */
 export interface WebhookState {
@@ -2044,30 +1858,10 @@ export interface WebhookTrack {
 }
 
 /** @deprecated Use `AgentWorkerView`. */
-export interface WorkerView {
-  /** Number of agents that the worker runs. */
-  jobs: number;
-  /** Number of further agents that it can run. */
-  free: number;
-}
+export interface WorkerView extends AgentWorkerView {}
 
 /** @deprecated Use `OwnPeerInfo`. */
-export interface You {
-  peer: string;
-  identity: string;
-  role: "moderator" | "observer" | "owner" | "participant" | "presenter";
-  grants: Record<string, unknown>;
-  /** Your own producers, the oldest first. */
-  producers: OwnProducerInfo[];
-  name?: string | undefined;
-  attributes?: Record<string, string> | undefined;
-  /** Whether you are counted in the room's audience right now. */
-  unlisted?: boolean | undefined;
-  /** Time of the join, in milliseconds since the Unix epoch. */
-  joinedAt?: number | undefined;
-  /** Sequence number of your last data packet, after a resume. */
-  lastPacket?: number | undefined;
-}
+export interface You extends OwnPeerInfo {}
 
 /** Event for a participant whom a moderator removes from the room. */
 export interface YouKicked {

@@ -36,6 +36,9 @@ class EventLog(Protocol):
         `life` is the incarnation's `sid`; an empty string selects the newest incarnation.
         """
 
+    async def rated_leaves(self, room: str, limit: int) -> list[bytes]:
+        """Return the newest events with a `quality` from all incarnations of a room."""
+
 
 async def read_new_events(query: StreamQuery, log: EventLog, node: str) -> EventPollReply:
     """Return this node's events after the stream position `query.after`. Raises ProtocolError invalid_params for a bad position.

@@ -42,6 +42,7 @@ class RoomLogQuery(QueryParams, frozen=True):
     before: Annotated[
         Annotated[int, Meta(ge=1, le=2**53 - 1)] | None, Meta(description="Only events with a lower `seq`.")
     ] = None
+    quality: Annotated[bool, Meta(description="Only events with `quality`, from all incarnations of the room.")] = False
 
 
 class RoomLog(Result):

@@ -73,6 +73,8 @@ class EventsApi:
     async def get_room_log(self, call: OperationCall) -> RoomLog:
         """Return the stored events of one incarnation (opening to closing) of a room, by default the newest, from all nodes."""
         room, query = call.path["room"], call.query
+        if query.quality:
+            return await self._read_rated_leaves(room, query)
         if room in self._rooms and not query.life:
             incarnation = self._rooms[room].incarnation
             query = replace(query, life=incarnation.sid)
@@ -90,6 +92,13 @@ class EventsApi:
         events = {event.id: event for log in logs for event in log.events}
         return _page(sorted(events.values(), key=lambda event: event.seq)[-query.limit :], query.limit)
 
+    async def _read_rated_leaves(self, room: str, query: RoomLogQuery) -> RoomLog:
+        if query.life or query.before:
+            raise ProtocolError("invalid_params", "quality covers all incarnations, and excludes life and before")
+        events = {event.id: event for log in await self._read_all_logs(room, query) for event in log.events}
+        ordered = sorted(events.values(), key=lambda event: (event.created_at, event.room.epoch, event.seq))
+        return _page(ordered[-query.limit :], query.limit)
+
     async def get_stored_log(self, call: OperationCall) -> RoomLog:
         return await self._read_stored_log(call.path["room"], call.query)
 
@@ -104,8 +113,12 @@ class EventsApi:
         return logs
 
     async def _read_stored_log(self, room: str, query: RoomLogQuery) -> RoomLog:
-        bodies = await self._require_log().events_of(room, query.life, query.before, query.limit)
-        if not bodies and room not in self._rooms:
+        log = self._require_log()
+        if query.quality:
+            bodies = await log.rated_leaves(room, query.limit)
+        else:
+            bodies = await log.events_of(room, query.life, query.before, query.limit)
+        if not bodies and not query.quality and room not in self._rooms:
             raise ProtocolError("not_found", "there are no stored events of this room")
         return _page([msgspec.json.decode(body, type=WebhookEvent) for body in bodies], query.limit)
 

@@ -19,6 +19,9 @@ def rooms(
     name: Annotated[
         str | None, typer.Argument(help="Name of one room, to show its participants. Default: all rooms.")
     ] = None,
+    history: Annotated[
+        bool, typer.Option("--history", help="Show the room's earlier meetings, with each participant's call quality.")
+    ] = False,
     watch: Watch = False,
     every: Every = 1.0,
     url: Url = None,
@@ -37,14 +40,19 @@ def rooms(
     Examples:
       palaver rooms
       palaver rooms demo
+      palaver rooms demo --history
       palaver rooms --json --url http://127.0.0.1:7881
     """
     if name == "":
         raise typer.BadParameter("a room's name has 1 to 128 characters", param_hint="NAME")
+    if history and name is None:
+        raise typer.BadParameter("--history needs the name of a room", param_hint="NAME")
     node = find_node(url, admin_token, state_dir)
 
     def query() -> TableView:
-        return _all_rooms(node) if name is None else _one_room(node, name)
+        if name is None:
+            return _all_rooms(node)
+        return _history(node, name) if history else _one_room(node, name)
 
     show_or_watch(query, live=watch, every=every, json=json)
 
@@ -84,6 +92,26 @@ def _one_room(node: LocalNodeClient, name: str) -> TableView:
     )
 
 
+def _history(node: LocalNodeClient, name: str) -> TableView:
+    log = node.get(f"/v1/rooms/{quote(name, safe='')}/log", quality="true")
+    meetings: dict[str, list[Mapping[str, Any]]] = {}
+    for event in log["events"]:
+        meetings.setdefault(event["room"]["sid"], []).append(event)
+    rows = []
+    for events in meetings.values():
+        start = time.localtime(min(event["createdAt"] - event["quality"]["seconds"] for event in events))
+        rows += [(time.strftime("%Y-%m-%d %H:%M", start), *call_row(event)) for event in events]
+    remark = "only the latest calls are shown" if log.get("more") else ""
+    return TableView(log["events"], CALL_COLUMNS, rows, remark=remark if rows else "no call in this room was measured")
+
+
+CALL_COLUMNS: Final = TableLayout(
+    ("meeting", "name", "minutes", "quality", "rating", "loss", "delay", "path", "browser"),
+    right=frozenset({"minutes", "delay"}),
+    optional=("browser", "minutes", "path", "delay", "rating"),
+    truncated=frozenset({"name", "browser"}),
+)
+BARS: Final = "▁▂▃▄▅▆▇█"
 ROOM_COLUMNS: Final = TableLayout(
     ("room", "node", "successor", "people", "term", "since", "media"),
     right=frozenset({"term"}),
@@ -120,6 +148,24 @@ def participant_row(participant: Mapping[str, Any]) -> tuple[str, ...]:
         participant.get("name") or "-",
         participant["peer"],
         participant.get("mediaNode") or "-",
+    )
+
+
+def call_row(event: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the cells about one participant's call, from its event `participant_left`."""
+    participant, quality = event["participant"], event["quality"]
+    losses = {"sending": quality["lossUp"], "receiving": quality["lossDown"]}
+    if quality["loss"] > max(losses.values()):
+        losses["either way"] = quality["loss"]
+    return (
+        participant.get("name") or participant["identity"],
+        f"{quality['seconds'] / 60:.0f}",
+        "".join(BARS[round(score / 5 * (len(BARS) - 1))] for score in quality["scores"]),
+        "poor" if quality["poor"] else "good",
+        ", ".join(f"{loss:.0%} {direction}" for direction, loss in losses.items() if loss >= 0.01) or "none",
+        f"{quality['rttMs']} ms",
+        quality.get("path", "-") + (f" (TURN over {quality['relay']})" if "relay" in quality else ""),
+        quality.get("browser", "-"),
     )
 
 

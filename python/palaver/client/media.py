@@ -26,6 +26,7 @@ from palaver.client.peer_calls import PeerCalls
 from palaver.client.placement import MAX_TRACKS_PER_CONNECTION as MAX_TRACKS_PER_CONNECTION
 from palaver.client.placement import Limits, MissingReason, Track, limit_in_refusal, place, spare_sections
 from palaver.client.publication import Publication
+from palaver.client.quality_reports import report_quality
 from palaver.client.subscription import Subscription
 from palaver.client.transport import NodeTransport
 from palaver.rtc import MediaTimeline, SenderTrack
@@ -83,7 +84,7 @@ class MediaController:
         self._route: Route = "direct"
         self._assignments = asyncio.Lock()
         """Lock that applies `youSubscriptions` events in their order."""
-        self._closed = self._is_watching_silence = False
+        self._closed = self._is_watching_silence = self._is_reporting = False
         self._tasks: set[asyncio.Task[None]] = set()
         self._blocked_watch = BlockedWatch(client, self._connections)
         self._remove_listeners = [
@@ -113,8 +114,11 @@ class MediaController:
         return self._blocked_watch.is_blocked
 
     def check_blocked(self) -> None:
-        """Update `is_blocked` and its timer, after a negotiation or a change of a connection's state."""
+        """Update `is_blocked` and start the quality reports, after a negotiation or a change of a connection's state."""
         self._blocked_watch.check()
+        if not self._is_reporting and self._connections():
+            self._is_reporting = True
+            self.spawn(report_quality(self.client, self._connections), "reports of the connection's quality")
 
     def _connections(self) -> list[RTCPeerConnection]:
         return [*(transport.pc for transport in self._transports), *(call.pc for call in self.calls.open.values())]

@@ -388,6 +388,7 @@ class AsyncEngineWrapper:
                 connection.report_state(event.state)
             case PathChanged():
                 connection.report_path(event.path)
+                self._events.connection_path(handle, event.path)
             case LayersChanged(reason=reason):
                 # Clients and nodes of earlier releases know no reason for an overload, and treat "line" in the right way.
                 known_reason = "line" if reason == "overload" else reason

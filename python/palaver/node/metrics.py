@@ -181,6 +181,9 @@ def signaling_metrics(plane: SignalingPlane) -> list[Metric]:
         _labelled_counter("signaling_errors", "Error replies by reason.", errors, "reason"),
         _labelled_counter("signaling_resumes", "Resumed sessions.", sessions.resumes, "missed"),
         _labelled_counter(
+            "signaling_calls", "Ended calls of participants, by rating.", sessions.rated_calls, "quality"
+        ),
+        _labelled_counter(
             "signaling_tokens", "Tokens received, by verification result.", plane.auth.tokens.totals, "outcome"
         ),
         Metric(

@@ -40,7 +40,7 @@ def declarations(*others: type[msgspec.Struct]) -> str:
     _, other_schemas = msgspec.json.schema_components(others, ref_template=REFERENCE)
     structs = document["components"]["schemas"] | to_ecma_pattern(other_schemas)
     for name in structs.keys() & PUBLISHED_NAMES.keys():
-        structs[PUBLISHED_NAMES[name]] = structs[name] | {"description": f"@deprecated Use `{name}`."}
+        structs[PUBLISHED_NAMES[name]] = structs[name] | {"description": f"@deprecated Use `{name}`.", "extends": name}
     return "\n".join(
         [
             _HEAD,
@@ -62,6 +62,8 @@ def _interface(name: str, struct: Schema) -> str:
     )
     if not fields:
         return f"{_comment(struct)}export type {name} = Record<string, never>;\n"
+    if "extends" in struct:
+        return f"{_comment(struct)}export interface {name} extends {struct['extends']} {{}}\n"
     return f"{_comment(struct)}export interface {name} {{\n{fields}}}\n"
 
 

@@ -174,6 +174,21 @@ class WebhookDecision(Result):
     key: Annotated[str, Meta(description="Name of the attribute, option, grant or track source, if any.")] = ""
 
 
+class WebhookQuality(Result):
+    """Quality of a call: the mean score of each of up to 24 intervals, and the highest mean losses and delay among them."""
+
+    poor: bool
+    scores: list[float]
+    seconds: int
+    loss: float
+    loss_up: float
+    loss_down: float
+    rtt_ms: int
+    path: str = ""
+    relay: str = ""
+    browser: str = ""
+
+
 class WebhookState(Result):
     """State of the room and of the event's participant after an event. The fields are those of the admin API."""
 
@@ -216,3 +231,4 @@ class WebhookEvent(Result):
     ] = None
     state: Annotated[WebhookState | None, Meta(description="Only if `webhooks.format` is `livekit`.")] = None
     decision: WebhookDecision | None = None
+    quality: WebhookQuality | None = None

@@ -21,6 +21,7 @@ from palaver.protocol.webhooks import (
     WebhookLock,
     WebhookMessage,
     WebhookMute,
+    WebhookQuality,
     WebhookState,
 )
 
@@ -100,6 +101,7 @@ EventDetails = (
     | WebhookInvitation
     | WebhookJob
     | WebhookDecision
+    | WebhookQuality
     | Mix
 )
 """Payload of a webhook event beyond its participant and track, such as the new lock or the ban."""

@@ -31,6 +31,7 @@ from palaver.protocol.types import (
 )
 from palaver.rooms.decisions import Table
 from palaver.rooms.jobs import AgentHeartbeat
+from palaver.rooms.quality_history import QualityHistory, QualitySample
 from palaver.rooms.rights import RANK, Grants, MediaRights, is_moderator
 from palaver.rooms.timers import Timer, TimerQueue
 
@@ -370,8 +371,8 @@ class WebRtcTransport(Struct, eq=False):
     """Whether a producer or consumer was created on this transport. If so, a rejected offer must not delete the transport."""
     restarts: list[float] = []
     """Times of recent iceRestart calls, for the rate limit."""
-    score: float | None = None
-    """Mean opinion score from the media node's latest measurement of the transport."""
+    measurement: tuple[float, float] | None = None
+    """Loss from 0 to 1 and round-trip time in milliseconds, as the media node has last measured them."""
     negotiated_with: object = None
     """Media node of the last negotiation by this process, which has been told of all producers and consumers since."""
     loss: MediaLoss | None = None
@@ -527,7 +528,7 @@ def mean_opinion_score(rtt_ms: float, jitter_ms: float, loss: float) -> float:
 
 
 class ConnectionQuality(Struct, rename={"announced": "told", "announced_at": "told_at", "is_scheduled": "waiting"}):
-    """Smoothed quality of a participant's connection with its trend, and the value that was last announced."""
+    """Current quality of a participant's connection with its trend, and the value that was last announced."""
 
     score: float | None = None
     trend: Trend = "steady"
@@ -535,17 +536,11 @@ class ConnectionQuality(Struct, rename={"announced": "told", "announced_at": "to
     """Whether a timer is pending that will announce a changed score once MIN_QUALITY_INTERVAL_SECONDS have passed."""
     announced: int | None = None
     announced_at: float = -math.inf
-    is_reported: bool = False
-    """Whether the client reports its quality itself. The measurements of the media node are then not used."""
 
-    def update(self, sample: float, weight: float = 0.5) -> None:
-        """Add a score. `weight` is its share in the smoothed score, from 0 to 1."""
-        if self.score is None:
-            self.score = sample
-            return
-        change = sample - self.score
+    def update(self, score: float) -> None:
+        change = 0.0 if self.score is None else score - self.score
         self.trend = "up" if change > 0.25 else "down" if change < -0.25 else "steady"
-        self.score = round((1 - weight) * self.score + weight * sample, 2)
+        self.score = score
 
     def should_announce(self, now: float) -> bool:
         """Return whether to announce the rounded score now: it has changed, and the minimum interval has passed."""
@@ -684,6 +679,8 @@ class Participant(Struct, eq=False):
     """Ids of producers that were closed while the participant consumed them, kept so that it still gets `producerClosed`."""
     reply_cache: ReplyCache = field(default_factory=ReplyCache)
     quality: ConnectionQuality = field(default_factory=ConnectionQuality)
+    history: QualityHistory | None = None
+    """Quality over time. None until the media node or the client reports on the connection."""
     stats: ParticipantStats = field(default_factory=ParticipantStats)
     trace_subscription: tuple[frozenset[str], float] | None = None
     """Names of the trace events that the participant has subscribed to, and the expiry time of the subscription."""
@@ -801,6 +798,40 @@ class Participant(Struct, eq=False):
                 return None
             loss = loss or transport.loss
         return loss
+
+    def ensure_history(self) -> QualityHistory:
+        self.history = self.history or QualityHistory()
+        return self.history
+
+    def rate_connection(self, now: float) -> None:
+        """Rate the connection by the worst of the client's report and the media node's measurements, in either direction."""
+        history = self.ensure_history()
+        report = history.report
+        losses = {"send": report.loss_up or 0.0, "recv": report.loss_down or 0.0, None: 0.0}
+        rtt_ms = report.rtt_ms or 0.0
+        receiving = {consumer.transport for consumer in self.consumers.values()}
+        for transport in self.transports.values():
+            if transport.measurement is not None and transport.state != "failed":
+                direction = transport.direction
+                if transport.id in receiving:  # LiveKit's clients also send on this transport
+                    direction = None if direction == "send" and self.producers else "recv"
+                losses[direction] = max(losses[direction], transport.measurement[0])
+                rtt_ms = max(rtt_ms, transport.measurement[1])
+        if losses["recv"]:
+            losses["recv"] = max(0.0, losses["recv"] - self._publishers_loss())
+        loss = max(losses.values())
+        score = mean_opinion_score(rtt_ms, report.jitter_ms or 0.0, loss)
+        history.add(QualitySample(score, loss, losses["send"], losses["recv"], rtt_ms), now)
+        self.quality.update(score)
+
+    def _publishers_loss(self) -> float:
+        """Return the mean loss of the received tracks on their way to the media node, which receivers count as their own."""
+        participants = {} if self.session.room is None else self.session.room.participants
+        sources = [
+            consumer.source for consumer in self.consumers.values() if not (consumer.paused or consumer.source.paused)
+        ]
+        histories = (participants[source.peer].history for source in sources if source.peer in participants)
+        return sum(history.latest.loss_up for history in histories if history and history.latest) / max(1, len(sources))
 
     def can_drop(self, transport: WebRtcTransport) -> bool:
         """Return whether a transport may be closed to make room for a new one: unused, and failed or never negotiated."""

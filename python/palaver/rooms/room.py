@@ -24,7 +24,7 @@ from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.mixes import Mix, RecordingPart
 from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import CallKind, ChatMode, MediaLoss, Role, Source
-from palaver.protocol.webhooks import WebhookActor, WebhookLock, WebhookState
+from palaver.protocol.webhooks import WebhookActor, WebhookLock, WebhookQuality, WebhookState
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.decisions import Decision, Key, Register, Table, encode_value, next_stamp, trim
@@ -811,23 +811,24 @@ class Room:
         self.mark_changed("")
         self.notify(self.speakers.announce())
 
+    def rate_connection(self, participant: Participant) -> None:
+        participant.rate_connection(self._context.clock())
+        self.announce_quality(participant)
+
     def announce_quality(self, participant: Participant) -> None:
         """Announce a participant's changed quality score, or schedule that if the last event is too recent.
 
-        The others are told if the participant is listed, and the participant unless it has reported the quality itself.
+        The participant is always notified, and the others if the participant is listed.
         """
         quality, peer, now = participant.quality, participant.peer, self._context.clock()
         quality.is_scheduled = quality.is_scheduled and now < quality.next_announcement
-        has_recipient = participant.is_listed or not quality.is_reported
-        if not has_recipient or participant.session.room is not self or quality.score is None:
+        if participant.session.room is not self or quality.score is None:
             return
         if quality.should_announce(now):
             self.mark_changed(peer)
-            event = events.PeerQuality(peer, quality.score, quality.trend)
-            if participant.is_listed:
-                self.notify(event, but=peer if quality.is_reported else None)
-            else:
-                self.notify(event, to=peer)
+            self.notify(
+                events.PeerQuality(peer, quality.score, quality.trend), to=None if participant.is_listed else peer
+            )
         elif quality.has_changed and not quality.is_scheduled:
             quality.is_scheduled = True
             self._context.timers.call_at(quality.next_announcement, partial(self.announce_quality, participant))
@@ -1188,8 +1189,11 @@ class Room:
 
     def remove(
         self, participant: Participant, reason: LeaveReason, by: str | None = None, cause: RemovalCause | None = None
-    ) -> None:
-        """Remove a participant and close their media. `by` is named in the `peerLeft` event, `cause` in the webhook event."""
+    ) -> WebhookQuality | None:
+        """Remove a participant and close their media. Return the quality of their call, if it was measured.
+
+        `by` is named in the `peerLeft` event, `cause` in the webhook event.
+        """
         peer, is_listed = participant.peer, participant.is_listed
         media_loss = participant.media_loss if participant.transports else None
         if self.recorders:
@@ -1215,4 +1219,8 @@ class Room:
         if is_listed:
             self.version += 1
         actor, note = (by, "") if cause is None else (cause.by, cause.note)
-        self.observe("participant_left", participant, reason=reason, by=actor, note=note, media_loss=media_loss)
+        quality = None if participant.history is None else participant.history.summarize(self._context.clock())
+        self.observe(
+            "participant_left", participant, reason=reason, by=actor, note=note, details=quality, media_loss=media_loss
+        )
+        return quality

@@ -338,6 +338,7 @@ class SessionManager:
         self.index = RoomIndex()
         self.sessions = self.index.sessions
         self.resumes = {"replayed": 0, "snapshot": 0}
+        self.rated_calls = {"good": 0, "poor": 0}
         self.resumes_delayed_at = -math.inf
         """Latest time at which this node or a member was too busy to accept resumes promptly. Grace periods restart then."""
         self._observer = observer
@@ -787,7 +788,8 @@ class SessionManager:
         if room is not None and participant is not None:
             room.remember_standing(participant, reason, self.wall())
             self.index.note_standings(room)
-            room.remove(participant, reason, by, cause)
+            if (quality := room.remove(participant, reason, by, cause)) is not None:
+                self.rated_calls["poor" if quality.poor else "good"] += 1
             self.index.remove_session(session)
             for listener in self.leave_listeners:
                 listener(room, participant, reason)

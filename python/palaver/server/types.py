@@ -357,6 +357,21 @@ class WebhookDecision(TypedDict):
     """Name of the attribute, option, grant or track source, if any."""
 
 
+class WebhookQuality(TypedDict):
+    """Quality of a call: the mean score of each of up to 24 intervals, and the highest mean losses and delay among them."""
+
+    poor: bool
+    scores: list[float]
+    seconds: int
+    loss: float
+    lossUp: float
+    lossDown: float
+    rttMs: int
+    path: NotRequired[str]
+    relay: NotRequired[str]
+    browser: NotRequired[str]
+
+
 class WebhookEvent(TypedDict):
     event: Literal[
         "ban_lifted",
@@ -421,6 +436,7 @@ class WebhookEvent(TypedDict):
     state: NotRequired[WebhookState]
     """Only if `webhooks.format` is `livekit`."""
     decision: NotRequired[WebhookDecision]
+    quality: NotRequired[WebhookQuality]
 
 
 class JoinAuthorizationRequest(TypedDict):

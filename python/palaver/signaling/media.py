@@ -30,7 +30,6 @@ from palaver.rooms.participant import (
     Participant,
     Producer,
     WebRtcTransport,
-    mean_opinion_score,
 )
 from palaver.rooms.peer_to_peer import filter_sdp, requested_rights
 from palaver.rooms.rights import NO_MEDIA, SOURCES_OF, UNRESTRICTED, Grants, MediaRights
@@ -872,17 +871,20 @@ class MediaEventHandler:
             self.sessions.deliver_all()
 
     def connection_quality(self, handle: SfuTransportId, loss: float, rtt_ms: float) -> None:
-        """Give a participant the score of its worst transport, unless the client reports its quality itself."""
+        """Record the measurement of a transport, and rate the connection of its participant again."""
         room = self.sessions.rooms.get(handle.room)
         participant = None if room is None else room.participants.get(handle.peer)
         transport = None if participant is None else participant.transports.get(handle.transport)
-        if room is None or participant is None or transport is None or participant.quality.is_reported:
+        if room is None or participant is None or transport is None:
             return
-        transport.score = mean_opinion_score(rtt_ms, 0.0, loss)
-        scores = [other.score for other in participant.transports.values() if other.state != "failed"]
-        participant.quality.update(min((score for score in scores if score is not None), default=0.0), weight=1.0)
-        room.announce_quality(participant)
+        transport.measurement = loss, rtt_ms
+        room.rate_connection(participant)
         self.sessions.deliver_all()
+
+    def connection_path(self, handle: SfuTransportId, path: str) -> None:
+        if (found := self._find_participant(handle)) is not None:
+            _, participant = found
+            participant.ensure_history().path = path
 
     def data_channel(self, handle: SfuTransportId, label: str, is_open: bool) -> None:
         """Record whether a client has a data channel with this label, and notify the handler of an open one."""

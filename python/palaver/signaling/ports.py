@@ -176,6 +176,9 @@ class MediaEventListener(Protocol):
     def connection_quality(self, handle: SfuTransportId, loss: float, rtt_ms: float) -> None:
         """Report a change of a transport's packet loss, from 0 to 1, or of its round-trip time."""
 
+    def connection_path(self, handle: SfuTransportId, path: str) -> None:
+        """Report the way of a transport's packets, at first and after each change: "udp", "tcp" or "relay"."""
+
     def data_channel(self, handle: SfuTransportId, label: str, is_open: bool) -> None:
         """Report that a client has opened or closed a data channel. A closed transport closes its data channels, too."""
 

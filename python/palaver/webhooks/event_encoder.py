@@ -28,6 +28,7 @@ from palaver.protocol.webhooks import (
     WebhookMessage,
     WebhookMute,
     WebhookParticipant,
+    WebhookQuality,
     WebhookRoom,
     WebhookState,
     WebhookTrack,
@@ -46,6 +47,7 @@ _FIELDS: Final[dict[object, str]] = {
     WebhookInvitation: "invitation",
     WebhookJob: "job",
     WebhookDecision: "decision",
+    WebhookQuality: "quality",
     Mix: "mix",
 }
 """Name of the WebhookEvent field that holds an event's details, by the type of the details."""

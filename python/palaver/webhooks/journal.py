@@ -137,6 +137,18 @@ class Journal:
         ).fetchall()
         return [body for (body,) in reversed(rows)]
 
+    def rated_leaves(self, room: str, limit: int) -> list[bytes]:
+        """Return the newest events with a `quality` from all incarnations of a room, newest first.
+
+        The query scans the journal, because an index would slow down every write. `instr` spares most events the parser.
+        """
+        rows = self._database.execute(
+            "SELECT body FROM events WHERE instr(body, ?) AND json_type(CAST(body AS TEXT), '$.quality') = 'object' "
+            "AND json_extract(CAST(body AS TEXT), '$.room.name') = ? ORDER BY number DESC LIMIT ?",
+            (b'"quality":{', room, limit),
+        )
+        return [body for (body,) in rows]
+
     def _number_of(self, sid: str, seq: int) -> int:
         """Return the number of a room incarnation's first event with at least this `seq`, or a number above all events."""
         rows = self._database.execute("SELECT number FROM events WHERE life = ? ORDER BY number", (sid,))

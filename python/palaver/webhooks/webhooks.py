@@ -398,15 +398,23 @@ class WebhookService:
         lower `seq` are returned.
         """
         incarnation = life or self._encoder.incarnation_of(room)
-        with suppress(TimeoutError):  # a failing disk must not prevent reading
-            async with asyncio.timeout(MAX_WRITE_WAIT_SECONDS):
-                await self.wait_beyond(self._encoder.last - 1)
+        await self._wait_for_writes()
 
         def read(journal: Journal) -> list[bytes]:
             sid = incarnation or journal.last_incarnation(room)
             return [] if sid is None else journal.incarnation_page(sid, before, limit)
 
         return await self._read(read)
+
+    async def rated_leaves(self, room: str, limit: int) -> list[bytes]:
+        """Return the newest events with a `quality` from all incarnations of a room."""
+        await self._wait_for_writes()
+        return await self._read(lambda journal: journal.rated_leaves(room, limit))
+
+    async def _wait_for_writes(self) -> None:
+        with suppress(TimeoutError):  # a failing disk must not prevent reading
+            async with asyncio.timeout(MAX_WRITE_WAIT_SECONDS):
+                await self.wait_beyond(self._encoder.last - 1)
 
     async def _read(self, read: Callable[[Journal], T]) -> T:
         """Read from the journal. Raises ProtocolError unavailable if the disk fails."""

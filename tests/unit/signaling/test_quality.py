@@ -9,7 +9,10 @@ from hypothesis import strategies as st
 
 from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
+from palaver.protocol.webhooks import WebhookQuality
+from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.participant import STATS_BYTES, mean_opinion_score
+from palaver.rooms.quality_history import MAX_INTERVALS, QualityHistory, QualitySample
 from palaver.signaling.ports import SfuTransportId
 
 
@@ -28,7 +31,7 @@ def test_mean_opinion_score_never_rises_with_more_rtt_jitter_or_loss(
     assert mean_opinion_score(rtt, jitter, min(1.0, loss + worse / 1000)) <= best
 
 
-def test_connection_quality_follows_the_worst_transport_unless_the_client_reports_its_own(stage: Stage) -> None:
+def test_connection_quality_follows_the_worst_transport_whatever_the_client_reports(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     room = next(iter(stage.plane.sessions.rooms.values()))
     for transport in ("up", "down"):
@@ -45,8 +48,86 @@ def test_connection_quality_follows_the_worst_transport_unless_the_client_report
     assert measure("up", 0.0) == [5]
     assert measure("down", 0.2) == [2]
     assert measure("up", 0.01) == []
-    alice.call("networkQuality", rttMs=20)
-    assert measure("down", 0.9) == []
+    assert round(alice.call("networkQuality", rttMs=20, lossUp=0)["score"]) == 2
+    assert measure("down", 0.9) == [0]
+    assert measure("down", 0.0) == [5]
+
+
+class MeasuredCall:
+    """Room in which Ben receives Anna's audio, with the summaries of those who have left."""
+
+    def __init__(self, bens_direction: str = "recv") -> None:
+        self._events: list[RoomChangeEvent] = []
+        self.stage = Stage(observer=self._events.append)
+        self.anna, self.ben = self.stage.enter("anna"), self.stage.enter("ben")
+        self.anna.call("createProducer", id="mic", transport="t", kind="audio", source="microphone")
+        self.ben.call("createConsumer", producer="mic", transport="t", paused=False)
+        self.room = self.stage.plane.sessions.rooms["room"]
+        for client, direction in ((self.anna, "send"), (self.ben, bens_direction)):
+            self.room.participants[client.peer].transports["t"].direction = direction
+
+    def measure(self, client: Client, loss: float) -> None:
+        handle = SfuTransportId("", self.room.id, client.peer, "t")
+        self.stage.plane.media_reports.connection_path(handle, "relay")
+        self.stage.plane.media_reports.connection_quality(handle, loss, 40)
+
+    def close(self) -> dict[str, WebhookQuality | None]:
+        self.stage.plane.sessions.close_room(self.room, "over")
+        self.stage.advance(1)
+        return {
+            event.participant.identity: event.details for event in self._events if event.event == "participant_left"
+        }
+
+
+def test_leave_event_keeps_the_quality_of_a_call_when_the_room_closes() -> None:
+    call = MeasuredCall()
+    call.stage.enter("reader")
+    call.measure(call.anna, 0.0)
+    call.ben.call("networkQuality", rttMs=20, lossUp=0, relay="tls", browser="Firefox/140")
+    for loss in (0.0, 0.5, 0.0):
+        call.measure(call.ben, loss)
+        call.stage.advance(10)
+    summaries = call.close()
+    assert summaries["ben"] == WebhookQuality(
+        True, [4.8, 0.8, 4.8], 30, 0.5, 0.0, 0.5, 40, "relay", "tls", "Firefox/140"
+    )
+    assert not summaries["anna"].poor
+    assert summaries["reader"] is None
+    assert call.stage.plane.sessions.rated_calls == {"good": 1, "poor": 1}
+
+
+def test_loss_of_a_publisher_is_not_blamed_on_its_subscribers() -> None:
+    call = MeasuredCall()
+    call.measure(call.anna, 0.3)
+    call.measure(call.ben, 0.3)
+    summaries = call.close()
+    assert (summaries["anna"].poor, summaries["anna"].loss_up, summaries["anna"].loss_down) == (True, 0.3, 0)
+    assert (summaries["ben"].poor, summaries["ben"].loss) == (False, 0)
+
+
+def test_loss_of_a_transport_that_carries_both_directions_is_given_no_direction() -> None:
+    call = MeasuredCall("send")
+    call.ben.call("createProducer", transport="t", kind="audio", source="microphone")
+    call.measure(call.ben, 0.3)
+    ben = call.close()["ben"]
+    assert (ben.poor, ben.loss, ben.loss_up, ben.loss_down) == (True, 0.3, 0, 0)
+
+
+@pytest.mark.parametrize("browser", ["x" * 129, "\x1b[2J"])
+def test_long_or_unprintable_browser_name_is_refused(stage: Stage, browser: str) -> None:
+    with pytest.raises(Refusal, match="invalid_params"):
+        stage.enter("alice").call("networkQuality", rttMs=1, browser=browser)
+
+
+@given(st.lists(st.floats(0, 1e6), min_size=1, max_size=8))
+def test_quality_history_is_bounded_and_covers_the_whole_call(pauses: list[float]) -> None:
+    history, now = QualityHistory(), 5.0
+    for pause in pauses:
+        history.add(QualitySample(2.0, 0.25, 0.25, 0.0, 80.0), now)
+        now += pause if pause > 1e-6 else 0
+    summary = history.summarize(now)
+    assert 1 <= len(summary.scores) <= MAX_INTERVALS
+    assert (set(summary.scores), summary.loss_up, summary.seconds) == ({2.0}, 0.25, round(now - 5.0))
 
 
 def test_connection_quality_is_announced_on_a_level_change_at_most_every_two_seconds(stage: Stage) -> None:

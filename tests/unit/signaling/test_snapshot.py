@@ -32,6 +32,7 @@ LEFT_BEHIND = {
         "peer_connections_opened": "are made of the connections",
         "consumer_counts": "is counted anew",
         "stats": "are measured anew",
+        "history": "the next owner starts a new one",
         "trace_subscription": "are subscribed to anew",
         "media_error_times": "are counted anew",
         "logged_error_times": "are counted anew",
@@ -42,7 +43,7 @@ LEFT_BEHIND = {
         "caught_up_seq": "belongs to a batch of this process",
     },
     WebRtcTransport: {
-        "score": "is reported again after the next change",
+        "measurement": "is reported again after the next change",
         "answer": "was the media node's",
         "negotiated_with": "only saves work, so a new owner declares the media again",
         "pending_generation": "is asked for again",

@@ -1,5 +1,6 @@
 /** View model of a call: participants, their tracks, and problems with bandwidth, derived from the room and the connections. */
 import type { Call, Source } from "./palaver-call.js";
+import type { Quality } from "./palaver-stats.js";
 import type { MissingReason, VideoDemand } from "./palaver-subscriptions.js";
 export declare const SOURCES: readonly ["microphone", "camera", "screen", "screenAudio"];
 /** A video that the SFU sends in a lower resolution or not at all. `isReported` becomes true after `REDUCED_DELAY_MS`. */
@@ -57,6 +58,8 @@ export interface Participant {
     call: string;
     /** State of the connection that carries the participant's media. */
     connection: RTCPeerConnectionState | undefined;
+    /** The node's rating of the participant's own connection, by its worse direction. Absent before the first measurement. */
+    quality?: Quality;
     /** Videos that you do not receive in full: `small` or `none` for lack of bandwidth, `codec` if your browser cannot decode them. */
     reduced?: Partial<Record<Source, "small" | "none" | "codec">>;
     /** Whether a video is `reduced` because the media node is overloaded, and not because of your bandwidth. */

@@ -153,7 +153,7 @@ export declare class Call extends Emitter<CallEvents> {
     /** Remote tracks that do not fit within the limits. The call receives each of them as soon as there is room. */
     missing: readonly MissingTrack[];
     constructor(client: Palaver);
-    /** Start the periodic check for incoming RTP, which detects a lost network early. */
+    /** Start the periodic check for incoming RTP, which detects a lost network early, and the quality reports. */
     protected watchMedia(): void;
     /** Whether incoming RTP has stopped after flowing earlier. */
     protected get isSilent(): boolean;

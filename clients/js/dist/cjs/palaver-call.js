@@ -24,6 +24,7 @@ const SILENT_MS = 200;
 const MEDIA_CHECK_MS = 200;
 const IDLE_CHECKS = 2;
 const PROBE_INTERVAL_MS = 5000;
+const [MEASURE_MS, REPEAT_MS] = [4000, 60_000];
 exports.BLOCKED_MS = 12_000;
 const newestPacketTime = (connections) => Math.max(0, ...connections
     .flatMap((pc) => pc.getReceivers()).flatMap((receiver) => receiver.getSynchronizationSources?.() ?? []).map(({ timestamp }) => timestamp));
@@ -197,6 +198,7 @@ class Call extends palaver_emitter_js_1.Emitter {
     missing = [];
     #cleanups = [];
     #meter = new palaver_stats_js_1.StatsMeter();
+    #reported = "";
     #blockedTimer;
     #received = { newest: 0, idleChecks: 0, probedAt: -Infinity };
     constructor(client) {
@@ -220,8 +222,20 @@ class Call extends palaver_emitter_js_1.Emitter {
         }
     }
     watchMedia() {
-        const timer = setInterval(() => this.#checkMedia(), MEDIA_CHECK_MS);
-        this.#cleanups.push(() => clearInterval(timer));
+        const meter = new palaver_stats_js_1.StatsMeter();
+        const report = () => this.#reportQuality(meter).catch(() => { });
+        for (const timer of [setInterval(() => this.#checkMedia(), MEDIA_CHECK_MS), setInterval(report, MEASURE_MS)])
+            this.#cleanups.push(() => clearInterval(timer));
+    }
+    async #reportQuality(meter) {
+        const reports = await Promise.all(this.connections.map((pc) => pc.getStats()));
+        const report = (0, palaver_stats_js_1.qualityReport)(meter.read(reports, this.#trackOwners()), reports);
+        const steps = [report.lossUp * 50, report.lossDown * 50, (report.rttMs ?? 0) / 100, performance.now() / REPEAT_MS].map(Math.round);
+        const coarse = [this.client.you?.peer, report.relay, steps].join();
+        if (coarse === this.#reported || reports.length === 0 || this.isCutOff || this.client.state !== "joined")
+            return;
+        await this.client.call("networkQuality", report);
+        this.#reported = coarse;
     }
     get isSilent() {
         return this.#received.newest > 0 && this.#received.idleChecks >= IDLE_CHECKS;
@@ -303,11 +317,14 @@ class Call extends palaver_emitter_js_1.Emitter {
             await this.client.call("closeProducer", { id }).catch((error) => error.reason !== "not_found" && this.problem(error));
     }
     async stats() {
+        return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), this.#trackOwners());
+    }
+    #trackOwners() {
         const owners = new Map();
         for (const participant of this.state.participants.filter(({ isYou }) => !isYou))
             for (const track of palaver_call_state_js_1.SOURCES.flatMap((source) => (0, palaver_call_state_js_1.tracksOf)(participant, source)))
                 owners.set(track.id, participant.peer);
-        return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), owners);
+        return owners;
     }
     #setModeratorMute(producers, held) {
         for (const local of this.local.values())

@@ -11,7 +11,7 @@ export type Peer = PeerInfo & {
     grants: Record<string, unknown>;
 };
 /** The local participant. `peer` is an alias of `id`. */
-export type LocalPeer = OwnPeerInfo & {
+export type LocalPeer = OwnPeerInfo & Pick<PeerInfo, "quality"> & {
     id: string;
 };
 type Source = ProducerInfo["source"];

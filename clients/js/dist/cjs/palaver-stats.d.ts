@@ -17,6 +17,14 @@ export interface CallStats {
     /** Statistics of the received media, by peer id. */
     peers: Map<string, Line>;
 }
+/** Return the report for the node: the loss in both directions, the round-trip time, the protocol to the TURN server, and the browser. */
+export declare function qualityReport({ you, peers }: CallStats, reports: RTCStatsReport[]): {
+    rttMs: number | null;
+    lossUp: number;
+    lossDown: number;
+    relay: any;
+    browser: string | undefined;
+};
 /** Converter from the cumulative counters of `getStats` to rates between two readings. */
 export declare class StatsMeter {
     #private;

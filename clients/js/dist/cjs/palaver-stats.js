@@ -1,12 +1,21 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.StatsMeter = void 0;
+exports.qualityReport = qualityReport;
 const WEAK = [0.03, 300];
 const BAD = [0.1, 800];
 function qualityOf(loss, rttMs) {
     const isPast = ([maxLoss, maxRttMs]) => loss > maxLoss || (rttMs ?? 0) > maxRttMs;
     return isPast(BAD) ? "bad" : isPast(WEAK) ? "weak" : "good";
 }
+function qualityReport({ you, peers }, reports) {
+    const heard = [...peers.values()].filter(({ bitrate }) => bitrate > 0);
+    const lossDown = heard.reduce((sum, { loss }) => sum + loss, 0) / (heard.length || 1);
+    const relay = reports.map((report) => report.get(selectedPair(report)?.localCandidateId)?.relayProtocol).find(Boolean);
+    const browser = /.*((?:Chrome|CriOS|Edg|Firefox|FxiOS|OPR|Version)\/\d{1,9})/.exec(globalThis.navigator?.userAgent)?.[1];
+    return { rttMs: you.rttMs, lossUp: you.loss, lossDown, relay, browser: browser?.replace("Version", "Safari") };
+}
+const selectedPair = (report) => [...report.values()].find(({ type, state, nominated }) => type === "candidate-pair" && state === "succeeded" && nominated);
 const zeroCounters = () => ({ packets: 0, lost: 0, bytes: 0, rttMs: null });
 class StatsMeter {
     #last = new Map();
@@ -33,12 +42,11 @@ class StatsMeter {
 }
 exports.StatsMeter = StatsMeter;
 function addReport(report, owners, you, peers) {
-    const entries = [...report.values()];
-    const pair = entries.find(({ type, state, nominated }) => type === "candidate-pair" && state === "succeeded" && nominated);
+    const pair = selectedPair(report);
     const rttMs = pair?.currentRoundTripTime === undefined ? null : Math.round(1000 * pair.currentRoundTripTime);
     if (rttMs !== null)
         you.rttMs = Math.max(you.rttMs ?? 0, rttMs);
-    for (const entry of entries) {
+    for (const entry of report.values()) {
         const peer = peers.get(owners.get(entry.trackIdentifier) ?? "");
         if (entry.type === "inbound-rtp" && peer) {
             add(peer, entry.packetsReceived, entry.packetsLost, entry.bytesReceived);

@@ -16,6 +16,8 @@ export declare class PalaverTile extends ElementBase {
         encrypted: string;
         unheard: string;
         unseen: string;
+        weak: string;
+        bad: string;
     };
     get who(): Participant | null;
     set who(who: Participant | null);

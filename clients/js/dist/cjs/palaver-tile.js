@@ -8,9 +8,9 @@ const palaver_early_audio_js_1 = require("./palaver-early-audio.js");
 const palaver_playback_js_1 = require("./palaver-playback.js");
 const palaver_viewer_js_1 = require("./palaver-viewer.js");
 const WORDS = {
-    muted: "muted", small: "weak line", none: "no picture: weak line", codec: "your browser cannot play this video",
+    muted: "muted", small: "your line is weak", none: "no picture: your line is weak", codec: "your browser cannot play this video",
     overloaded: "video reduced: server overloaded", encrypted: "end-to-end encrypted: cannot be played here",
-    unheard: "no sound: the call is too large", unseen: "no picture: the call is too large",
+    unheard: "no sound: the call is too large", unseen: "no picture: the call is too large", weak: "weak line", bad: "bad line",
 };
 const STYLES = (0, palaver_dom_js_1.styleSheet)(`
 :where(palaver-tile) { position: relative; display: block; overflow: hidden; aspect-ratio: 16 / 9; color: var(--palaver-text, #fff);
@@ -74,7 +74,8 @@ class PalaverTile extends palaver_dom_js_1.ElementBase {
         this.#part("muted").hidden = isScreen || who.on.microphone;
         const level = who.reduced?.[isScreen ? "screen" : "camera"];
         const reduced = who.encrypted ? "encrypted" : (0, palaver_dom_js_1.missingMedia)(who, isScreen) ?? (level && who.overloaded ? "overloaded" : level);
-        Object.assign(this.#part("line"), { hidden: !reduced, textContent: reduced ? words[reduced] : "" });
+        const problem = reduced ?? (who.quality === "good" ? undefined : who.quality);
+        Object.assign(this.#part("line"), { hidden: !problem, textContent: problem ? words[problem] : "" });
         const shown = isScreen ? undefined : who.cameras?.at(-1);
         const [camera, screen] = [shown ? shown.track : who.tracks.camera, who.tracks.screen];
         video.muted = who.isYou || this.#isAudioBlocked;

@@ -49,6 +49,8 @@ class NetworkQualityParams(Params):
         Literal["connected", "failed"] | None,
         Meta(description="Outcome of your attempt to connect with `peer` directly, for the node's metrics and health."),
     ] = None
+    relay: Literal["udp", "tcp", "tls"] | None = None
+    browser: Label | None = None
 
 
 class NetworkQualityResult(Result):

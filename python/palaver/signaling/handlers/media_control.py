@@ -23,7 +23,7 @@ from palaver.protocol.methods.media_control import (
     StatsResult,
 )
 from palaver.protocol.methods.session import EMPTY, Empty
-from palaver.rooms.participant import Consumer, Participant, Producer, StatsSubject, mean_opinion_score
+from palaver.rooms.participant import Consumer, Participant, Producer, StatsSubject
 from palaver.rooms.rights import token_identity
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
@@ -109,13 +109,14 @@ class MediaControlHandler:
             return NetworkQualityResult(other.quality.score, other.quality.trend)
         if params.connection is not None:
             raise ProtocolError("invalid_params", "connection needs the id of another participant", path="$.peer")
-        losses = [loss for loss in (params.loss_up, params.loss_down) if loss is not None]
-        quality = participant.quality
-        if losses or params.rtt_ms is not None or params.jitter_ms is not None:
-            quality.is_reported = True
-            quality.update(mean_opinion_score(params.rtt_ms or 0.0, params.jitter_ms or 0.0, max(losses, default=0.0)))
-            room.announce_quality(participant)
-        return NetworkQualityResult(quality.score, quality.trend)
+        if any(value is not None for value in (params.loss_up, params.loss_down, params.rtt_ms, params.jitter_ms)):
+            history = participant.ensure_history()
+            history.report = params
+            if participant.peer_connections:
+                history.path = "p2p"
+            message.work = len(participant.consumers)
+            room.rate_connection(participant)
+        return NetworkQualityResult(participant.quality.score, participant.quality.trend)
 
     def audio_level(self, message: Message, params: AudioLevel) -> Empty:
         """Update the active speakers from a client's audio level. Muted participants are ignored."""

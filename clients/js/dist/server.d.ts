@@ -1,1 +1,0 @@
-export * from "./cjs/server.js";
