@@ -804,7 +804,7 @@ class Participant(Struct, eq=False):
         return self.history
 
     def rate_connection(self, now: float) -> None:
-        """Rate the connection by the worst of the client's report and the media node's measurements, in either direction."""
+        """Rate the connection by its worse direction, from the client's report and the media node's measurements."""
         history = self.ensure_history()
         report = history.report
         losses = {"send": report.loss_up or 0.0, "recv": report.loss_down or 0.0, None: 0.0}
@@ -815,7 +815,10 @@ class Participant(Struct, eq=False):
                 direction = transport.direction
                 if transport.id in receiving:  # LiveKit's clients also send on this transport
                     direction = None if direction == "send" and self.producers else "recv"
-                losses[direction] = max(losses[direction], transport.measurement[0])
+                # On a link without loss, the engine has measured up to 18 % of Chromium's uplink as lost. The client's figure
+                # comes from the engine's own receiver reports, which count only media.
+                if direction != "send" or report.loss_up is None:
+                    losses[direction] = max(losses[direction], transport.measurement[0])
                 rtt_ms = max(rtt_ms, transport.measurement[1])
         if losses["recv"]:
             losses["recv"] = max(0.0, losses["recv"] - self._publishers_loss())

@@ -31,7 +31,7 @@ def test_mean_opinion_score_never_rises_with_more_rtt_jitter_or_loss(
     assert mean_opinion_score(rtt, jitter, min(1.0, loss + worse / 1000)) <= best
 
 
-def test_connection_quality_follows_the_worst_transport_whatever_the_client_reports(stage: Stage) -> None:
+def test_connection_quality_follows_the_worst_transport_despite_a_good_report(stage: Stage) -> None:
     alice, bob = stage.enter("alice"), stage.enter("bob")
     room = next(iter(stage.plane.sessions.rooms.values()))
     for transport in ("up", "down"):
@@ -103,6 +103,13 @@ def test_loss_of_a_publisher_is_not_blamed_on_its_subscribers() -> None:
     summaries = call.close()
     assert (summaries["anna"].poor, summaries["anna"].loss_up, summaries["anna"].loss_down) == (True, 0.3, 0)
     assert (summaries["ben"].poor, summaries["ben"].loss) == (False, 0)
+
+
+def test_reported_uplink_loss_replaces_the_measured_one() -> None:
+    call = MeasuredCall()
+    call.anna.call("networkQuality", lossUp=0.01)
+    call.measure(call.anna, 0.2)
+    assert call.close()["anna"].loss == 0.01
 
 
 def test_loss_of_a_transport_that_carries_both_directions_is_given_no_direction() -> None:

@@ -108,12 +108,13 @@ export class CallStateTracker {
         const isLive = ({ producer }) => producer === null || producers.get(producer)?.paused === false;
         return new Map([...received, ...received.filter(isLive)].map((entry) => [entry.source, entry]));
     }
-    #localParticipant({ peer, identity, name, role, attributes = {} }) {
+    #localParticipant({ peer, identity, name, role, attributes = {}, quality }) {
         const { local, kind } = this.#call;
         const isOn = (sent) => sent !== undefined && !sent.muted && !sent.held;
         return {
             id: peer, peer, identity, name: name || identity, role, attributes, isYou: true, suspended: false,
             speaks: this.speakers.includes(peer), sends: true, call: kind, connection: "connected", reduced: {},
+            ...rated(quality),
             on: perSource((source) => isOn(local.get(source))),
             tracks: Object.fromEntries([...local].map(([source, { track }]) => [source, track])),
         };
@@ -126,7 +127,7 @@ export class CallStateTracker {
             return { id, label: label ?? "", track, reduced: reduced?.isReported ? reduced.level : undefined, demand: this.#call.demandOf(id) };
         });
     }
-    #remoteParticipant({ peer, identity, name, role, attributes, suspended }, producers) {
+    #remoteParticipant({ peer, identity, name, role, attributes, suspended, quality }, producers) {
         const { kind } = this.#call;
         const received = [...(this.#tracks.get(peer)?.values() ?? [])];
         const main = this.#mainTracks(received);
@@ -145,6 +146,7 @@ export class CallStateTracker {
             sends: producers.length > 0 || Object.values(on).includes(true),
             call: attributes["call"] ?? (producers.length > 0 ? announcedKind : kind),
             connection: this.#connections.get(kind === "p2p" ? peer : null),
+            ...rated(quality),
             ...(kind === "node" && { cameras: this.#camerasOf(producers) }),
             ...(producers.some(({ encrypted }) => encrypted) && { encrypted: true }),
             ...(missing.length > 0 && { missing: Object.fromEntries(missing) }),
@@ -157,6 +159,8 @@ export class CallStateTracker {
         };
     }
 }
+/** Return the property `quality` for one of the node's scores, from 0 to 5, or no property without a score. */
+const rated = (score) => score == null ? {} : { quality: score < 2.5 ? "bad" : score < 3.5 ? "weak" : "good" };
 const perSource = (of) => Object.fromEntries(SOURCES.map((source) => [source, of(source)]));
 /** Return `now` with each unchanged part replaced by the identical object of `before` (structural sharing). */
 function shareUnchanged(before, now) {

@@ -7,7 +7,7 @@ import { CallStateTracker, SOURCES, tracksOf } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { newId } from "./palaver-requests.js";
-import { StatsMeter } from "./palaver-stats.js";
+import { qualityReport, StatsMeter } from "./palaver-stats.js";
 export { newId };
 /** Label of producers in a peer-to-peer call, whose media do not pass through the media node. */
 export const P2P = "p2p";
@@ -31,6 +31,8 @@ const MEDIA_CHECK_MS = 200;
 const IDLE_CHECKS = 2;
 /** Minimum interval of heartbeats triggered by missing RTP, in ms. Static screens and muted participants send no RTP either. */
 const PROBE_INTERVAL_MS = 5000;
+/** Interval at which the connection's quality is measured, and at which an unchanged report is repeated for a room's next owner, in ms. */
+const [MEASURE_MS, REPEAT_MS] = [4000, 60_000];
 /** Time after an SDP answer, or after the loss of the last working connection, within which a connection must succeed, in ms. */
 export const BLOCKED_MS = 12_000;
 /** Return the time of the newest RTP packet that any of the connections has played, or 0. */
@@ -239,6 +241,8 @@ export class Call extends Emitter {
     missing = [];
     #cleanups = [];
     #meter = new StatsMeter();
+    /** Rounded values of the last quality report that the node has accepted. */
+    #reported = "";
     #blockedTimer;
     /** State for detecting that incoming RTP has stopped: newest packet timestamp, checks since then, and time of the last heartbeat probe. */
     #received = { newest: 0, idleChecks: 0, probedAt: -Infinity };
@@ -262,10 +266,23 @@ export class Call extends Emitter {
             this.#cleanups.push(() => network?.removeEventListener?.(change, restore));
         }
     }
-    /** Start the periodic check for incoming RTP, which detects a lost network early. */
+    /** Start the periodic check for incoming RTP, which detects a lost network early, and the quality reports. */
     watchMedia() {
-        const timer = setInterval(() => this.#checkMedia(), MEDIA_CHECK_MS);
-        this.#cleanups.push(() => clearInterval(timer));
+        const meter = new StatsMeter();
+        const report = () => this.#reportQuality(meter).catch(() => { }); // a busy node refuses reports
+        for (const timer of [setInterval(() => this.#checkMedia(), MEDIA_CHECK_MS), setInterval(report, MEASURE_MS)])
+            this.#cleanups.push(() => clearInterval(timer));
+    }
+    /** Report the quality to the node after a noticeable change. A large audience must not send a request for each measurement. */
+    async #reportQuality(meter) {
+        const reports = await Promise.all(this.connections.map((pc) => pc.getStats()));
+        const report = qualityReport(meter.read(reports, this.#trackOwners()), reports);
+        const steps = [report.lossUp * 50, report.lossDown * 50, (report.rttMs ?? 0) / 100, performance.now() / REPEAT_MS].map(Math.round);
+        const coarse = [this.client.you?.peer, report.relay, steps].join();
+        if (coarse === this.#reported || reports.length === 0 || this.isCutOff || this.client.state !== "joined")
+            return;
+        await this.client.call("networkQuality", report);
+        this.#reported = coarse;
     }
     /** Whether incoming RTP has stopped after flowing earlier. */
     get isSilent() {
@@ -359,11 +376,15 @@ export class Call extends Emitter {
     }
     /** Return round-trip time, loss and bitrate of sent media and of each peer's media, measured since the previous `stats()`. */
     async stats() {
+        return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), this.#trackOwners());
+    }
+    /** Return the peer of each received track, by track id. */
+    #trackOwners() {
         const owners = new Map();
         for (const participant of this.state.participants.filter(({ isYou }) => !isYou))
             for (const track of SOURCES.flatMap((source) => tracksOf(participant, source)))
                 owners.set(track.id, participant.peer);
-        return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), owners);
+        return owners;
     }
     #setModeratorMute(producers, held) {
         for (const local of this.local.values())

@@ -76,6 +76,8 @@ export class Room {
             this.#ownProducers.delete(params.id) || this.producers.delete(params.id);
         else if (method === "sendMessage")
             this.#recordMessage(result.id);
+        else if (method === "networkQuality" && !params?.peer && this.you)
+            this.you.quality = result.score;
         else if (method === "updatePeer")
             this.apply("peerUpdated", { ...result, peer: params.peer ?? this.you?.peer });
         else if (method === "updateRoom" && this.details) {
@@ -146,6 +148,8 @@ export class Room {
             peer.suspended = true;
         else if (type === "peerResumed" && peer)
             peer.suspended = false;
+        else if (type === "peerQuality")
+            Object.assign((isYou ? this.you : peer) ?? {}, { quality: params.score });
         else if (type === "peerRole" && peer)
             Object.assign(peer, { role: params.role, grants: params.grants ?? {} });
         else if (type === "mediaMuted" && peer)

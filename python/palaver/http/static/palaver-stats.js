@@ -7,6 +7,16 @@ function qualityOf(loss, rttMs) {
     const isPast = ([maxLoss, maxRttMs]) => loss > maxLoss || (rttMs ?? 0) > maxRttMs;
     return isPast(BAD) ? "bad" : isPast(WEAK) ? "weak" : "good";
 }
+/** Return the report for the node: the loss in both directions, the round-trip time, the protocol to the TURN server, and the browser. */
+export function qualityReport({ you, peers }, reports) {
+    const heard = [...peers.values()].filter(({ bitrate }) => bitrate > 0);
+    const lossDown = heard.reduce((sum, { loss }) => sum + loss, 0) / (heard.length || 1);
+    const relay = reports.map((report) => report.get(selectedPair(report)?.localCandidateId)?.relayProtocol).find(Boolean);
+    // The last of these products is the most specific one. Safari calls itself Version.
+    const browser = /.*((?:Chrome|CriOS|Edg|Firefox|FxiOS|OPR|Version)\/\d{1,9})/.exec(globalThis.navigator?.userAgent)?.[1];
+    return { rttMs: you.rttMs, lossUp: you.loss, lossDown, relay, browser: browser?.replace("Version", "Safari") };
+}
+const selectedPair = (report) => [...report.values()].find(({ type, state, nominated }) => type === "candidate-pair" && state === "succeeded" && nominated);
 const zeroCounters = () => ({ packets: 0, lost: 0, bytes: 0, rttMs: null });
 /** Converter from the cumulative counters of `getStats` to rates between two readings. */
 export class StatsMeter {
@@ -34,12 +44,11 @@ export class StatsMeter {
     }
 }
 function addReport(report, owners, you, peers) {
-    const entries = [...report.values()];
-    const pair = entries.find(({ type, state, nominated }) => type === "candidate-pair" && state === "succeeded" && nominated);
+    const pair = selectedPair(report);
     const rttMs = pair?.currentRoundTripTime === undefined ? null : Math.round(1000 * pair.currentRoundTripTime);
     if (rttMs !== null)
         you.rttMs = Math.max(you.rttMs ?? 0, rttMs);
-    for (const entry of entries) {
+    for (const entry of report.values()) {
         const peer = peers.get(owners.get(entry.trackIdentifier) ?? "");
         if (entry.type === "inbound-rtp" && peer) {
             add(peer, entry.packetsReceived, entry.packetsLost, entry.bytesReceived);

@@ -7,9 +7,9 @@ import { playThroughSpeaker } from "./palaver-playback.js";
 import { Viewer } from "./palaver-viewer.js";
 /** User-visible texts of a tile. `small`, `none` and `codec` label the values of `Participant.reduced`. */
 const WORDS = {
-    muted: "muted", small: "weak line", none: "no picture: weak line", codec: "your browser cannot play this video",
+    muted: "muted", small: "your line is weak", none: "no picture: your line is weak", codec: "your browser cannot play this video",
     overloaded: "video reduced: server overloaded", encrypted: "end-to-end encrypted: cannot be played here",
-    unheard: "no sound: the call is too large", unseen: "no picture: the call is too large",
+    unheard: "no sound: the call is too large", unseen: "no picture: the call is too large", weak: "weak line", bad: "bad line",
 };
 const STYLES = styleSheet(`
 :where(palaver-tile) { position: relative; display: block; overflow: hidden; aspect-ratio: 16 / 9; color: var(--palaver-text, #fff);
@@ -78,7 +78,8 @@ export class PalaverTile extends ElementBase {
         this.#part("muted").hidden = isScreen || who.on.microphone;
         const level = who.reduced?.[isScreen ? "screen" : "camera"];
         const reduced = who.encrypted ? "encrypted" : missingMedia(who, isScreen) ?? (level && who.overloaded ? "overloaded" : level);
-        Object.assign(this.#part("line"), { hidden: !reduced, textContent: reduced ? words[reduced] : "" });
+        const problem = reduced ?? (who.quality === "good" ? undefined : who.quality);
+        Object.assign(this.#part("line"), { hidden: !problem, textContent: problem ? words[problem] : "" });
         const shown = isScreen ? undefined : who.cameras?.at(-1);
         const [camera, screen] = [shown ? shown.track : who.tracks.camera, who.tracks.screen];
         video.muted = who.isYou || this.#isAudioBlocked;
