@@ -6,6 +6,7 @@ import functools
 import itertools
 import json
 import re
+from collections.abc import Iterator
 from typing import Any
 
 import msgspec
@@ -88,6 +89,16 @@ def all_settings() -> tuple[Setting, ...]:
                 )
             )
     return tuple(settings)
+
+
+def all_secrets(settings: Settings) -> Iterator[tuple[str, str]]:
+    """Yield the path and the value of each secret setting, and of each entry in a table of secrets."""
+    for setting in all_settings():
+        value = getattr(getattr(settings, setting.group), setting.name)
+        if setting.secret and setting.is_table:
+            yield from ((f"{setting.path}.{entry}", secret) for entry, secret in value.items())
+        elif setting.secret:
+            yield setting.path, value
 
 
 def _description(group: type[Struct], name: str) -> str:

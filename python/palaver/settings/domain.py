@@ -14,7 +14,7 @@ from typing import Final
 from palaver.errors import SettingsError
 from palaver.settings.addresses import ANY_ADDRESS, InvalidSetting
 from palaver.settings.groups import AcmeSettings, Settings
-from palaver.settings.keys import MIN_SECRET_BYTES
+from palaver.settings.keys import MIN_SECRET_BYTES, decode
 from palaver.settings.rules import domain_problem
 
 HTTPS_PORT: Final = 443
@@ -116,7 +116,10 @@ def _read_stored(file: Path) -> str | None:
 
     if (content := read_private(file)) is None:
         return None
-    secret = content.decode("ascii", "ignore").strip()
+    try:
+        secret = decode(content).strip()
+    except UnicodeDecodeError:
+        secret = ""
     if len(secret) < MIN_SECRET_BYTES:
         raise SettingsError(
             f"{file}: the file has no secret of at least {MIN_SECRET_BYTES} bytes: restore it, or delete it to get a new secret"

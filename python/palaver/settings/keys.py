@@ -66,6 +66,8 @@ def decode(raw: bytes) -> str:
 _PEM: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*)-----END \1-----", re.DOTALL)
 _LINE_BREAKS: Final = re.compile(r"\\[rn]|\s")
 """Line breaks in PEM text, including escaped ones from environment variables, and spaces."""
+_ENV_LINE: Final = re.compile(r"(export +)?([A-Z][A-Z0-9]+_\w+|SECRET|TOKEN|PASSWORD|KEY)=[^=]")
+"""Start of a line from a .env file. Base64 has = only at its end."""
 _DER_SEQUENCE: Final = b"\x30"
 
 
@@ -128,6 +130,20 @@ def check_kind(key: object) -> None:
 def strip_secret(text: str) -> str:
     """Return a shared secret without surrounding line ends, spaces and quotes, which is the form used for signatures."""
     return secret_variants(text)[0]
+
+
+def why_no_secret(text: str) -> str:
+    """Return why a value is not the secret that the operator meant, or an empty string.
+
+    Services cannot look into folders such as /etc/palaver/secrets, so a path also counts if only its first folder exists. A name
+    without / and . does not count, because a short password may equal the name of a file by chance.
+    """
+    folder = re.match(r"/[^/]+/", text := normalize_secret(text))
+    if (folder and os.path.isdir(folder[0])) or (re.search("[/.]", text) and os.path.isfile(text)):
+        return "is a path, which anybody could guess: to read the secret from that file, write file:PATH"
+    if _ENV_LINE.match(text) or ("\n" in text and re.search(r"(?m)^#", text) and not is_pem(text)):
+        return "must be only the secret: remove the comment or the NAME= from it"
+    return ""
 
 
 def is_other_key(secret: str) -> bool:

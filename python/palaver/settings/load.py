@@ -40,6 +40,8 @@ _BRACKETED: Final = re.compile(r"\[[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*\]")
 _SWITCH: Final = {"yes": "true", "on": "true", "no": "false", "off": "false"}
 _FILE_PREFIX: Final = "file:"
 """Prefix of a secret setting's value that names the file with the secret."""
+_FILE_SUFFIX: Final = "_FILE"
+"""Suffix of a variable that names the file with a secret, as is usual for containers."""
 _INVITATION: Final = "cluster.invitation"
 """Path of the only secret whose file is read later, because the file may be deleted once the node has used the invitation."""
 
@@ -52,7 +54,7 @@ class Source(Struct, frozen=True):
     files: tuple[Path, ...] = ()
     """Settings files that `read` loads. The node watches these files, and validates the settings when one changes."""
     secret_files: Callable[[], Iterable[Path]] = tuple
-    """Function that returns the files that secrets name as file:PATH. The node reloads its settings when one changes."""
+    """Function that returns the files that the secrets come from. The node reloads its settings when one changes."""
 
     def __call__(self) -> Settings:
         return self.read()
@@ -125,8 +127,8 @@ def read(
     read_secret: SecretReader = read_secret_or_placeholder,
 ) -> tuple[Settings | None, list[Problem]]:
     """Load settings like `load`, but return the problems as data. The settings are None if there are problems."""
-    reader, environ = _SettingsReader(base or Settings()), environ or {}
-    reader.read_sources(path, environ, overrides)
+    environ = environ or {}
+    reader = _SettingsReader(path, environ, overrides, base)
     reader.read_secret_files()
     if reader.values["node"]["domain"] and not reader.problems:
         reader.apply_domain_preset(state, environ, read_secret)
@@ -143,23 +145,18 @@ def read(
 
 def secret_files(path: str | Path | None, environ: Mapping[str, str], overrides: Iterable[Override]) -> list[Path]:
     """Return the files from which `load` reads secrets with these arguments. Invalid settings are skipped."""
-    reader = _SettingsReader(Settings())
-    reader.read_sources(path, environ, overrides)
-    return [Path(reference.file) for reference in reader.secret_references()]
+    reader = _SettingsReader(path, environ, overrides)
+    return [*map(Path, (*reader.variable_files, *(reference.file for reference in reader.secret_references())))]
 
 
 def has_auto_workers(path: str | Path | None, environ: Mapping[str, str], overrides: Iterable[Override]) -> bool:
     """Return whether gateway.workers is "auto" with these arguments. `load` returns only the resulting number."""
-    reader = _SettingsReader(Settings())
-    reader.read_sources(path, environ, overrides)
-    return reader.has_auto_workers
+    return _SettingsReader(path, environ, overrides).has_auto_workers
 
 
 def given_values(path: str | Path | None, overrides: Iterable[Override]) -> dict[str, Any]:
     """Return the values that a file and overrides set, by the path of their setting. Invalid settings are skipped."""
-    reader = _SettingsReader(Settings())
-    reader.read_sources(path, {}, overrides)
-    return reader.given_values()
+    return _SettingsReader(path, {}, overrides).given_values()
 
 
 def settings_of_node(report: Mapping[str, Mapping[str, Any]]) -> Settings:
@@ -211,16 +208,22 @@ class _SecretReference(NamedTuple):
 class _SettingsReader:
     """Merger of settings from file, credentials, environment and flags. Tracks each value's origin and collects errors."""
 
-    def __init__(self, base: Settings) -> None:
-        self.values: dict[str, dict[str, Any]] = msgspec.to_builtins(base)
+    def __init__(
+        self,
+        path: str | Path | None,
+        environ: Mapping[str, str],
+        overrides: Iterable[Override],
+        base: Settings | None = None,
+    ) -> None:
+        """Merge all sources, in ascending order of priority."""
+        self.values: dict[str, dict[str, Any]] = msgspec.to_builtins(base or Settings())
         self.problems: list[Problem] = []
         self.has_auto_workers = False
+        self.variable_files: list[str] = []
+        """Files that …_FILE variables name."""
         self._origins: dict[str, tuple[str, int | None]] = {}
         self._settings = {setting.path: setting for setting in all_settings()}
-        self._credential_files: set[str] = set()
-
-    def read_sources(self, path: str | Path | None, environ: Mapping[str, str], overrides: Iterable[Override]) -> None:
-        """Merge all sources, in ascending order of priority."""
+        self._literal_origins: set[str] = set()
         if path is not None:
             self.read_file(Path(path))
         if directory := environ.get(CREDENTIALS_VARIABLE):
@@ -257,7 +260,7 @@ class _SettingsReader:
             if file.error:
                 self._add_problem(str(file.path), None, file.error)
             else:
-                self._credential_files.add(str(file.path))
+                self._literal_origins.add(str(file.path))
                 self.apply_override(Override(str(file.path), file.setting, file.text))
 
     def read_environment(self, environ: Mapping[str, str]) -> None:
@@ -271,13 +274,33 @@ class _SettingsReader:
                 continue
             name, _, entry = rest.partition("__")
             path = f"{group.lower()}.{name.lower()}" + (f".{entry}" if entry else "")
-            self.apply_override(Override(variable, path, environ[variable]))
+            setting = self._settings.get(f"{group}.{name.removesuffix(_FILE_SUFFIX)}".lower())
+            if setting and setting.secret and variable.endswith(_FILE_SUFFIX):
+                self._read_file_variable(variable, path[: -len(_FILE_SUFFIX)], setting, environ)
+            else:
+                self.apply_override(Override(variable, path, environ[variable]))
+
+    def _read_file_variable(self, variable: str, path: str, setting: Setting, environ: Mapping[str, str]) -> None:
+        """Set the secret at `path` from the file that a variable names. Errors omit the value, which may be the secret itself."""
+        if not (file := normalize_secret(environ[variable])):
+            return  # Docker Compose passes unset variables as empty text
+        self.variable_files.append(file)
+        self._literal_origins.add(variable)
+        if normalize_secret(environ.get(plain := variable.removesuffix(_FILE_SUFFIX), "")):
+            self._add_problem(variable, None, f"{plain} is set, too: remove one of the two variables")
+        try:
+            text = _FILE_PREFIX + file if path == _INVITATION else _read_secret(file, may_span_lines=setting.is_table)
+            self.apply_override(Override(variable, path, text))
+        except ValueError as error:
+            hint = f"; a key whose id ends in {_FILE_SUFFIX} belongs into {setting.env}" if setting.is_table else ""
+            self._add_problem(variable, None, f"{path}: the file that this variable names {error}{hint}")
 
     def _check_single_underscore(self, variable: str, text: str) -> None:
         """Report a variable with "_" in place of "__", such as PALAVER_GATEWAY_PORT, unless it is a Kubernetes service URL."""
         for setting in self._settings.values():
-            if variable == setting.env.replace("__", "_") and not text.startswith(("tcp://", "udp://")):
-                self._add_problem(variable, None, f"is not read; did you mean {setting.env}?")
+            known = setting.env + (_FILE_SUFFIX if setting.secret and variable.endswith(_FILE_SUFFIX) else "")
+            if variable == known.replace("__", "_") and not text.startswith(("tcp://", "udp://")):
+                self._add_problem(variable, None, f"is not read; did you mean {known}?")
 
     def apply_override(self, override: Override) -> None:
         where, path, value = override
@@ -342,9 +365,8 @@ class _SettingsReader:
             path: self.values[setting.group][setting.name] for path, setting in self._settings.items() if path in given
         }
 
-    def secret_references(self) -> list[_SecretReference]:
-        """Return the merged secrets that name a file. A value of `base` or of a credential file is always the secret itself."""
-        references = []
+    def secret_references(self) -> Iterator[_SecretReference]:
+        """Yield the merged secrets that name a file. A value of `base` or from a secret's file is always the secret itself."""
         for setting in self._settings.values():
             if not setting.secret or setting.path == _INVITATION:
                 continue
@@ -352,13 +374,12 @@ class _SettingsReader:
             for entry, secret in value.items() if setting.is_table else [(None, value)]:
                 path = setting.path if entry is None else f"{setting.path}.{entry}"
                 origin, text = self._origins.get(path), normalize_secret(secret)
-                if origin and origin[0] not in self._credential_files and text.startswith(_FILE_PREFIX):
-                    references.append(_SecretReference(setting, entry, path, text.removeprefix(_FILE_PREFIX)))
-        return references
+                if origin and origin[0] not in self._literal_origins and text.startswith(_FILE_PREFIX):
+                    yield _SecretReference(setting, entry, path, text.removeprefix(_FILE_PREFIX))
 
     def read_secret_files(self) -> None:
-        """Replace each secret that names a file by the file's content. Call this once, after `read_sources`."""
-        for setting, entry, path, file in self.secret_references():
+        """Replace each secret that names a file by the file's content. Call this once."""
+        for setting, entry, path, file in [*self.secret_references()]:
             try:
                 text = _read_secret(file, may_span_lines=setting.is_table)
             except ValueError as error:  # a TextFileError, or a null character in the file name
@@ -382,7 +403,8 @@ class _SettingsReader:
         values = preset_values(settings, given)
         try:
             for path in secret_paths(settings, given):
-                values[path] = read_secret(state_dir(state, environ=environ, settings=settings) / SECRETS_FOLDER / path)
+                file = state_dir(state, environ=environ, settings=settings) / SECRETS_FOLDER / path
+                values[path], self._origins[path] = read_secret(file), (str(file), None)
         except SettingsError as error:
             self._add_problem(where, None, str(error))
         for path, value in values.items():
@@ -593,7 +615,7 @@ def key_lines(text: str) -> dict[KeyPath, int]:
     The result is only reliable for text that tomllib accepts. Invalid text raises no error.
     """
     scanner = _TomlKeyScanner(text)
-    with suppress(_ScanError):  # the lines found so far are still useful
+    with suppress(ValueError):  # invalid syntax; the lines found so far are still useful
         scanner.scan()
     return scanner.lines
 
@@ -607,12 +629,8 @@ def line_of(lines: Mapping[KeyPath, int], path: KeyPath) -> int | None:
     return None
 
 
-class _ScanError(Exception):
-    """Error with which the scanner for the line numbers of TOML keys stops at invalid syntax."""
-
-
 class _TomlKeyScanner:
-    """Minimal TOML parser that only records the line of each key, which tomllib does not report."""
+    """Minimal TOML parser that only records the line of each key, which tomllib does not report. Raises ValueError."""
 
     def __init__(self, text: str) -> None:
         self.lines: dict[KeyPath, int] = {}
@@ -632,7 +650,7 @@ class _TomlKeyScanner:
 
     def _expect(self, mark: str) -> None:
         if not self._accept(mark):
-            raise _ScanError
+            raise ValueError
 
     def _skip_newlines(self) -> None:
         while self._kind == "newline":
@@ -651,7 +669,7 @@ class _TomlKeyScanner:
             else:
                 self._scan_pair(prefix, 0)
                 if self._kind not in ("newline", "end"):
-                    raise _ScanError
+                    raise ValueError
 
     def _scan_header(self) -> KeyPath:
         self._expect("[")
@@ -687,16 +705,16 @@ class _TomlKeyScanner:
             if self._kind == "bare":
                 parts.append(self._text)
             elif self._kind == "string":
-                parts.append(_unquote(self._text))
+                parts.append(tomllib.loads(f"key = {self._text}")["key"])
             else:
-                raise _ScanError
+                raise ValueError
             self._next()
             if not self._accept("."):
                 return parts
 
     def _scan_value(self, path: KeyPath, depth: int) -> None:
         if depth > _MAX_DEPTH:
-            raise _ScanError
+            raise ValueError
         if self._accept("{"):
             self._skip_newlines()
             while not self._accept("}"):
@@ -716,7 +734,7 @@ class _TomlKeyScanner:
             while self._kind == "bare" or self._is_at("."):
                 self._next()
         else:
-            raise _ScanError
+            raise ValueError
 
     def _scan_separator(self, closing: str) -> None:
         self._skip_newlines()
@@ -734,10 +752,3 @@ def _tokenize(text: str) -> Iterator[tuple[str, str, int]]:
             yield kind, match.group(), line
         line += match.group().count("\n")
     yield "end", "", line
-
-
-def _unquote(token: str) -> str:
-    try:
-        return str(tomllib.loads(f"key = {token}")["key"])
-    except (tomllib.TOMLDecodeError, RecursionError) as error:
-        raise _ScanError from error

@@ -14,6 +14,7 @@ from palaver.errors import SettingsError
 from palaver.net.outgoing import is_loopback, proxy_warnings
 from palaver.settings.addresses import is_blocked_by_firefox, is_private
 from palaver.settings.cluster_rules import parse_advertised
+from palaver.settings.describe import all_secrets
 from palaver.settings.groups import AcmeSettings, ClusterSettings, MediaSettings, Settings
 from palaver.settings.keys import MIN_SECRET_BYTES, normalize_secret
 from palaver.settings.tls import is_certificate_for, read_certificate
@@ -58,7 +59,7 @@ def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iter
         yield 'media.advertise has no effect with media.engine = "aiortc", which announces its local addresses'
     if settings.media.stun_server and not settings.media.embedded:
         yield "media.stun_server has no effect without media.embedded; STUN servers for clients belong in media.ice_servers"
-    for path, secret in _all_secrets(settings):
+    for path, secret in all_secrets(settings):
         if _PLACEHOLDER.fullmatch(normalize_secret(secret)):
             yield (
                 f"{path} contains the name of a variable instead of its value, so the secret can be guessed "
@@ -174,11 +175,3 @@ def _is_remote(seed: str) -> bool:
     """Return whether a seed is an IP address of another machine."""
     address = parse_advertised(seed)
     return address is not None and not ipaddress.ip_address(address[0]).is_loopback
-
-
-def _all_secrets(settings: Settings) -> Iterator[tuple[str, str]]:
-    for key_id, secret in settings.auth.keys.items():
-        yield f"auth.keys.{key_id}", secret
-    yield "http.admin_token", settings.http.admin_token
-    yield TURN_SECRET, settings.media.turn_secret
-    yield "media.turn_password", settings.media.turn_password

@@ -26,6 +26,7 @@ from palaver.settings.addresses import (
     suggest_ice_url,
 )
 from palaver.settings.cluster_rules import broken_cluster_rules, broken_record_rules
+from palaver.settings.describe import all_secrets
 from palaver.settings.groups import (
     S3_BUCKET_PATTERN,
     S3_REGION_PATTERN,
@@ -36,7 +37,7 @@ from palaver.settings.groups import (
     RecordingSettings,
     Settings,
 )
-from palaver.settings.keys import MIN_SECRET_BYTES, is_other_key, is_pem, pem_of, public_key
+from palaver.settings.keys import MIN_SECRET_BYTES, is_other_key, is_pem, pem_of, public_key, why_no_secret
 from palaver.settings.nats import broken_nats_rules
 from palaver.settings.tls import load_or_explain
 from palaver.settings.workers import broken_worker_rules, gossip_port, side_port, worker_port
@@ -58,6 +59,9 @@ def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -
     for group in ("gateway", "http"):
         yield from _broken_tls_rules(settings, group, files)
     yield from _broken_acme_rules(settings)
+    for path, secret in all_secrets(settings):
+        if reason := why_no_secret(secret):
+            yield InvalidSetting((path,), f"{path} {reason}")
     yield from _broken_key_rules(settings.auth, dev)
     yield from _broken_admin_rules(settings.http)
     yield from _broken_signing_rules(settings, "webhooks.key", "webhooks.urls")

@@ -129,6 +129,18 @@ def test_check_before_the_first_start_accepts_the_generated_key_and_writes_nothi
     assert not [*tmp_path.iterdir()]
 
 
+def test_edited_secret_is_read_like_any_text_file_and_refused_with_a_name_or_a_comment(serve, tmp_path):
+    serve()
+    file, secret = tmp_path / "state/secrets/auth.keys.main", "ein Schlüssel mit mehr als 32 Bytes"
+    for encoding in ("utf-8", "utf-8-sig", "utf-16"):
+        file.write_text(f"{secret}\r\n", encoding)
+        assert serve().auth.keys == {"main": secret}
+    for text in (f"# since May\n{secret}", f"API_SECRET={secret}"):
+        file.write_text(text)
+        with pytest.raises(SettingsError, match=r"secrets/auth\.keys\.main: .* must be only the secret"):
+            serve()
+
+
 def test_damaged_secret_is_reported_and_not_replaced(serve, tmp_path):
     serve()
     file = tmp_path / "state/secrets/auth.keys.main"

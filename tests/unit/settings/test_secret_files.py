@@ -1,4 +1,4 @@
-"""Secrets that are given as file:PATH."""
+"""Secrets that are given as file:PATH or by a …_FILE variable, and values that only refer to a secret."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import pytest
 from palaver.settings import AuthSettings, Override, Settings, load, read
 from palaver.settings.describe import all_settings
 from palaver.settings.keys import strip_secret
+from palaver.settings.load import secret_files
 
 SECRET = "a-secret-for-tests-of-more-than-32-bytes"
 SECRETS = {
@@ -54,6 +55,59 @@ def test_secret_is_read_from_the_file_that_toml_a_variable_or_a_flag_names(path:
     assert load(environ={variable: f"file:{file}"}, overrides=flags(required)) == expected
     assert load(environ={variable: f'"file:{file}"'}, overrides=flags(required)) == expected, "as from --env-file"
     assert load(overrides=flags(required | {path: f"file:{file}"})) == expected
+    assert load(environ={f"{variable}_FILE": str(file), variable: ""}, overrides=flags(required)) == expected
+    assert load(environ={f"{variable}_FILE": "", variable: SECRETS[path]}, overrides=flags(required)) == expected
+    assert secret_files(None, {f"{variable}_FILE": str(file)}, ()) == [file], "a running node watches the file"
+    (both,) = read(environ={f"{variable}_FILE": str(file), variable: SECRETS[path]}, overrides=flags(required))[1]
+    assert str(both) == f"{variable}_FILE: {variable} is set, too: remove one of the two variables"
+    forgotten = read(environ={variable: str(file)}, overrides=flags(required))[1][0]
+    assert str(forgotten).startswith(f"{variable}: {path} is a path") and "file:PATH" in forgotten.message
+
+
+def test_file_variable_also_serves_the_table_of_keys_and_the_invitation(tmp_path: Path) -> None:
+    (table := tmp_path / "keys.json").write_text(json.dumps({"old_FILE": SECRET}, indent=2))
+    environ = {"PALAVER_AUTH__KEYS_FILE": str(table), "PALAVER_AUTH__KEYS__new_file": SECRET}
+    settings = load(environ=environ | {"PALAVER_CLUSTER__INVITATION_FILE": "/run/used"})
+    assert settings.auth.keys == {"old_FILE": SECRET, "new_file": SECRET}
+    assert settings.cluster.invitation == "file:/run/used"
+
+
+@pytest.mark.parametrize(
+    ("variable", "cure"),
+    [
+        ("PALAVER_AUTH__KEYS__app_FILE", "a key whose id ends in _FILE belongs into PALAVER_AUTH__KEYS"),
+        ("PALAVER_HTTP__ADMIN_TOKEN_FILE", "cannot be read: No such file"),
+        ("PALAVER_HTTP_ADMIN_TOKEN_FILE", "did you mean PALAVER_HTTP__ADMIN_TOKEN_FILE?"),
+        ("PALAVER_HTTP__PORT_FILE", "unknown setting"),
+    ],
+)
+def test_value_of_a_file_variable_is_neither_used_as_the_secret_nor_printed(variable: str, cure: str) -> None:
+    _, (problem,) = read(environ={variable: SECRET})
+    assert cure in problem.message
+    assert SECRET not in problem.message
+
+
+@pytest.mark.parametrize(
+    ("value", "cause"),
+    [
+        ("turn.secret", "is a path"),
+        ("/etc/palaver/a folder that is closed or not mounted/secret", "is a path"),
+        (f"PALAVER_MEDIA__TURN_SECRET={SECRET}", "must be only the secret"),
+        (f"export SECRET={SECRET}", "must be only the secret"),
+        (f"# rotated in May\n{SECRET}", "must be only the secret"),
+        ("/k3Jx/9fQ2mZ7+Lw0aVt5YbN8cRd1eHs4uGi6oPqTzA=", ""),
+        ("//3JxW9fQ2mZ7+Lw0aVt5YbN8cRd1eHs4uGi6oPqTzA=", ""),
+        ("AB_JxW9fQ2mZ7eLw0aVt5YbN8cRd1eHs4uGi6oPqTz==", ""),
+        (f"#{SECRET}", ""),
+        ("minio", ""),
+    ],
+)
+def test_only_paths_and_lines_with_more_than_the_secret_are_refused(value, cause, tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("turn.secret").touch()
+    Path("minio").touch()
+    _, problems = read(overrides=flags({"media.turn_secret": value}))
+    assert [cause in problem.message for problem in problems] == ([True] if cause else [])
 
 
 def test_json_table_of_keys_may_mix_files_and_secrets(tmp_path: Path) -> None:
