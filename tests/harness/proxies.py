@@ -8,7 +8,7 @@ import shutil
 import ssl
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from http import HTTPStatus
 from pathlib import Path
@@ -117,9 +117,13 @@ def nginx(place: ProxyAddresses, directory: Path) -> list[str]:
         "/etc/ssl/private/call.example.org.key": str(place.certificate),
         "call.example.org": "localhost",
     }
-    text = proxy_file("nginx.conf", place, ours)
+    return nginx_arguments(proxy_file("nginx.conf", place, ours), directory)
+
+
+def nginx_arguments(text: str, directory: Path) -> list[str]:
+    """Write the configuration of a site, and return the arguments with which nginx serves it."""
     (directory / "palaver.conf").write_text(text)
-    outside = " ".join(re.findall(r"^#     (.*)$", text, re.MULTILINE))
+    outside = " ".join(re.findall(r"^#     (.*)$", text, re.MULTILINE)) or "events {}"
     user = "user root;" if os.geteuid() == 0 else ""  # only its owner may read the directory of a test
     kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     folders = "".join(f"{each}_temp_path {directory / each};" for each in kinds)
@@ -128,6 +132,45 @@ def nginx(place: ProxyAddresses, directory: Path) -> list[str]:
         f"http {{ access_log off; {folders} include {directory / 'palaver.conf'}; }}\n"
     )
     return ["-p", str(directory), "-e", "stderr", "-c", "nginx.conf"]
+
+
+def nginx_site(place: ProxyAddresses, directory: Path, lines: str) -> list[str]:
+    """Return the arguments of nginx for one node, with what WebSockets need and the further `lines`."""
+    site = f"""server {{
+        listen 127.0.0.1:{place.port} ssl;
+        ssl_certificate {place.certificate};
+        ssl_certificate_key {place.certificate};
+        location / {{
+            proxy_pass http://127.0.0.1:{place.gateway};
+            proxy_http_version 1.1;
+            proxy_set_header Upgrade $http_upgrade;
+            proxy_set_header Connection "upgrade";
+            {lines}
+        }}
+    }}"""
+    return nginx_arguments(site, directory)
+
+
+def apache_site(place: ProxyAddresses, directory: Path, lines: str) -> list[str]:
+    """Return the arguments of Apache for one node, with what WebSockets need and the further `lines`."""
+    modules = ("mpm_event", "authz_core", "ssl", "proxy", "proxy_http")
+    loads = "\n".join(f"LoadModule {name}_module /usr/lib/apache2/modules/mod_{name}.so" for name in modules)
+    (directory / "apache.conf").write_text(f"""{loads}
+        ServerName localhost
+        PidFile pid
+        ErrorLog log
+        User nobody
+        Group nogroup
+        StartServers 1
+        Listen 127.0.0.1:{place.port}
+        <VirtualHost *:{place.port}>
+            SSLEngine on
+            SSLCertificateFile {place.certificate}
+            ProxyPass / http://127.0.0.1:{place.gateway}/ upgrade=websocket
+            {lines}
+        </VirtualHost>
+    """)
+    return ["-d", str(directory), "-f", "apache.conf", "-DFOREGROUND"]
 
 
 def haproxy(place: ProxyAddresses, directory: Path) -> list[str]:
@@ -170,14 +213,16 @@ PROXIES = {"nginx": nginx, "haproxy": haproxy, "caddy": caddy, "traefik": traefi
 
 
 @contextmanager
-def proxy(name: str, place: ProxyAddresses, directory: Path) -> Iterator[None]:
-    """Run a proxy during the block, with its log in `directory`/log."""
+def proxy(name: str, place: ProxyAddresses, directory: Path, arguments: Sequence[str] = ()) -> Iterator[None]:
+    """Run a proxy during the block, with its log in `directory`/log. `arguments` replace those for the shipped file."""
     program = shutil.which(name)
     assert program is not None
-    command = [program, *PROXIES[name](place, directory)]
+    command = [program, *(arguments or PROXIES[name](place, directory))]
     with (directory / "log").open("wb") as log:
         environ = {**os.environ, "HOME": str(directory), "XDG_DATA_HOME": str(directory)}
-        process = subprocess.Popen(command, stdout=log, stderr=log, env=environ)
+        process = subprocess.Popen(
+            command, stdout=log, stderr=log, env=environ, process_group=0
+        )  # Apache signals its group
     tls = ssl.create_default_context(cafile=place.certificate)
     tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     try:

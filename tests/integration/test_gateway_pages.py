@@ -193,6 +193,11 @@ async def test_gateway_answers_head_conditional_and_http_1_0_requests():
         ("call.example.org", (), "wss://call.example.org/v1"),
         ("other.example.org", ("X-Forwarded-Proto: https",), "wss://other.example.org/v1"),
         ("10.0.0.11:7880", ("X-Forwarded-Proto: https", "X-Forwarded-Host: a.example:8443"), "wss://a.example:8443/v1"),
+        ("127.0.0.1:7880", ("Referer: https://call.example.org/",), "wss://call.example.org/v1"),
+        ("a.example", ("Referer: https://a.example:8443/?x",), "wss://a.example:8443/v1"),
+        ("call.example.org", ("Referer: https://www.example.org/meet/",), "wss://call.example.org/v1"),
+        ("192.0.2.7:8080", ("Referer: about:blank",), "ws://192.0.2.7:8080/v1"),
+        ("192.0.2.7:8080", ("Referer: http://[;/",), "ws://10.0.0.11:7880/v1"),
         ("a;script-src", (), "ws://10.0.0.11:7880/v1"),
     ],
 )

@@ -13,6 +13,7 @@ from harness.whip import ask, endpoint_url
 from palaver.gateway.public_url import door_url
 
 PUBLIC = "wss://call.example/signal"
+PORT_8443 = "wss://call.example:8443/v1"
 
 
 @pytest.mark.parametrize(
@@ -20,6 +21,7 @@ PUBLIC = "wss://call.example/signal"
     [
         (PUBLIC, {}, "https://call.example/whip", None),
         (PUBLIC, {"Host": "call.example"}, "https://call.example/whip", PUBLIC),
+        (PORT_8443, {"Host": "call.example"}, "https://call.example:8443/whip", PORT_8443),
         (
             "",
             {"X_Forwarded_Proto": "HTTPS, http", "X_Forwarded_Host": "call.example:8443, inner.example"},

@@ -185,7 +185,7 @@ class AdmittedRequest:
         self.head = head
         self.address = caller.address
         """IP address of the client. X-Forwarded-For counts only in requests from gateway.trusted_proxies."""
-        self.host = host_name(head.header("host")) or ""
+        self.host = host_name(head.header("x-forwarded-host").partition(",")[0]) or host_name(head.header("host")) or ""
         """Host that the client connected to, without the port, or an empty string if the Host header is invalid."""
         self.token = caller.token
         self._guard = guard

@@ -201,6 +201,7 @@ def answer_request(head: bytes, peer: str, policy: HandshakePolicy) -> AcceptedU
         if path == policy.path and name is not None and (origin is None or policy.origin_allowed([origin], [host])):
             if protocols in _PLAIN_OFFERS and forwarded_for is None and not policy.token_in_query:
                 return AcceptedUpgrade(key, SUBPROTOCOL, None, peer, name, protocols != SUBPROTOCOL)
+            name = _forwarded_name(head, name) if forwarded_for is not None else name
             options = UpgradeOptions(key, name, query, split_list(protocols), split_list(forwarded_for))
             return _accept_upgrade(options, peer, policy)
     return answer_request_slow_path(head, peer, policy)
@@ -236,7 +237,14 @@ def answer_request_slow_path(
     host = host_name(request.all("host")[0])
     assert host is not None, "parse_request has validated the Host header"
     offered, forwarded_for = request.tokens("sec-websocket-protocol"), request.tokens("x-forwarded-for")
+    host = _forwarded_name(head, host) if request.all("x-forwarded-for") else host
     return _accept_upgrade(UpgradeOptions(keys[0], host, query, offered, forwarded_for), peer, policy)
+
+
+def _forwarded_name(head: bytes, default: str) -> str:
+    """Return the host that the client has asked a proxy for. That host only becomes part of the URLs for this client."""
+    found = re.search(rb"\r\n(?i:x-forwarded-host):[ \t]*([!-+\--~]+)", head)
+    return (host_name(found[1].decode()) if found else None) or default
 
 
 def origin_refusal(request: Request, origins: list[str], policy: HandshakePolicy) -> HttpRefusal | None:

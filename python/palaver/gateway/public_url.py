@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
@@ -19,6 +20,20 @@ def requested_origin(headers: Mapping[str, str], is_secure: bool) -> tuple[bool,
     scheme = headers.get("X-Forwarded-Proto", "").split(",")[0].strip().lower()
     host = headers.get("X-Forwarded-Host", headers.get("Host", "")).split(",")[0].strip()
     return is_secure or scheme == "https", host if host_name(host) else ""
+
+
+def page_headers(headers: Mapping[str, str], public_url: str, *, is_from_page: bool) -> Mapping[str, str]:
+    """Return the headers from which `requested_origin` gets the address of the meeting page. `public_url` is gateway.url.
+
+    Proxies drop the scheme, the port or the whole host. A request that the page itself makes has all three in its Referer.
+    """
+    public, host = urlsplit(public_url), requested_origin(headers, False)[1].lower()
+    page = re.match(r"(https?)://([^/]+)/", headers.get("Referer", ""))
+    if page and is_from_page and host != public.netloc.lower():
+        return {"X-Forwarded-Proto": page[1], "Host": page[2]}
+    if host == public.hostname:  # nginx's $host has no port
+        return {"X-Forwarded-Proto": public.scheme.replace("ws", "http"), "Host": public.netloc}
+    return headers
 
 
 def door_url(settings: Settings, headers: Mapping[str, str], path: str) -> str:

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import msgspec
 
 from palaver.gateway import ClientGateway
 from palaver.gateway.handshake import split_list
 from palaver.gateway.page_source import PageRequest, PageResponse
-from palaver.gateway.public_url import requested_origin
+from palaver.gateway.public_url import page_headers, requested_origin
 from palaver.http.pages import (
     PAGE_FILES,
     SCRIPT_FILES,
@@ -50,7 +51,7 @@ class PageServer:
     """Source of the static files and of /config.json for one port.
 
     `files` are the paths that the port serves. All files are read together, so that an upgrade on disk cannot mix two releases.
-    `gateway_url` receives a request and the gateway's URL from `page_config`, and returns the URL to which the page connects.
+    `is_gateway_port` says that the port is that of `gateway`. The page then connects to the address that it came from.
     """
 
     def __init__(
@@ -58,12 +59,14 @@ class PageServer:
         settings: HttpSettings,
         files: Mapping[str, object],
         page_config: PageConfig,
-        gateway_url: Callable[[PageRequest, str], str],
+        gateway: ClientGateway | None,
+        is_gateway_port: bool = False,
     ) -> None:
         self._frames = settings.frames
         self.paths = files.keys()
         self._page_config = page_config
-        self._gateway_url = gateway_url
+        self._gateway, self._is_gateway_port = gateway, is_gateway_port
+        self._forwards_websockets = gateway is not None and settings.demo and not is_gateway_port
         self._files: dict[str, StaticFile] = {}
 
     def load(self) -> None:
@@ -100,8 +103,17 @@ class PageServer:
         return PageResponse(HTTPStatus.OK, headers | encoding, compress(file.body) if is_compressed else file.body)
 
     def _config_for(self, request: PageRequest) -> dict[str, Any]:
-        config = dict(self._page_config(requested_host(request.headers.get("Host", ""))))
-        return config | {"gateway": self._gateway_url(request, str(config.get("gateway", "")))}
+        """Return the configuration for the address at which the browser sees the page, which a proxy or NAT may have changed."""
+        public_url = "" if self._gateway is None else self._gateway.settings.url
+        headers = page_headers(request.headers, public_url, is_from_page=request.path == CONFIG_PATH)
+        is_secure, host = requested_origin(headers, request.is_secure)
+        config = dict(self._page_config(requested_host(host)))
+        url = config["gateway"]
+        if self._is_gateway_port and requested_host(host):
+            url = f"{'wss' if is_secure else 'ws'}://{host}{urlsplit(url).path}"
+        if is_secure:
+            config["alternatives"] = [other for other in config.get("alternatives", ()) if other.startswith("wss:")]
+        return config | {"gateway": gateway_url_for(url, headers, is_secure, self._forwards_websockets, public_url)}
 
 
 class GatewayPages:
@@ -110,7 +122,8 @@ class GatewayPages:
     def __init__(self, settings: HttpSettings, page_config: PageConfig, gateway: ClientGateway) -> None:
         self._gateway = gateway
         self._has_page = settings.demo
-        self._server = PageServer(settings, PAGE_FILES if settings.demo else SCRIPT_FILES, page_config, self._own_url)
+        files = PAGE_FILES if settings.demo else SCRIPT_FILES
+        self._server = PageServer(settings, files, page_config, gateway, is_gateway_port=True)
         if settings.demo:
             self._server.load()
 
@@ -142,10 +155,3 @@ class GatewayPages:
         if is_ready:
             return PageResponse(status, headers, body)
         return PageResponse(HTTPStatus.SERVICE_UNAVAILABLE, headers | {"Cache-Control": "no-store"}, body)
-
-    def _own_url(self, request: PageRequest, listening_url: str) -> str:
-        """Return the gateway's URL at the host and port that the page came from, which a proxy or NAT may have changed."""
-        settings = self._gateway.settings
-        is_secure, host = requested_origin(request.headers, request.is_secure)
-        url = f"{'wss' if is_secure else 'ws'}://{host}{settings.path}" if requested_host(host) else listening_url
-        return gateway_url_for(url, request.headers, request.is_secure, public_url=settings.url)

@@ -23,7 +23,7 @@ from palaver.gateway import ClientGateway
 from palaver.gateway.page_source import PageRequest
 from palaver.http.connections import HttpAcceptor, HttpConnection, track_activity
 from palaver.http.page_server import CONFIG_PATH, DEFAULT_HEADERS, PageConfig, PageServer
-from palaver.http.pages import CONSOLE_FILES, PAGE_FILES, gateway_url_for
+from palaver.http.pages import CONSOLE_FILES, PAGE_FILES
 from palaver.http.worker_metrics import WorkerMetrics
 from palaver.net.listening import explain_bind_error
 from palaver.observe import Metric, MetricsExporter
@@ -140,7 +140,7 @@ class SidePortHttpServer:
             self._admin = AdminHttpHandlers(admin, settings.admin_token, self._address_of)
         # Fixed tables instead of a directory: no path can reach any other file.
         files = (PAGE_FILES if settings.demo else {}) | (CONSOLE_FILES if self._admin is not None else {})
-        self._pages = PageServer(settings, files, page_config, self._gateway_url)
+        self._pages = PageServer(settings, files, page_config, gateway)
         self._runner: web.AppRunner | None = None
         self._acceptor: HttpAcceptor | None = None
         self._address: tuple[str, int] | None = None
@@ -286,10 +286,6 @@ class SidePortHttpServer:
     async def _page(self, request: web.Request) -> web.StreamResponse:
         page = self._pages.respond(PageRequest(request.path, request.query_string, request.headers, request.secure))
         return web.Response(status=page.status, headers=page.headers, body=page.body or None)
-
-    def _gateway_url(self, request: PageRequest, listening_url: str) -> str:
-        public_url = "" if self._gateway is None else self._gateway.settings.url
-        return gateway_url_for(listening_url, request.headers, request.is_secure, self._forwards_websockets, public_url)
 
 
 async def _add_headers(request: web.Request, response: web.StreamResponse) -> None:

@@ -223,6 +223,16 @@ def forwarded(peer: str, *values: str) -> str:
     return answer.address
 
 
+@pytest.mark.parametrize("answer", [answer_request, answer_request_slow_path])
+@pytest.mark.parametrize(("value", "host"), [("call.example:8443, inner", "call.example"), ("no/host", "node.example")])
+def test_urls_for_a_client_get_the_host_that_it_asked_the_proxy_for(answer, value: str, host: str) -> None:
+    head = (
+        f"GET /v1 HTTP/1.1\r\nHost: node.example\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Key: {KEY}\r\n"
+        f"Sec-WebSocket-Version: 13\r\nX-Forwarded-For: 192.0.2.1\r\nx-forwarded-HOST: {value}"
+    )
+    assert answer(head.encode(), "10.0.0.1", POLICY).host == host
+
+
 def test_x_forwarded_for_of_an_untrusted_peer_is_ignored() -> None:
     assert forwarded("192.0.2.7", "1.2.3.4") == "192.0.2.7"
 
