@@ -114,7 +114,6 @@ doctor.check_target: doctor.subject Running=RunningNode Subject=CheckTarget
 doctor.checks: doctor.examination examine=run_checks
 doctor.cluster: about_address=check_announced_address about_keys=check_own_key about_ticket=check_ticket
     answers=accepts_connection look=check reached=reachable_seeds
-doctor.daemon_thread: doctor.aside address_of=resolve_host aside=run_in_daemon_thread
 doctor.events: about_waiting=undelivered_events look=check
 doctor.file_limit: doctor.descriptors judge=check_limit look=check
 doctor.finding: mind=warning
@@ -371,6 +370,7 @@ signaling.tokens: signaling.jws signaling.payload signaling.plain_token signalin
 storage.database: database
 storage.file_owner: file_owner reason_of=explain_file_error
 storage.private_file: cluster.private_file alone_in=lock_directory
+tasks: doctor.aside doctor.daemon_thread address_of=resolve_host aside=run_in_daemon_thread
 webhooks: Webhooks=WebhookService
 webhooks.delivery: Away=ReceiverUnavailable Delivery=EventSender
 webhooks.event_encoder: webhooks.narrator Life=palaver.rooms.observer.RoomIncarnation Narrator=EventEncoder

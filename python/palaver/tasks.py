@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import threading
 from collections.abc import Callable
 from contextlib import suppress
@@ -39,3 +40,9 @@ async def run_in_daemon_thread(function: Callable[P, T], *args: P.args, **kwargs
 
     threading.Thread(target=run, name=getattr(function, "__name__", None), daemon=True).start()
     return await future
+
+
+async def resolve_host(host: str, port: int) -> tuple[str, int]:
+    """Return the first address of a host name. Raises OSError. A silent name server cannot delay the end of the program."""
+    address = (await run_in_daemon_thread(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM))[0][4]
+    return str(address[0]), int(address[1])

@@ -112,6 +112,8 @@ async def check_operation(server: Server) -> None:
     assert all(re.search(r"ulimit|sysctl", finding) for finding in findings), (
         "only this computer's limits may be too low"
     )
+    for command in ("doctor --config", "check-config"):
+        assert "auth.keys" not in await server.palaver(f"{command} /etc/palaver/palaver.toml 2>&1")
     secret, token = (await machine.run(connect)).split()
     assert read_token(token, {KEY_ID: secret})
     assert await server.public_status("/config.json") == 200

@@ -147,11 +147,12 @@ MISTAKES: dict[str | Callable[[DoctorSetup], None], tuple[str, str]] = {
     chain_in_the_wrong_order: ("is number 2 in its file", "move it to the front"),
     key_of_another_certificate: ("the key belongs to another", "use two files that were created together"),
     f"gateway.url=ws://192.0.2.1:7880/v1 {PAGE}": ("only let a page of", "terminate TLS in a proxy"),
+    "gateway.trusted_proxies=127.0.0.1": ("gateway.url is empty behind a proxy", "invitation links"),
     f"gateway.url=wss://localhost/v1 {PAGE}": (
         "all clients count as one address",
         "add the address of the proxy",
     ),
-    "gateway.trusted_proxies=127.0.0.1 gateway.ping_ms=90000": (
+    "gateway.trusted_proxies=127.0.0.1 gateway.ping_ms=90000 gateway.url=ws://localhost/v1": (
         "close connections that are silent for 60 s",
         "proxy_read_timeout",
     ),

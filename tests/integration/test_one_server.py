@@ -50,6 +50,8 @@ async def test_workers_behind_nat_announce_the_address_of_the_name_and_follow_it
     async with running_server(network.command(1), tmp_path, "203.0.113.7", settings="gateway.workers = 2") as server:
         assert (await server.ask("/v1/node"))["discoveredAddresses"] == ["203.0.113.7"]
         assert (await server.palaver("token --room demo --identity alice")).count(".") == 2
+        findings = re.findall(r"^mind .*hairpinning", await server.palaver("doctor --timeout 1"), re.MULTILINE)
+        assert len(findings) == 3, "gateway.url and both URLs of the TURN server, which only this machine cannot reach"
         await server.machine.run("sed -i s/203.0.113.7/203.0.113.8/ /etc/hosts")
         changed = '"the announced media addresses have changed", "addresses": "203.0.113.8"'
         await wait_until(lambda: changed in server.machine.log, seconds=REFRESH_SECONDS + TIMEOUT_SECONDS)

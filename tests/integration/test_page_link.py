@@ -9,7 +9,6 @@ import pytest
 import trustme
 from aiohttp import web
 from aiohttp.test_utils import TestServer
-from msgspec.structs import replace
 
 from harness.node import running_node
 from harness.tls import certificate, trusting
@@ -24,10 +23,9 @@ ADMIN = "a token for the admin API, of 32 bytes"
 NODE = {"http": {"demo": True, "admin_token": ADMIN}, "media": {"embedded": False}}
 
 
-async def check_link(node, directory, url=""):
-    settings = replace(node.settings, gateway=replace(node.settings.gateway, url=url))
+async def check_link(node, directory):
     running = RunningNode(node_report(node.node._parts), LocalNodeClient(node.http, ADMIN).get, node.http)
-    return await meeting_page.check(CheckTarget(settings, directory, running))
+    return await meeting_page.check(CheckTarget(node.settings, directory, running))
 
 
 async def test_link_of_a_gateway_with_tls_has_the_name_in_its_certificate(tmp_path):
@@ -44,23 +42,29 @@ async def test_doctor_reports_a_proxy_that_hides_the_page_or_publishes_the_metri
     async def forward(request):
         if upstream is None:
             raise web.HTTPNotFound
-        async with aiohttp.request("GET", upstream + request.path, headers=request.headers) as response:
+        async with aiohttp.request("GET", upstream + request.path, headers=headers or request.headers) as response:
             return web.Response(status=response.status, body=await response.read())
 
     application = web.Application()
     application.router.add_get("/{path:.*}", forward)
-    async with running_node(**NODE) as node, TestServer(application) as proxy:
-        url = f"ws://127.0.0.1:{proxy.port}/v1"
-        upstream = None
-        (finding,) = await check_link(node, tmp_path, url)
+    async with (
+        TestServer(application) as proxy,
+        running_node(gateway={"url": f"ws://127.0.0.1:{proxy.port}/v1"}, **NODE) as node,
+    ):
+        upstream = headers = None
+        (finding,) = await check_link(node, tmp_path)
         assert finding.is_wrong
         assert f"http://127.0.0.1:{proxy.port}/, which answers 404 without the meeting page" in finding.message
         upstream = node.http
-        (finding,) = await check_link(node, tmp_path, url)
+        (finding,) = await check_link(node, tmp_path)
         assert finding.message.startswith(f"anybody can read http://127.0.0.1:{proxy.port}/metrics")
         upstream = f"http://127.0.0.1:{node.node.gateway.address[1]}"
-        assert await check_link(node, tmp_path, url) == []
+        assert await check_link(node, tmp_path) == []
         assert not node.node.gateway.table.refusal_log.recent_warnings()
+        headers = {"Accept": "text/html"}
+        (finding,) = await check_link(node, tmp_path)
+        assert finding.is_wrong
+        assert "config.json does not send the meeting page to the address that it came from" in finding.message
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from palaver.cli.local_node import find_base_settings
 from palaver.cli.options import Json, StateDir
 from palaver.cli.output import EXIT_USAGE, print_error, print_json, print_text
 from palaver.errors import SettingsError
@@ -43,7 +44,8 @@ def check_config(
     from palaver.settings import Problem, read, remarks
 
     environ = os.environ if environment else {}
-    settings, problems = read(file, environ=environ, state=state_dir)
+    base = find_base_settings(file, state_dir) if environment else None
+    settings, problems = read(file, environ=environ, base=base, state=state_dir)
     warnings: list[str] = []
     if settings is not None:
         warnings += [*remarks(settings, environ), *_expiry_warnings(settings)]

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from palaver.cli import local_node
 from palaver.cli.local_node import OLDER_RELEASE, NodeError, find_admin_node, find_node_directory, missing_node_error
 from palaver.cli.options import Assignments, Config, Json, StateDir, Verbose, find_state_dir, overrides
 from palaver.cli.output import EXIT_FAILED, print_error, print_json, print_text
@@ -82,9 +84,8 @@ def _settings_to_check(
     from palaver.doctor import CheckTarget, Finding
     from palaver.doctor.finding import judge_remark
 
-    def read(files: bool) -> Any:
-        return sources.read(config, environ=os.environ, overrides=overrides(assign), files=files, state=state_dir)
-
+    base = local_node.find_base_settings(config, state_dir)
+    read = partial(sources.read, config, environ=os.environ, overrides=overrides(assign), base=base, state=state_dir)
     settings, problems = read(files=True)
     findings = [Finding(str(problem)) for problem in problems]
     if settings is None:

@@ -109,19 +109,12 @@ def _report_missing_certificate(report: dict[str, Any]) -> None:
 
 def find_meeting_page(node: LocalNodeClient) -> str | None:
     """Return the URL of the meeting page, or None if the node does not serve one."""
+    from palaver.settings.load import settings_of_node
     from palaver.settings.page_url import find_page_url
 
     report = node.get("/v1/node")
-    gateway = report["settings"]["gateway"]
-    if not report["settings"]["http"]["demo"]:
-        return None
-    return find_page_url(
-        public_url=gateway["url"],
-        gateway_host=gateway["host"],
-        gateway_url=report["gateway"],
-        side_port_url=node.url,
-        domain=report["settings"].get("acme", {}).get("domain", ""),
-    )
+    settings = settings_of_node(report["settings"])
+    return find_page_url(settings, report["gateway"], node.url) if settings.http.demo else None
 
 
 def _lacks_tls(page: str) -> bool:

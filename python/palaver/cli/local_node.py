@@ -14,10 +14,10 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from http.client import RemoteDisconnected
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 from urllib.parse import quote, urlencode
 
 import typer
@@ -26,6 +26,9 @@ from palaver.cli.options import find_state_dir, strip_option
 from palaver.cli.output import print_error
 from palaver.errors import PalaverError, SettingsError
 from palaver.server import Admin, AdminError, AdminUnreachable, reach, side_port
+
+if TYPE_CHECKING:
+    from palaver.settings import Settings
 
 log = logging.getLogger(__name__)
 
@@ -78,12 +81,12 @@ def store_connection_info(
     token: str,
     certificate: str = "",
     gateway: str = "",
-    read_signing: Callable[[], Mapping[str, Any]] = dict,
+    read_details: Callable[[], Mapping[str, Any]] = dict,
 ) -> Iterator[Callable[[str, str], None]]:
     """Publish a node's URLs and admin token for local commands in the file running.json, while the context is active.
 
     `token` is empty without an admin API. `gateway` is the URL for clients, and `certificate` the PEM certificate of `http`, or
-    empty. `read_signing` returns the settings of [auth] with which local commands may sign tokens. The context provides a
+    empty. `read_details` returns further entries of the file, such as the keys for local commands. The context provides a
     function that must be called with the new certificate and token after each reload. That function writes on a thread.
     Entering and leaving the context block.
     """
@@ -93,7 +96,7 @@ def store_connection_info(
 
     def write_info(certificate: str, token: str) -> None:
         info = {"pid": os.getpid(), "http": http, "adminToken": token, "certificate": certificate, "gateway": gateway}
-        write_private(path, json.dumps(info | {"signing": read_signing()}).encode())
+        write_private(path, json.dumps(info | {**read_details()}).encode())
 
     def rewrite(certificate: str, token: str) -> None:
         try:
@@ -181,17 +184,23 @@ def find_admin_node(directory: Path, url: str | None = None, token: str | None =
     return nodes[0]
 
 
-def find_gateway_url(directory: Path) -> str | None:
-    """Return the gateway URL of the node that runs with a state directory, or None if no such node is known."""
-    return next((info["gateway"] for info in _running_connection_infos(directory) if info.get("gateway")), None)
+def find_connection_info(directory: Path) -> dict[str, Any]:
+    """Return what the running node of a state directory has published (`store_connection_info`). Empty if no node runs."""
+    return next(_running_connection_infos(directory), {})
 
 
-def find_signing_settings(directory: Path) -> dict[str, Any] | None:
-    """Return the settings of [auth] that the running node of a state directory has published, or None if no node runs.
+def find_base_settings(config: Path | None, option: Path | None) -> Settings | None:
+    """Return the domain and the state directory of the node that runs with a settings file, given --state-dir.
 
-    The result is empty unless the node has node.domain.
+    The service of docs/one-server.md has both only on its command line. Return None if no node with a domain uses the file.
     """
-    return next((info.get("signing", {}) for info in _running_connection_infos(directory)), None)
+    from palaver.settings import NodeSettings, Settings
+
+    with suppress(NodeError, SettingsError, OSError):  # any user may check a file
+        info = find_connection_info(directory := find_node_directory(option))
+        if config and os.path.realpath(config) in info.get("files", ()):
+            return Settings(node=NodeSettings(domain=info["domain"], state_dir=str(directory)))
+    return None
 
 
 def running_nodes(directory: Path, token: str | None = None) -> Iterator[LocalNodeClient]:

@@ -10,6 +10,7 @@ import signal
 import socket
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack, ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -99,9 +100,8 @@ def run_node(
             # The certificate of node.domain is only valid for the public URL.
             gateway = (settings.node.domain and settings.gateway.url) or gateway_url(settings, node.gateway_address)
             token, certificate = settings.http.admin_token, node.side_port.certificate
-            info = store_connection_info(
-                settings.node.state_dir, http, token, certificate, gateway, lambda: _signing_settings(node.settings)
-            )
+            details = partial(_domain_details, node, source)
+            info = store_connection_info(settings.node.state_dir, http, token, certificate, gateway, details)
             files = ExitStack()
             async with AsyncExitStack() as stack:
                 stack.push_async_callback(asyncio.to_thread, files.close)
@@ -140,10 +140,11 @@ def run_node(
             process_stop.exit_process()
 
 
-def _signing_settings(settings: Settings) -> dict[str, object]:
-    """Return what `palaver token` needs to sign for a node with node.domain, which needs no settings file. Empty for others."""
-    names = ("keys", "audience", "max_ttl_seconds") if settings.node.domain else ()
-    return {name: getattr(settings.auth, name) for name in names}
+def _domain_details(node: SignalingNode, source: object) -> dict[str, object]:
+    """Return what local commands need to know of a node with node.domain, because no settings file has it. Empty for others."""
+    signing = {name: getattr(node.settings.auth, name) for name in ("keys", "audience", "max_ttl_seconds")}
+    files = [*map(os.path.realpath, getattr(source, "files", ()))]
+    return {"signing": signing, "domain": domain, "files": files} if (domain := node.settings.node.domain) else {}
 
 
 def _load_app(reference: str) -> Callable[..., SignalingNode]:

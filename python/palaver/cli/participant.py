@@ -11,7 +11,7 @@ from typing import Annotated, Any
 
 import typer
 
-from palaver.cli.local_node import NodeError, find_gateway_url, find_node_directory
+from palaver.cli.local_node import NodeError, find_connection_info, find_node_directory
 from palaver.cli.options import protocol_name
 from palaver.cli.token import signing_settings
 
@@ -47,7 +47,7 @@ def find_gateway(url: str | None, state_dir: Path | None) -> str:
     """Return the gateway URL: `url` if given, else that of the node running with the state directory, else the default."""
     if url is not None:
         return url
-    return find_gateway_url(find_node_directory(state_dir)) or "ws://127.0.0.1:7880/v1"
+    return find_connection_info(find_node_directory(state_dir)).get("gateway") or "ws://127.0.0.1:7880/v1"
 
 
 def development_token(room: str, identity: str, state_dir: Path | None, **grants: bool) -> str:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
-from palaver.cli.local_node import find_node_directory, find_signing_settings, missing_node_error
+from palaver.cli.local_node import find_connection_info, find_node_directory, missing_node_error
 from palaver.cli.options import Config, Json, StateDir, Verbose, find_state_dir, option_seconds, protocol_name
 from palaver.cli.output import print_error, print_result
 
@@ -112,10 +112,10 @@ def _find_auth_of_domain_node(state_dir: Path | None) -> AuthSettings | None:
     from palaver.settings.domain import SECRETS_FOLDER
 
     directory = find_node_directory(state_dir)
-    signing = find_signing_settings(directory)
-    if signing is None and os.path.isdir(directory / SECRETS_FOLDER) and not os.path.exists(directory / DEV_KEY_ID):
+    info = find_connection_info(directory)
+    if not info and os.path.isdir(directory / SECRETS_FOLDER) and not os.path.exists(directory / DEV_KEY_ID):
         raise missing_node_error(directory, "start the node, whose key signs the token, or add --config")
-    return AuthSettings(**signing) if signing else None
+    return AuthSettings(**info["signing"]) if info.get("signing") else None
 
 
 def signing_key(auth: AuthSettings, requested_id: str | None, option: str = "--key") -> tuple[str, str]:

@@ -3,24 +3,30 @@
 from __future__ import annotations
 
 import asyncio
-import base64
-import secrets
 import socket
 import ssl
 from collections.abc import Iterable, Iterator
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Final
-from urllib.parse import SplitResult, urlsplit
+from urllib.parse import urlsplit
 
 from palaver.doctor.certificate_trust import explain_error
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import resolve_host
-from palaver.doctor.finding import Finding
+from palaver.doctor.finding import Finding, judge_probe
 from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS
-from palaver.net.outgoing import open_tunnel, proxy_for, through
+from palaver.net.outgoing import open_tunnel, port_of, proxy_for, through
 from palaver.settings.tls import CERTIFICATE_FILE as SELF_SIGNED_FILE
-from palaver.tasks import run_in_daemon_thread
+from palaver.tasks import resolve_host, run_in_daemon_thread
 
+MAX_BODY_BYTES: Final = 64 * 1024
+"""Size of the start of a response that is read, in bytes."""
+_UPGRADE: Final = {
+    "Upgrade": "websocket",
+    "Connection": "Upgrade",
+    "Sec-WebSocket-Version": "13",
+    "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ==",
+}
 _ADVICE_BY_STATUS: Final = {
     404: "configure the proxy to forward this path unchanged, and set gateway.path to the same path",
     426: FORWARD_UPGRADE_HEADERS,
@@ -37,17 +43,15 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
     if not url:
         return []
     parts = urlsplit(url)
-    port = parts.port or (443 if parts.scheme == "wss" else 80)
-    proxy = None
+    proxy, address = None, ""
     try:
         proxy = proxy_for(url)
         async with asyncio.timeout(target.timeout):
             # Behind a proxy, this machine may be unable to resolve outside names.
-            address = (parts.hostname or "", port) if proxy else await resolve_host(parts.hostname or "", port)
+            address = "" if proxy else (await resolve_host(parts.hostname or "", 0))[0]
             if target.running is None or target.running.is_overloaded or target.running.lacks_certificate:
                 return []
-            tunnel = await run_in_daemon_thread(open_tunnel, proxy, *address, target.timeout) if proxy else None
-            status = await _handshake_status(parts, address, tunnel)
+            status, _ = await run_in_daemon_thread(request_url, url, _UPGRADE, target.timeout, verifies=True)
     except ssl.SSLCertVerificationError as error:
         if Path(target.settings.http.tls_certificate).name == SELF_SIGNED_FILE:
             return []  # certificate of `palaver dev --lan`, which users accept in their browsers
@@ -56,12 +60,9 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
         return [Finding(explain_error(error.verify_code, error.verify_message, what=what, file=file, host=host))]
     except (OSError, ValueError) as error:  # includes TimeoutError
         reason = getattr(error, "strerror", None) or str(error) or "nothing comes back"
-        return [
-            Finding(
-                f"gateway.url ({url}) is unreachable: {reason}{through(proxy)}; check its name, its port and the firewall, or "
-                "correct the setting"
-            )
-        ]
+        cure = "check its name, its port and the firewall, or correct the setting"
+        message = f"gateway.url ({url}) is unreachable: {reason}{through(proxy)}; {cure}"
+        return [judge_probe(message, address, error)]
     return check_handshake_status(status, url, target.running.report.gateway)
 
 
@@ -72,22 +73,26 @@ def check_handshake_status(status: int, url: str, inside: str) -> Iterator[Findi
         yield Finding(f"gateway.url ({url}) answers {status} to clients instead of opening a WebSocket: {advice}")
 
 
-async def _handshake_status(url: SplitResult, address: tuple[str, int], tunnel: socket.socket | None) -> int:
-    """Return the HTTP status of a WebSocket handshake. Raises OSError, and ValueError if the response is not HTTP."""
-    is_tls = url.scheme == "wss"
-    host, port = address if tunnel is None else (None, None)
-    reader, writer = await asyncio.open_connection(
-        host, port, sock=tunnel, ssl=is_tls or None, server_hostname=url.hostname if is_tls else None
-    )
+def request_url(url: str, headers: dict[str, str], seconds: float, *, verifies: bool = False) -> tuple[int, bytes]:
+    """Request a URL as a browser does, and return the status and the start of the body. Raises OSError, ValueError.
+
+    Only the check of gateway.url needs to verify the certificate, because no request carries a secret.
+    """
+    parts, proxy = urlsplit(url), proxy_for(url)
+    server = (parts.hostname or "", port_of(parts))
+    connection = HTTPConnection(*server)
     try:
-        key = base64.b64encode(secrets.token_bytes(16)).decode()
-        writer.write(
-            f"GET {url.path or '/'} HTTP/1.1\r\nHost: {url.netloc}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
-            f"Sec-WebSocket-Key: {key}\r\nSec-WebSocket-Version: 13\r\n\r\n".encode()
-        )
-        status_line = (await reader.readline()).split()
-        if len(status_line) < 2 or not status_line[0].startswith(b"HTTP/"):
-            raise ValueError("the server does not speak HTTP")
-        return int(status_line[1])
+        connection.sock = open_tunnel(proxy, *server, seconds) if proxy else socket.create_connection(server, seconds)
+        if parts.scheme in ("https", "wss"):
+            context = ssl.create_default_context()
+            if not verifies:
+                context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+            connection.sock = context.wrap_socket(connection.sock, server_hostname=server[0])
+        connection.sock.settimeout(seconds)
+        connection.request("GET", parts.path, headers={"Host": parts.netloc, **headers})
+        with connection.getresponse() as response:
+            return response.status, response.read(MAX_BODY_BYTES)
+    except HTTPException:
+        raise ValueError("the server does not speak HTTP") from None
     finally:
-        writer.close()
+        connection.close()

@@ -8,11 +8,11 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import resolve_host
 from palaver.doctor.finding import Finding
 from palaver.net.outgoing import proxy_for
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
+from palaver.tasks import resolve_host
 
 
 async def check(target: CheckTarget) -> list[Finding]:

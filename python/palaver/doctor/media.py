@@ -10,7 +10,6 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import resolve_host
 from palaver.doctor.finding import Finding, warning
 from palaver.doctor.system_processes import locker_of
 from palaver.errors import StartError
@@ -18,7 +17,7 @@ from palaver.node.state_lock import LOCK_FILE
 from palaver.settings import MediaSettings
 from palaver.settings.addresses import is_private
 from palaver.signaling.ports import MediaEventListener
-from palaver.tasks import run_in_daemon_thread
+from palaver.tasks import resolve_host, run_in_daemon_thread
 
 NO_EVENT_HANDLER: Final = cast("MediaEventListener", None)
 """Event handler for the trial media node, which never has a transport and so reports no events."""

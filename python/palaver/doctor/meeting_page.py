@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
-import ssl
+import socket
 from collections.abc import Iterator
-from contextlib import closing, suppress
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
 from palaver.doctor.check_target import CheckTarget, RunningNode
-from palaver.doctor.finding import Finding, warning
+from palaver.doctor.finding import Finding, judge_probe, warning
+from palaver.doctor.gateway_url import request_url
 from palaver.net.outgoing import port_of, proxy_for
 from palaver.settings import Settings
 from palaver.settings.addresses import ANY_ADDRESS, host_addresses, is_address
 from palaver.settings.page_url import find_page_url
 from palaver.tasks import run_in_daemon_thread
 
-MAX_BODY_BYTES: Final = 64 * 1024
-"""Size of the start of a response that is searched, in bytes."""
 _PAGE_MARK: Final = b"demo-bundle.js"
 _METRICS_MARK: Final = b"# TYPE palaver_"
 
@@ -50,24 +48,20 @@ def check_side_port_address(settings: Settings) -> Iterator[Finding]:
 
 def _check_link(target: CheckTarget, running: RunningNode) -> Iterator[Finding]:
     gateway, inside = target.settings.gateway, running.report.gateway
-    page = find_page_url(
-        public_url=gateway.url,
-        gateway_host=gateway.host,
-        gateway_url=inside,
-        side_port_url=running.side_port,
-        domain=target.settings.acme.domain,
-    )
+    page = find_page_url(target.settings, inside, running.side_port)
     if page == f"{running.side_port}/":
         return
     what = f"the links of `palaver invite` begin with {page}, which"
+    address = ""
     try:
-        status, body = _get(page, target.timeout)
-    except (OSError, ValueError, HTTPException) as error:
+        address = "" if proxy_for(page) else str(socket.getaddrinfo(urlsplit(page).hostname, None)[0][4][0])
+        status, body = request_url(page, {"Accept": "text/html"}, target.timeout)
+        config = request_url(f"{page}config.json", {"Referer": page}, target.timeout)[1].decode(errors="replace")
+    except (OSError, ValueError) as error:
         if not gateway.url:  # otherwise the check of gateway.url reports the cause
             reason = getattr(error, "strerror", None) or str(error)
-            yield Finding(
-                f"{what} is unreachable: {reason}; set gateway.url to the URL at which clients reach the node"
-            )
+            cure = "set gateway.url to the URL at which clients reach the node"
+            yield judge_probe(f"{what} is unreachable: {reason}; {cure}", address, error)
         return
     if _PAGE_MARK not in body and status < 500:  # the check of gateway.url reports a proxy that does not reach the node
         yield Finding(
@@ -75,33 +69,15 @@ def _check_link(target: CheckTarget, running: RunningNode) -> Iterator[Finding]:
             f"and .svg files to the port of {inside}, or name your own page with `palaver invite --page`",
             is_wrong=status not in (301, 302, 303, 307, 308, 401),  # the page may be behind a login
         )
+    elif status < 500 and f'"gateway":"ws{page[4:].lower()}' not in config.lower():
+        yield Finding(
+            f"{page}config.json does not send the meeting page to the address that it came from: let the proxy forward "
+            "that request with its Referer header, and without a cache"
+        )
     if port_of(urlsplit(page)) != urlsplit(running.side_port).port:
-        with suppress(OSError, ValueError, HTTPException):
-            if _METRICS_MARK in _get(f"{page}metrics", target.timeout)[1]:
+        with suppress(OSError, ValueError):
+            if _METRICS_MARK in request_url(f"{page}metrics", {}, target.timeout)[1]:
                 yield warning(
                     f"anybody can read {page}metrics: let the proxy forward requests to the port of {inside}, which serves the "
                     "meeting page, instead of the side port"
                 )
-
-
-def _get(url: str, seconds: float) -> tuple[int, bytes]:
-    """Request a URL as a browser does, and return the status and the start of the body.
-
-    The certificate is not verified, because other checks report on it and the request carries no secret.
-    """
-    parts, proxy = urlsplit(url), proxy_for(url)
-    server = (parts.hostname or "", port_of(parts))
-    host, port = server if proxy is None else (proxy.host, proxy.port)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    connection = (
-        HTTPSConnection(host, port, timeout=seconds, context=context)
-        if parts.scheme == "https"
-        else HTTPConnection(host, port, seconds)
-    )
-    if proxy is not None:
-        connection.set_tunnel(*server, proxy.headers)
-    with closing(connection):
-        connection.request("GET", parts.path, headers={"Accept": "text/html"})
-        with connection.getresponse() as response:
-            return response.status, response.read(MAX_BODY_BYTES)

@@ -53,6 +53,8 @@ def check_settings(
             "gateway.trusted_proxies is empty: all clients count as one address and share its limits; add the "
             "address of the proxy to gateway.trusted_proxies"
         )
+    if gateway.trusted_proxies and not gateway.url:
+        yield warning("gateway.url is empty behind a proxy: set it, because invitation links and ingress URLs need it")
     if is_behind_proxy and gateway.ping_ms >= PROXY_SECONDS * 1000:
         yield warning(
             f"gateway.ping_ms is {gateway.ping_ms}, but many proxies close connections that are silent for "

@@ -13,8 +13,7 @@ from contextlib import suppress
 from typing import Final
 
 from palaver.doctor.check_target import CheckTarget
-from palaver.doctor.daemon_thread import resolve_host
-from palaver.doctor.finding import Finding, warning
+from palaver.doctor.finding import Finding, judge_probe, warning
 from palaver.doctor.system_processes import locker_of
 from palaver.net.listening import explain_datagram_error, open_datagram_sockets
 from palaver.net.stun import StunServer, parse_server, request_binding
@@ -22,7 +21,7 @@ from palaver.node.state_lock import LOCK_FILE
 from palaver.protocol.types import IceServer
 from palaver.settings import Settings
 from palaver.signaling.media import ice_servers
-from palaver.tasks import run_in_daemon_thread
+from palaver.tasks import resolve_host, run_in_daemon_thread
 
 REFUSAL_SECONDS: Final = 0.3
 """Time to wait for an ICMP "port unreachable" in reply to a STUN request to a TURN server, in seconds.
@@ -90,6 +89,7 @@ async def _check_server(
 ) -> Finding | None:
     from aioice.stun import TransactionError, TransactionFailed
 
+    address = ("", server.port)
     try:
         async with asyncio.timeout(seconds):
             address = await resolve_host(server.host, server.port)
@@ -103,30 +103,26 @@ async def _check_server(
     except TransactionFailed as error:
         code, reason = error.response.attributes.get("ERROR-CODE", (0, "no reason"))
         if is_built_in:
-            return Finding(built_in_refusal_message(server.url, code, reason))
+            answer = f"{code} {reason}".rstrip()
+            cure = (
+                "another TURN server answers there, so correct turn.advertise or gateway.url"
+                if code in REFUSAL_CODES
+                else "see the node's log and the metric palaver_turn_refusals_total"
+            )
+            return Finding(f"{server.url} refuses the credentials of the built-in TURN server ({answer}): {cure}")
         return Finding(refusal_message(server.url, code, reason, is_fixed_user=username == fixed_user))
     except (OSError, TransactionError) as error:  # includes TimeoutError
         reason = getattr(error, "strerror", None) or str(error) or "nothing comes back"
-        return Finding((built_in_no_answer_message if is_built_in else no_answer_message)(server, reason))
+        if not is_built_in:
+            return Finding(no_answer_message(server, reason))
+        cure = (
+            "a load balancer in front of the gateway must pass TCP unchanged, and an HTTP proxy be in gateway.trusted_proxies"
+            if server.is_tcp
+            else f"allow UDP port {server.port} in the firewall and publish it from a container, or set turn.advertise"
+        )
+        problem = f"the built-in TURN server does not answer at {server.url} ({reason}), so calls that need it fail"
+        return judge_probe(f"{problem}: {cure}", address[0], error)
     return None
-
-
-def built_in_no_answer_message(server: StunServer, reason: str) -> str:
-    cure = (
-        "a load balancer in front of the gateway must pass TCP unchanged, and an HTTP proxy must be in gateway.trusted_proxies"
-        if server.is_tcp
-        else f"allow UDP port {server.port} in the firewall and publish it from a container, or set turn.advertise"
-    )
-    return f"the built-in TURN server does not answer at {server.url} ({reason}), so calls that need it fail: {cure}"
-
-
-def built_in_refusal_message(url: str, code: int, reason: str) -> str:
-    cure = (
-        "another TURN server answers there, so correct turn.advertise or gateway.url"
-        if code in REFUSAL_CODES
-        else "see the node's log and the metric palaver_turn_refusals_total"
-    )
-    return f"{url} refuses the credentials of the built-in TURN server ({f'{code} {reason}'.rstrip()}): {cure}"
 
 
 def no_answer_message(server: StunServer, reason: str) -> str:

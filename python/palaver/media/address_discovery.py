@@ -82,7 +82,12 @@ def discover_from_records(domain: str, settings: MediaSettings, seconds: float =
         )
     if usable := [record for record in records if not ipaddress.ip_address(record).is_loopback]:
         # The engine announces only the listed addresses, so the public ones of the other version belong to the result.
-        return Discovery(tuple(sorted((*usable, *public), key=_version)), ())
+        addresses = tuple(sorted((*usable, *public), key=_version))
+        private = (
+            f"{domain} is the private address {usable[0]} on this machine, to which guests on the internet cannot send "
+            "media: remove the name from /etc/hosts or the local DNS, or set media.advertise"
+        )
+        return Discovery(addresses, (private,) if all(map(is_private, addresses)) else ())
     if 4 not in private_versions and public:
         return Discovery((), ())
     if records:

@@ -81,6 +81,10 @@ def _explain_detours(attempts: Sequence[Attempt], media: EmbeddedMediaNode) -> H
         "allow that port over UDP and TCP in the firewall, and forward it through NAT and containers "
         f"({_announced(media)}); until then calls work, but with more delay and more load"
     )
+    is_unroutable = all(is_private(host) for host, _ in media.announced_addresses)
+    if is_unroutable and any(attempt.is_public for attempt in attempts):
+        summary = f"the last {len(attempts)} participants all needed the TURN relay: the media address is private"
+        advice = f"set media.advertise to the public address of this machine ({_announced(media)})"
     return HealthIssue("connectivity", summary, advice, subject="relay")
 
 

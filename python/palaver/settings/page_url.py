@@ -6,24 +6,24 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from palaver.settings.addresses import ANY_ADDRESS, url_host
+from palaver.settings.groups import Settings
 
 CERTIFICATE_SECONDS: Final = 2.0
 """Timeout for fetching the gateway's certificate, in seconds."""
 
 
-def find_page_url(*, public_url: str, gateway_host: str, gateway_url: str, side_port_url: str, domain: str) -> str:
+def find_page_url(settings: Settings, gateway_url: str, side_port_url: str) -> str:
     """Return the URL of the meeting page. URLs with TLS come first, because browsers offer no camera without it. Blocks.
 
-    `public_url`, `gateway_host` and `domain` are the settings gateway.url, gateway.host and acme.domain. `gateway_url` is the URL
-    that the node reports for its gateway, and `side_port_url` the URL at which the caller reaches the node.
+    The node reports `gateway_url` for its gateway, and the caller reaches the node at `side_port_url`.
     """
-    public, own = urlsplit(public_url), urlsplit(gateway_url)
+    public, own = urlsplit(settings.gateway.url), urlsplit(gateway_url)
     if public.scheme == "wss":
         return f"https://{public.netloc}/"
     if own.scheme == "wss":
-        host = urlsplit(side_port_url).hostname if gateway_host in ANY_ADDRESS else own.hostname
+        host = urlsplit(side_port_url).hostname if settings.gateway.host in ANY_ADDRESS else own.hostname
         port = own.port or 443
-        name = domain or url_host(_find_certified_host(host or "", port))
+        name = settings.acme.domain or url_host(_find_certified_host(host or "", port))
         return f"https://{name}/" if port == 443 else f"https://{name}:{port}/"
     if public.netloc and not side_port_url.startswith("https:"):
         return f"http://{public.netloc}/"

@@ -107,6 +107,8 @@ def test_name_with_several_addresses_needs_one_answer_over_ipv4(monkeypatch: pyt
         (["10.0.0.1"], [], (), "create a DNS record"),
         (["10.0.0.1"], [PUBLIC_6], (), "no A or AAAA record for the IP version"),
         (["10.0.0.1"], ["127.0.1.1"], (), "remove the name from /etc/hosts"),
+        (["10.0.0.1"], ["10.0.0.1"], ("10.0.0.1",), "is the private address 10.0.0.1"),
+        (["10.0.0.1", "fd00::1"], ["fd00::1", PUBLIC_4], (PUBLIC_4, "fd00::1"), ""),
     ],
 )
 def test_records_of_the_domain_replace_only_private_addresses(monkeypatch, local, records, addresses, cure) -> None:

@@ -92,6 +92,14 @@ def test_recorder_in_the_private_network_does_not_hide_failures_of_public_client
     assert node.issues()
 
 
+@pytest.mark.parametrize(("address", "cause"), [(PUBLIC, "address is private"), (PRIVATE, "seems to be closed")])
+def test_relayed_guests_from_the_internet_do_not_blame_the_port_of_a_private_address(address, cause):
+    node = Node("10.0.0.1")
+    node.attempt("connected", "anna", "ben", path="relay", address=address)
+    (issue,) = node.issues()
+    assert cause in issue.summary
+
+
 def test_issue_ends_an_hour_after_the_last_failure():
     node = Node()
     node.attempt("failed", "anna", "ben")
