@@ -19,6 +19,7 @@ from starlette.testclient import TestClient
 
 from harness.embedding import NO_MEDIA
 from harness.mounted import cookie, login_app, site, web_server
+from harness.ports import free_port
 from harness.raw_client import connected_client
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app import App
@@ -133,13 +134,13 @@ async def test_a_drain_closes_with_4001_and_refuses_new_clients():
 
 
 async def test_a_client_joins_again_after_a_restart_of_the_web_server():
-    rtc = login_app()[0].asgi(NO_MEDIA)
+    rtc, port = login_app()[0].asgi(NO_MEDIA), free_port()
     async with AsyncExitStack() as stack:
-        async with web_server(site(rtc)) as host:
+        async with web_server(site(rtc), port) as host:
             ada = await stack.enter_async_context(connect(f"ws://{host}/rtc/v1", headers=cookie("ada")))
-            await ada.join("room")
-        async with web_server(site(rtc), port=int(host.partition(":")[2])):
-            await wait_until(rtc.node.admin.rooms)
+            peer = (await ada.join("room")).you.id
+        async with web_server(site(rtc), port):
+            await wait_until(lambda: ada.state == "joined" and ada.room.you.id != peer)
             assert await ada.call("app.whoami") == {"identity": "ada", "knows": True}
 
 
