@@ -149,11 +149,11 @@ class LoadSampler:
         self._node = node
         self._tick_seconds = tick_seconds
         self._quotas = CpuQuotas()
-        self._memory = MemoryGauge()
         self._stalled_seconds = 0.0
         self._totals = self._read_totals()
         self._media_causes: list[ReportedCause] = []
         self._workers = 1 if node.worker is None else max(1, len(node.worker.side_ports))
+        self._memory = MemoryGauge(workers=self._workers)
         self._cpu = 0.0
         """Moving average of `cpu_share`."""
         self._memory.read(0)

@@ -1,4 +1,4 @@
-"""Memory that this process and its children use, as a fraction of the machine's memory or of the limits of its cgroups."""
+"""Memory that a node's workers and their children use, as a fraction of the machine's memory or of the limits of its cgroups."""
 
 from __future__ import annotations
 
@@ -13,6 +13,10 @@ from palaver.net.cpu_usage import PROC, find_cgroups, read_stat
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 GROWTH: Final = 0.01
 """Growth of the process, as a fraction of its limit, that halves the number of clients for which it seems to have memory."""
+MIN_AVAILABLE_BYTES: Final = 100 << 20
+"""Available memory of the machine below which the gauge reads SCARCE, whichever programs use the rest, in bytes."""
+SCARCE: Final = 0.9
+"""Reading at which new rooms wait, while the existing ones still admit participants."""
 
 
 class MemoryUsage(NamedTuple):
@@ -21,7 +25,7 @@ class MemoryUsage(NamedTuple):
     used: int
     limit: int
     reusable: float = 0
-    """Part of `used` that this process keeps for later clients."""
+    """Part of `used` that the node keeps for later clients."""
 
 
 class MemoryGauge:
@@ -31,8 +35,9 @@ class MemoryGauge:
     an empty node would stay full.
     """
 
-    def __init__(self, proc: Path = PROC) -> None:
-        self._proc = proc
+    def __init__(self, proc: Path = PROC, workers: int = 1) -> None:
+        """Each of the other `workers` is assumed to have as much memory in child processes as this one."""
+        self._proc, self._workers = proc, workers
         self._cgroups: list[tuple[Path, bool]] = []
         with suppress(OSError, ValueError):
             self._cgroups = [*find_cgroups(proc, "memory")]
@@ -45,18 +50,26 @@ class MemoryGauge:
     def read(self, occupants: int, child_bytes: int = 0) -> float:
         """Return the occupied fraction of the scarcest memory limit. `occupants` counts the sessions and media connections."""
         own = self._process_bytes()
-        # On a machine without limits, the memory of other programs is no reason to refuse clients.
-        usages = [
-            (own + child_bytes, os.sysconf("SC_PHYS_PAGES") * _PAGE_BYTES),
-            *filter(None, starmap(_cgroup_usage, self._cgroups)),
-        ]
+        machine = os.sysconf("SC_PHYS_PAGES") * _PAGE_BYTES
+        workers = (self._workers > 1 and self._bytes_of_workers()) or [own]
+        node = sum(workers) + self._workers * child_bytes
+        usages = [(node, machine), *filter(None, starmap(_cgroup_usage, self._cgroups))]
         growth = (own - self._previous_bytes) / min(limit for _, limit in usages)
         self._previous_bytes = own
         self._places = max(occupants, self._places / 2 ** (max(growth, 0) / GROWTH))
         vacant = 1 - occupants / self._places if occupants else 1
-        reusable = max(own - self._initial_bytes, 0) * vacant
+        # What another worker has beyond this one's size, such as the media engine, may be in use.
+        reusable = sum(max(min(size, own) - self._initial_bytes, 0) for size in workers) * vacant
         self.usages = [MemoryUsage(used, limit, reusable) for used, limit in usages]
-        return max(max(used - reusable, 0) / limit for used, limit in usages)
+        is_scarce = available_bytes(self._proc) + reusable < min(MIN_AVAILABLE_BYTES, machine / 10)
+        return max(SCARCE if is_scarce else 0.0, *((used - reusable) / limit for used, limit in usages))
+
+    def _bytes_of_workers(self) -> list[int]:
+        """Return the memory of each child of the supervisor, or nothing if /proc does not list them."""
+        children = self._proc / f"{os.getppid()}/task/{os.getppid()}/children"
+        with suppress(OSError):
+            return [private_bytes(self._proc / pid) for pid in children.read_text().split()]
+        return []
 
     def _process_bytes(self) -> int:
         return private_bytes(self._proc / "self")
@@ -81,12 +94,12 @@ def available_bytes(proc: Path = PROC) -> float:
 
 def _cgroup_usage(directory: Path, is_v2: bool) -> tuple[int, int] | None:
     """Return a cgroup's usage and limit in bytes, or None without a limit. The page cache does not count."""
-    limit_file, usage_file, prefix = (
-        ("memory.max", "memory.current", "") if is_v2 else ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_")
-    )
+    limit_files = ("memory.max", "memory.high") if is_v2 else ("memory.limit_in_bytes",)
+    usage_file, prefix = ("memory.current", "") if is_v2 else ("memory.usage_in_bytes", "total_")
     try:
-        limit = int((directory / limit_file).read_text())
-        if not 0 < limit < 1 << 62:  # cgroup v1 writes "no limit" as a huge number, v2 as "max"
+        # cgroup v1 writes "no limit" as a huge number, v2 as "max". Above memory.high, Linux stalls the processes.
+        limit = min(int((directory / name).read_text().replace("max", "0")) or 1 << 62 for name in limit_files)
+        if limit >= 1 << 62:
             return None
         stat = read_stat(directory / "memory.stat")
         cached = stat[f"{prefix}active_file"] + stat[f"{prefix}inactive_file"] + stat.get("slab_reclaimable", 0)

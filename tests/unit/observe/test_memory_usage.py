@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import mmap
+import os
 
 import pytest
 
@@ -25,13 +26,15 @@ def container(request, tmp_path):
     (proc / "statm").write_text(f"0 {AT_START} 0")
     gauge = MemoryGauge(proc.parent)
 
-    def read(own, occupants, others=0, cached=0, limit=LIMIT):
+    def read(own, occupants, others=0, cached=0, limit=LIMIT, high=None):
         (proc / "statm").write_text(f"0 {own + 50} 50")
         used, cached = (own + others + 2 * cached) * mmap.PAGESIZE, cached * mmap.PAGESIZE
         prefix, unlimited = ("", "max") if is_v2 else ("total_", 9223372036854771712)
         limit = limit * mmap.PAGESIZE if limit else unlimited
         (cgroup / ("memory.max" if is_v2 else "memory.limit_in_bytes")).write_text(f"{limit}\n")
         (cgroup / ("memory.current" if is_v2 else "memory.usage_in_bytes")).write_text(f"{used}\n")
+        if is_v2:
+            (cgroup / "memory.high").write_text(f"{high * mmap.PAGESIZE if high else 'max'}\n")
         (cgroup / "memory.stat").write_text(f"{prefix}active_file {cached}\n{prefix}inactive_file {cached}\n")
         return round(gauge.read(occupants), 2)
 
@@ -63,6 +66,31 @@ def test_memory_of_others_in_the_container_counts_in_full(container):
 def test_fewer_but_larger_clients_fill_the_memory_again(container):
     container(500, 1000)
     assert container(900, 100) == 0.9
+
+
+@pytest.mark.parametrize("container", [2], indirect=True)
+def test_lower_of_the_two_limits_of_cgroup_v2_counts(container):
+    assert container(450, 10, limit=None, high=500) == 0.9
+    assert container(450, 10, limit=1000, high=500) == 0.9
+    assert container(450, 10, limit=500, high=1000) == 0.9
+
+
+def test_all_workers_count_until_their_clients_have_left(tmp_path):
+    machine, supervisor = os.sysconf("SC_PHYS_PAGES"), os.getppid()
+    for folder in (f"{supervisor}/task/{supervisor}", "a", "b", "c"):
+        (tmp_path / folder).mkdir(parents=True)
+    (tmp_path / f"{supervisor}/task/{supervisor}/children").write_text("a b c ended ")
+    (tmp_path / "self").symlink_to("a")
+    gauge, alone = MemoryGauge(tmp_path, workers=3), MemoryGauge(tmp_path)
+    for worker, share in zip("abc", (0.3, 0.4, 0.27), strict=True):
+        (tmp_path / worker / "statm").write_text(f"0 {int(share * machine)} 0")
+    assert [round(reading, 2) for reading in (gauge.read(100), alone.read(100), gauge.read(0))] == [0.97, 0.3, 0.1]
+
+
+@pytest.mark.parametrize(("available_mib", "reading"), [(50, 0.9), (150, 0)])
+def test_other_programs_only_count_if_they_leave_almost_no_memory(tmp_path, available_mib, reading):
+    (tmp_path / "meminfo").write_text(f"MemFree: 0 kB\nMemAvailable: {available_mib * 1024} kB\n")
+    assert MemoryGauge(tmp_path).read(10) == reading
 
 
 def test_gauge_of_this_process_is_a_fraction():
