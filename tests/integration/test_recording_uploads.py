@@ -16,6 +16,7 @@ from typing import Any
 
 import av
 import pytest
+from aiohttp import web
 from livekit import api
 
 from harness.doctor import VALID_SETTINGS, doctor
@@ -27,6 +28,7 @@ from harness.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, WRITER_KEY, Obj
 from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET, node_settings
 from harness.waiting import wait_until
+from harness.web_app import serve_application
 from palaver.client import Client, TestTone, connect
 from palaver.protocol.mixes import Mix, Mp4Options, RecordingPart
 from palaver.protocol.object_store import S3Store
@@ -370,6 +372,20 @@ def test_probe_needs_only_the_permission_for_its_key_and_changes_nothing(
     monkeypatch.setattr(socket, "getaddrinfo", lambda host, *rest, **more: resolve("127.0.0.1", *rest, **more))
     assert "set s3.forcePathStyle" in probe(ACCESS_KEY, "call.mp4", f"http://localhost:{store.port}")
     assert contents(store) == before
+
+
+@pytest.mark.parametrize(("status", "code"), [(200, ""), (403, ""), (404, "NoSuchBucket")])
+async def test_probe_finds_a_missing_bucket_at_a_store_that_checks_the_checksum_first(status: int, code: str) -> None:
+    async def answer_like_minio(request: web.Request) -> web.Response:
+        if request.method == "HEAD":
+            return web.Response(status=status)
+        await request.read()
+        return web.Response(status=400, text="<Error><Code>BadDigest</Code></Error>")
+
+    async with serve_application(web.route("*", "/{path:.*}", answer_like_minio)) as url:
+        job = UploadJob(S3Store(BUCKET, url, "", ACCESS_KEY, SECRET_KEY, force_path_style=True), "", {}, probe_key="")
+        result = await asyncio.to_thread(run_job, job, 60)
+    assert (result.code, "create the bucket" in result.error) == (code, bool(code))
 
 
 def test_doctor_tries_a_write_to_the_configured_store(store: ObjectStore, tmp_path: Path) -> None:

@@ -205,6 +205,12 @@ def _write_nothing(client: Any, bucket: str, key: str, headers: dict[str, Any]) 
         # Stores differ in their code for a wrong checksum.
         if status != 400 or code.isdecimal() or store_errors.is_refusal(code, status):
             raise
+        try:  # MinIO checks the checksum before the bucket
+            client.head_bucket(Bucket=bucket)
+        except ClientError as head_error:
+            if _status_of(head_error)[1] == 404:  # credentials that may only write get 403
+                head_error.response["Error"]["Code"] = "NoSuchBucket"  # a response to HEAD has no body with a code
+                raise
     else:
         with suppress(ClientError):
             client.delete_object(Bucket=bucket, Key=key)
