@@ -23,14 +23,7 @@ from palaver.certificates.causes import (
     format_time,
     resolve_records,
 )
-from palaver.certificates.schedule import (
-    DAY,
-    HOUR,
-    MAX_CERTIFICATES,
-    ORDER_SECONDS,
-    OrderHistory,
-    renewal_time,
-)
+from palaver.certificates.schedule import DAY, HOUR, ORDER_SECONDS, OrderHistory, renewal_time
 from palaver.certificates.store import CertificateStore, StoredCertificate
 from palaver.errors import SettingsError
 from palaver.gateway import ClientGateway
@@ -117,8 +110,6 @@ class CertificateManager:
         """Reason why the certificate is missing or not renewed, with the time of the next order. Empty if nothing has failed."""
         now, history = self.wall_clock(), self._history
         problem = self._local_problem or history.problem
-        if not problem and self._is_due(now) and history.weekly_limit_end() > now:
-            problem = f"the node has got {MAX_CERTIFICATES} certificates in a week, which is Let's Encrypt's limit"
         if problem and (next_order := history.next_order_time()) > now:
             problem += f"; the next attempt is at {format_time(next_order)}"
             if history.without_back_off().next_order_time() <= now:
@@ -207,7 +198,7 @@ class CertificateManager:
         validity = self._store.parse_certificate(content).validity
         log.info("got a certificate for %s, valid until %s", self.domain, format_time(validity.end))
         self._local_problem, self._retry_seconds = "", RETRY_SECONDS[0]
-        await self._record(self._history.with_success(self.wall_clock(), validity.seconds))
+        await self._record(self._history.with_success(self.wall_clock()))
 
     def _remove_challenge(self) -> None:
         if self.is_ordering_process:

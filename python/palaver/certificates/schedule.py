@@ -9,20 +9,14 @@ from msgspec.structs import replace
 
 HOUR: Final = 3_600.0
 DAY: Final = 24 * HOUR
-WEEK: Final = 7 * DAY
 
 ORDER_SECONDS: Final = 300.0
 """Time limit of one order. The authority counts a failure at most this much later than the node does."""
 MAX_FAILURES: Final = 5
 """Let's Encrypt's limit of failed validations for one name in an hour."""
-MAX_CERTIFICATES: Final = 5
-"""Let's Encrypt's limit of certificates for one name in a week."""
-SHORT_LIFETIME: Final = 6 * DAY
-"""Lifetime below which a certificate is not from Let's Encrypt. A private authority's certificates for one day need more than
-five renewals a week, so they only count during their lifetime."""
 RETRY_DELAYS: Final = (60.0, 300.0, 600.0, 1_200.0, 1_800.0, *[HOUR] * 24, 6 * HOUR)
 """Delay after each failed order in a row. The last is long because Let's Encrypt pauses accounts that fail for months."""
-MAX_PAUSE: Final = WEEK + DAY
+MAX_PAUSE: Final = 8 * DAY
 """Longest Retry-After that is obeyed. No limit of Let's Encrypt lasts longer than a week."""
 
 Timestamp = Annotated[float, Meta(ge=0, le=1e11)]
@@ -47,8 +41,8 @@ class OrderHistory(Struct, frozen=True):
     failures: tuple[Timestamp, ...] = ()
     """Start times of the last orders that have not succeeded."""
     failures_in_a_row: int = 0
-    issuances: tuple[Period, ...] = ()
-    """Periods during which the last certificates count towards MAX_CERTIFICATES."""
+    issued_at: Timestamp = 0.0
+    """Time at which the last certificate has arrived. The authority itself enforces its limit of certificates."""
     pause: Period = Period(0.0, 0.0)
     """Period for which the authority has asked for no requests (Retry-After)."""
     problem: str = ""
@@ -58,10 +52,8 @@ class OrderHistory(Struct, frozen=True):
         failures = (*self.failures, now)[-MAX_FAILURES:]
         return replace(self, failures=failures, failures_in_a_row=self.failures_in_a_row + 1)
 
-    def with_success(self, now: float, lifetime: float) -> OrderHistory:
-        counted = (period for period in self.issuances if period.end > now)
-        issuance = Period(now, lifetime if lifetime < SHORT_LIFETIME else WEEK)
-        return OrderHistory(failures=self.failures[:-1], issuances=(*counted, issuance))
+    def with_success(self, now: float) -> OrderHistory:
+        return OrderHistory(failures=self.failures[:-1], issued_at=now)
 
     def without_back_off(self) -> OrderHistory:
         """Return the history after a start or a reload, in which only the authority's limits delay the next order."""
@@ -72,34 +64,19 @@ class OrderHistory(Struct, frozen=True):
 
     def clamp(self, now: float) -> OrderHistory:
         """Move events in the future to the present, so that a clock that was set back does not prolong a delay."""
-
-        def clamp_period(period: Period) -> Period:
-            return Period(min(period.start, now), period.seconds)
-
-        return replace(
-            self,
-            failures=tuple(min(start, now) for start in self.failures),
-            issuances=tuple(map(clamp_period, self.issuances)),
-            pause=clamp_period(self.pause),
-        )
+        failures = tuple(min(start, now) for start in self.failures)
+        pause = Period(min(self.pause.start, now), self.pause.seconds)
+        return replace(self, failures=failures, issued_at=min(self.issued_at, now), pause=pause)
 
     def next_order_time(self, lifetime: float = 0.0) -> float:
         """Return the earliest time of the next order. `lifetime` is that of the certificate to renew, if there is one."""
-        times = [self.pause.end, self.weekly_limit_end()]
+        # With a clock that is far ahead, every new certificate seems due at once.
+        times = [self.pause.end, self.issued_at + min(lifetime / 3, 6 * HOUR)]
         if self.failures and self.failures_in_a_row > 0:
             times.append(self.failures[-1] + RETRY_DELAYS[min(self.failures_in_a_row, len(RETRY_DELAYS)) - 1])
         if len(self.failures) >= MAX_FAILURES:
             times.append(self.failures[-MAX_FAILURES] + HOUR + ORDER_SECONDS)
-        if self.issuances and not self.failures_in_a_row:
-            # With a clock that is far ahead, every new certificate seems due at once.
-            times.append(self.issuances[-1].start + min(lifetime / 3, 6 * HOUR))
         return max(times)
-
-    def weekly_limit_end(self) -> float:
-        """Return the time from which fewer than MAX_CERTIFICATES count."""
-        # Longer periods are from release 0.5, which also counted finalizations that had failed.
-        ends = sorted(period.end for period in self.issuances if period.seconds <= WEEK)
-        return ends[-MAX_CERTIFICATES] if len(ends) >= MAX_CERTIFICATES else 0.0
 
 
 def renewal_time(validity: Period, suggested: float | None = None) -> float:
