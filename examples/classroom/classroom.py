@@ -10,6 +10,7 @@ from fastapi.responses import FileResponse, RedirectResponse
 from palaver.app import App, Caller, Identity, LoginRequest, RunningNode
 
 SECRET = os.environ["SESSION_SECRET"].encode()  # the same in all workers
+TEACHER = "teacher"
 school = App()
 
 
@@ -23,7 +24,7 @@ async def read_cookie(node: RunningNode, request: LoginRequest) -> Identity | No
     name = cookie.partition(".")[0]
     if not hmac.compare_digest(cookie.encode(), sign(name).encode()):
         return None
-    return {"identity": name, "name": name, "room": "maths"}
+    return {"identity": name, "name": name, "room": "maths", "role": "owner" if name == TEACHER else "participant"}
 
 
 @dataclass
@@ -45,10 +46,10 @@ async def hand(node: RunningNode, caller: Caller, params: Hand) -> None:
             lesson.hands.append(caller.identity)
         elif not params.up and caller.identity in lesson.hands:
             lesson.hands.remove(caller.identity)
-    await room.send("hands", lesson.hands)
+    await room.send("hands", lesson.hands, identities=[TEACHER])
 
 
-@school.method(role="participant")
+@school.method(role="owner")
 async def hands(node: RunningNode, caller: Caller) -> Lesson:
     async with node.room(caller.room).state(Lesson) as lesson:
         return lesson

@@ -8,11 +8,10 @@ import signal
 import sys
 
 import pytest
-import pytest_asyncio
 from playwright.async_api import expect
 
 from harness.browser import KEPT
-from harness.classroom import classroom, raise_hands_while_the_owner_is_killed
+from harness.classroom import classroom
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
@@ -22,12 +21,6 @@ DECODED = """async () => {
     const streams = reports.flatMap((report) => [...report.values()]).filter(({ type }) => type === "inbound-rtp");
     return ["framesDecoded", "totalAudioEnergy"].map((name) => streams.reduce((sum, stream) => sum + (stream[name] ?? 0), 0));
 }"""
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="package")
-async def server(tmp_path_factory):
-    async with classroom("uvicorn", tmp_path_factory.mktemp("classroom")) as server:
-        yield server
 
 
 async def enter(meeting, server, name):
@@ -50,28 +43,26 @@ async def wait_for_sound_and_frames(page):
     await wait_until(has_grown, lambda: f"frames and audio energy: {samples[-1]}")
 
 
-async def test_pupils_log_in_hear_and_see_each_other_and_raise_a_hand(meeting, server):
-    ada, bob = [await enter(meeting, server, name) for name in ("ada", "bob")]
-    await asyncio.gather(wait_for_sound_and_frames(ada.page), wait_for_sound_and_frames(bob.page))
-    await ada.page.get_by_label("Raise my hand").check()
-    await expect(bob.page.locator("main > p output")).to_have_text("ada")
-    await ada.page.get_by_label("Raise my hand").uncheck()
-    await expect(bob.page.locator("main > p output")).to_be_empty()
-    assert ada.problems == bob.problems == []
-
-
-async def test_no_hand_and_no_seat_is_lost_or_doubled_when_a_worker_is_killed(server):
-    await raise_hands_while_the_owner_is_killed(server)
+async def test_pupil_and_teacher_hear_and_see_each_other_and_only_the_teacher_sees_hands(meeting, tmp_path):
+    async with classroom("uvicorn", tmp_path) as server:
+        ada, teacher = [await enter(meeting, server, name) for name in ("ada", "teacher")]
+        await asyncio.gather(wait_for_sound_and_frames(ada.page), wait_for_sound_and_frames(teacher.page))
+        await ada.page.get_by_label("Raise my hand").check()
+        await expect(teacher.page.locator("main > p output")).to_have_text("Hands: ada")
+        await ada.page.get_by_label("Raise my hand").uncheck()
+        await expect(teacher.page.locator("main > p output")).to_have_text("Hands:")
+        await expect(ada.page.locator("main > p output")).to_be_empty()
+        assert ada.problems == teacher.problems == []
 
 
 @pytest.mark.release
 @pytest.mark.parametrize("kind", ["gunicorn", "uvicorn-worker"])
 async def test_call_continues_after_a_reload_and_after_the_media_worker_is_killed(kind, meeting, tmp_path):
     async with classroom(kind, tmp_path, "--preload") as server:
-        ada, bob = [await enter(meeting, server, name) for name in ("ada", "bob")]
-        await wait_for_sound_and_frames(bob.page)
+        ada, teacher = [await enter(meeting, server, name) for name in ("ada", "teacher")]
+        await wait_for_sound_and_frames(teacher.page)
         await server.reload()
-        await wait_for_sound_and_frames(bob.page)
+        await wait_for_sound_and_frames(teacher.page)
         os.kill(first := server.first_worker(), signal.SIGKILL)
         await server.wait_for_workers(4, without={first})
-        await asyncio.gather(wait_for_sound_and_frames(ada.page), wait_for_sound_and_frames(bob.page))
+        await asyncio.gather(wait_for_sound_and_frames(ada.page), wait_for_sound_and_frames(teacher.page))

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
-import signal
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
@@ -14,12 +12,13 @@ from harness.media import LOOPBACK
 from harness.settings import LONG_LINK_TIMEOUT_SECONDS
 from harness.waiting import TIMEOUT_SECONDS
 from harness.web_workers import WebServer, web_server
-from palaver.client import connect
+from palaver.client import Client, connect
 
 FOLDER = Path(__file__).parents[2] / "examples/classroom"
 WRAPPER = """
 import os
 
+import palaver.app.web_workers  # saves each worker a second with --preload
 from palaver.settings.embedded import DEFAULTS
 
 DEFAULTS.update({defaults})
@@ -56,39 +55,27 @@ def pupil(server: WebServer, cookie: str):
 
 
 @asynccontextmanager
-async def full_class(server: WebServer, size: int = 100):
-    """Yield the clients of the pupils by name. At the end, check that each has kept its seat, and has only one."""
+async def full_class(server: WebServer):
+    """Yield the teacher's client, and those of 100 pupils. At the end, check that each has kept its seat, and has only one."""
     async with AsyncExitStack() as stack:
-        pupils, changes = {}, []
-        for name in (f"pupil{number}" for number in range(size)):
-            pupils[name] = await stack.enter_async_context(pupil(server, await log_in(server, name)))
-            await pupils[name].join("maths")
-        seats = {name: client.room.you.id for name, client in pupils.items()}
-        for client in pupils.values():
-            client.on("peerLeft", changes.append)
-        yield pupils
-        await asyncio.gather(*(client.call("app.hands") for client in pupils.values()))
-        assert {name: client.room.you.id for name, client in pupils.items()} == seats and changes == []
-        async with pupil(server, await log_in(server, "teacher")) as teacher:
-            room = await teacher.join("maths")
-            listed = [(peer.identity, peer.id) for peer in room.peers.values() if peer.identity in pupils]
-        assert sorted(listed) == sorted(seats.items())
+        clients, departures = [], []
+        for name in ("teacher", *(f"pupil{number}" for number in range(100))):
+            clients.append(await stack.enter_async_context(pupil(server, await log_in(server, name))))
+            await clients[-1].join("maths")
+        teacher, *pupils = clients
+        seats = [client.room.you.id for client in clients]
+        teacher.on("peerLeft", departures.append)
+        yield teacher, pupils
+        assert [client.room.you.id for client in clients] == seats and departures == []
+        async with pupil(server, await log_in(server, "visitor")) as visitor:
+            assert sorted((await visitor.join("maths")).peers) == sorted(seats)
 
 
-async def move_hands(pupils: dict, *, up: bool, midway=lambda: None) -> None:
-    """Let all pupils move their hands at once, and check the result. Call `midway` after the tenth confirmation."""
-    calls = [asyncio.create_task(client.call("app.hand", up=up)) for client in pupils.values()]
-    for number, call in enumerate(asyncio.as_completed(calls), 1):
-        await call
-        if number == 10:
-            midway()
-    hands = (await next(iter(pupils.values())).call("app.hands"))["hands"]
-    assert sorted(hands) == (sorted(pupils) if up else [])
-
-
-async def raise_hands_while_the_owner_is_killed(server: WebServer) -> None:
-    async with full_class(server) as pupils:
-        owner = (await pupils["pupil0"].call("app.owner"))["pid"]
-        await move_hands(pupils, up=True, midway=lambda: os.kill(owner, signal.SIGKILL))
-        await server.wait_for_workers(4, without={owner})
-        await move_hands(pupils, up=False)
+async def move_hands(teacher: Client, pupils: list[Client], *, up: bool, midway=lambda: None) -> None:
+    """Let all pupils move their hands at once, and check the result. Call `midway` after the first confirmation."""
+    calls = [asyncio.create_task(client.call("app.hand", up=up)) for client in pupils]
+    await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
+    midway()
+    await asyncio.gather(*calls)
+    expected = [client.room.you.identity for client in pupils if up]
+    assert sorted((await teacher.call("app.hands"))["hands"]) == sorted(expected)

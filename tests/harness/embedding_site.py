@@ -13,6 +13,7 @@ from starlette.applications import Starlette
 from starlette.responses import JSONResponse
 from starlette.routing import Route
 
+import palaver.app.web_workers  # noqa: F401 - saves each worker a second with --preload
 from palaver.app import App, embed
 
 logging.basicConfig(level=os.environ.get("SITE_LOG", "WARNING"), format="%(asctime)s %(process)d %(name)s %(message)s")
