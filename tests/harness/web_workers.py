@@ -17,11 +17,11 @@ from harness.waiting import poll_until, wait_until
 from palaver.doctor.system_processes import locker_of
 
 SERVERS = {
-    "uvicorn": ["uvicorn", "--timeout-worker-healthcheck", "60", "--log-level", "warning"],
+    "uvicorn": ["uvicorn", "--timeout-worker-healthcheck", "30", "--log-level", "warning"],
     "gunicorn": ["gunicorn", "--no-control-socket", "--worker-class", "asgi"],
     "uvicorn-worker": ["gunicorn", "--no-control-socket", "--worker-class", "uvicorn_worker.UvicornWorker"],
 }
-"""Module and options of each web server."""
+"""Module and options of each web server. If a worker dies during uvicorn's health check, the master waits out its timeout."""
 
 
 class WebServer:
