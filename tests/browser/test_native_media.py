@@ -19,6 +19,7 @@ from harness.operator import ADMIN_TOKEN
 from harness.restored_audio import wait_for_restored_audio
 from harness.still_screen import STILL_SCREEN, wait_until_sharp
 from harness.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.rtc.patterns import TestTone
 
 # The network lets no datagram through: candidates of UDP lead nowhere.
 WITHOUT_UDP = """const take = RTCPeerConnection.prototype.setRemoteDescription;
@@ -189,9 +190,10 @@ async def test_a_guest_who_loses_half_of_the_packets_is_warned_and_named_afterwa
     ben = await meeting.join("ben", scripts=[KEPT, line.script])
     await ben.wait_until_connected(2)
     await ben.wait_for_audio("anna")
+    await (await meeting.bot("cleo")).publish(TestTone())
     participants = node.node.plane.sessions.rooms[ROOM].participants.values()
     await wait_until(
-        lambda: all(who.history and who.history.report.browser for who in participants), "both have reported"
+        lambda: all(who.history and who.history.report.browser for who in participants), "all have reported"
     )
     line.reply_loss = 0.5
     for viewer in (ben, anna):
@@ -199,6 +201,9 @@ async def test_a_guest_who_loses_half_of_the_packets_is_warned_and_named_afterwa
     await expect(anna.tile("anna").locator(".line")).to_be_hidden()
     history = next(who.history for who in participants if who.identity == "ben")
     await wait_until(lambda: history.summarize(node.node.plane.sessions.now()).poor, "a whole interval was poor")
+    element = await meeting.page_with_element(token=node.token("viewer", room=ROOM, canPublish=False), auto="")
+    await expect(element.locator("palaver-tile", has_text="ben").locator("[part=line]")).to_have_text("bad line")
+    await element.close()
     line.reply_loss = 0
     await expect(ben.tile("ben").locator(".line")).to_be_hidden()
     await node.ask(f"/v1/rooms/{ROOM}", "DELETE")
@@ -207,6 +212,7 @@ async def test_a_guest_who_loses_half_of_the_packets_is_warned_and_named_afterwa
     )
     assert re.search(r"ben .* poor +\d+% receiving .* udp +Chrome/\d+", table), table
     assert re.search(r"anna .* good ", table), table
+    assert re.search(r"cleo .* good .* palaver-python/", table), table
     async with console(browser, node) as page:
         await page.evaluate("room => void (location.hash = `room=${room}`)", ROOM)
         await expect(page.locator("#meetings tbody tr").first).to_contain_text(re.compile(r"ben.*poor\d+% receiving"))
