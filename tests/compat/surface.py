@@ -320,8 +320,11 @@ def _declared(types: Path) -> Iterator[str]:
                     yield line
     declared = r"^export (?:declare )?(?:abstract )?(?:class|const|enum|function|interface|type) (\w+)(.*?)(?=^\S|\Z)"
     members = r"^    (?!private |protected )(?:(?:static|readonly|abstract|get|set) )*(\w+)[?(<:]"
-    for name, body in re.findall(declared, text, re.M | re.S):
+    declarations = re.findall(declared, text, re.M | re.S)
+    for name, body in declarations:
         yield name
+        if base := re.match(r" extends (\w+) \{\s*\}?\s*$", body):  # the former name of an interface
+            body = dict(declarations)[base[1]]
         yield from (f"{name}.{member}" for member in re.findall(members, body, re.M))
 
 

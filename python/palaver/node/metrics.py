@@ -180,9 +180,7 @@ def signaling_metrics(plane: SignalingPlane) -> list[Metric]:
         _labelled_counter("signaling_requests", "Requests by method.", plane.router.calls, "method"),
         _labelled_counter("signaling_errors", "Error replies by reason.", errors, "reason"),
         _labelled_counter("signaling_resumes", "Resumed sessions.", sessions.resumes, "missed"),
-        _labelled_counter(
-            "signaling_calls", "Ended calls of participants, by rating.", sessions.rated_calls, "quality"
-        ),
+        _labelled_counter("signaling_calls", "Participants' ended calls by rating.", sessions.rated_calls, "quality"),
         _labelled_counter(
             "signaling_tokens", "Tokens received, by verification result.", plane.auth.tokens.totals, "outcome"
         ),

@@ -542,22 +542,6 @@ class ConnectionQuality(Struct, rename={"announced": "told", "announced_at": "to
         self.trend = "up" if change > 0.25 else "down" if change < -0.25 else "steady"
         self.score = score
 
-    def should_announce(self, now: float) -> bool:
-        """Return whether to announce the rounded score now: it has changed, and the minimum interval has passed."""
-        if self.score is None or round(self.score) == self.announced or now < self.next_announcement:
-            return False
-        self.announced, self.announced_at = round(self.score), now
-        return True
-
-    @property
-    def next_announcement(self) -> float:
-        return self.announced_at + MIN_QUALITY_INTERVAL_SECONDS
-
-    @property
-    def has_changed(self) -> bool:
-        """Whether the rounded quality score differs from the one last announced to the room."""
-        return self.score is not None and round(self.score) != self.announced
-
 
 STATS_SECONDS: Final = 300.0
 STATS_BYTES: Final = 128 * 1024
@@ -830,11 +814,10 @@ class Participant(Struct, eq=False):
     def _publishers_loss(self) -> float:
         """Return the mean loss of the received tracks on their way to the media node, which receivers count as their own."""
         participants = {} if self.session.room is None else self.session.room.participants
-        sources = [
-            consumer.source for consumer in self.consumers.values() if not (consumer.paused or consumer.source.paused)
-        ]
-        histories = (participants[source.peer].history for source in sources if source.peer in participants)
-        return sum(history.latest.loss_up for history in histories if history and history.latest) / max(1, len(sources))
+        sources = (consumer.source for consumer in self.consumers.values() if not consumer.paused)
+        peers = [source.peer for source in sources if not source.paused]
+        histories = (participants[peer].history for peer in peers if peer in participants)
+        return sum(history.latest.loss_up for history in histories if history and history.latest) / max(1, len(peers))
 
     def can_drop(self, transport: WebRtcTransport) -> bool:
         """Return whether a transport may be closed to make room for a new one: unused, and failed or never negotiated."""

@@ -44,7 +44,7 @@ from palaver.rooms.observer import (
     RoomIncarnation,
     UndeliveredEvents,
 )
-from palaver.rooms.participant import DataClient, Participant, Producer, ReplyCache
+from palaver.rooms.participant import MIN_QUALITY_INTERVAL_SECONDS, DataClient, Participant, Producer, ReplyCache
 from palaver.rooms.peer_to_peer import PeerConnection, PeerNegotiation
 from palaver.rooms.rights import (
     RANK,
@@ -821,17 +821,18 @@ class Room:
         The participant is always notified, and the others if the participant is listed.
         """
         quality, peer, now = participant.quality, participant.peer, self._context.clock()
-        quality.is_scheduled = quality.is_scheduled and now < quality.next_announcement
-        if participant.session.room is not self or quality.score is None:
+        allowed_at = quality.announced_at + MIN_QUALITY_INTERVAL_SECONDS
+        quality.is_scheduled = quality.is_scheduled and now < allowed_at
+        if participant.session.room is not self or quality.score is None or round(quality.score) == quality.announced:
             return
-        if quality.should_announce(now):
+        if now >= allowed_at:
+            quality.announced, quality.announced_at = round(quality.score), now
             self.mark_changed(peer)
-            self.notify(
-                events.PeerQuality(peer, quality.score, quality.trend), to=None if participant.is_listed else peer
-            )
-        elif quality.has_changed and not quality.is_scheduled:
+            event = events.PeerQuality(peer, quality.score, quality.trend)
+            self.notify(event, to=None if participant.is_listed else peer)
+        elif not quality.is_scheduled:
             quality.is_scheduled = True
-            self._context.timers.call_at(quality.next_announcement, partial(self.announce_quality, participant))
+            self._context.timers.call_at(allowed_at, partial(self.announce_quality, participant))
 
     def peers_for(self, newcomer: Participant) -> list[PeerInfo]:
         """Return the listed participants except `newcomer`, for a join result. The caller must not change the list."""
