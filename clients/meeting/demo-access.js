@@ -14,12 +14,14 @@ const ANNOUNCEMENTS = /** @type {const} */ ({ open: "access.nowOpen", knock: "ac
 
 /** @param {import("./palaver.js").Palaver} client @param {import("./palaver-guests.js").WaitingGuests} guests */
 export function setUpAccessControls(client, guests) {
+  /** Identities of the waiting guests to whom you have said "Not now". They stay in the list, but cause no notice. @type {Set<string>} */
+  const postponed = new Set();
+  const asking = () => guests.list.filter(({ identity }) => !postponed.has(identity));
   /** @param {string} identity */
   const admit = (identity) => tryAction(() => guests.admit(identity));
 
   /** @param {keyof typeof ANNOUNCEMENTS} mode */
   async function setLockMode(mode) {
-    guests.recall();
     await tryAction(() => (mode === "open" ? client.call("unlockRoom") : client.call("lockRoom", { mode, keepAdmitted: true })));
     draw();
     announce(translate(ANNOUNCEMENTS[mode]));
@@ -27,15 +29,24 @@ export function setUpAccessControls(client, guests) {
 
   /** Notify the moderator of waiting guests. The notice has a button that admits a single guest, or opens the list of several guests. */
   function notify() {
-    const { length: count, 0: first } = guests.list;
+    const { length: count, 0: first } = asking();
     if (!first) return dropStaleNotices();
     const action = count === 1
       ? { label: translate("access.letIn"), run: () => admit(first.identity) }
       : { label: translate("access.show"), run: () => openPanel("people") };
-    showNotice(translate("access.asks", { name: first.name, count }), { topic: "guests", isRelevant: () => guests.list.length > 0, action });
+    showNotice(translate("access.asks", { name: first.name, count }), { topic: "guests", isRelevant: () => asking().length > 0, action });
+  }
+
+  /** @param {string} identity */
+  function postpone(identity) {
+    postponed.add(identity);
+    draw();
+    notify();
+    $("people-button").focus(); // the pressed button has disappeared
   }
 
   function draw() {
+    for (const identity of postponed) if (!guests.list.some((guest) => guest.identity === identity)) postponed.delete(identity);
     const { room, you } = client;
     const mode = room?.locked === true ? (room.lock ?? "closed") : room?.locked || "open";
     for (const choice of $("door").elements) if (choice.value === mode) choice.checked = true;
@@ -45,7 +56,7 @@ export function setUpAccessControls(client, guests) {
     $("knocks").replaceChildren(...guests.list.map(({ identity, name }) => make("li", {},
       make("b", { className: "name" }, isolated(name)),
       withText(make("button", { type: "button", className: "primary", onclick: () => admit(identity) }), "access.letIn"),
-      withText(make("button", { type: "button", onclick: () => guests.dismiss(identity) }), "access.notNow"))));
+      withText(make("button", { type: "button", hidden: postponed.has(identity), onclick: () => postpone(identity) }), "access.notNow"))));
   }
 
   guests.on("change", draw);

@@ -9,11 +9,16 @@ import { explain } from "./demo-words.js";
 
 /** @typedef {import("./protocol.js").Invitation} Invitation */
 
-/** Minimum remaining lifetime for reusing an existing invitation, in seconds. */
-const MIN_LIFETIME_SECONDS = 86_400;
+/** Share of the chosen lifetime that an existing invitation must have left to be shown when the dialog opens. */
+const REUSED_SHARE = 0.5;
+/** The same share after the moderator has changed an option. */
+const CHOSEN_SHARE = 0.95;
+/** Time by which the node's clock may be ahead of the browser's, in seconds. */
+const SKEW_SECONDS = 300;
 
 /** @type {import("./palaver.js").Palaver} */ let client;
 /** @type {Invitation | null} the shown invitation */ let shown = null;
+/** Number of calls of `show`, of which only the latest may draw its result. */ let requests = 0;
 
 /** @param {import("./palaver.js").Palaver} current */
 export function setUpInvitations(current) {
@@ -23,17 +28,23 @@ export function setUpInvitations(current) {
   draw();
 }
 
-/** Show an invitation link in the dialog. Reuse a matching invitation of this moderator, or create one. */
-async function show() {
+/** Show an invitation link in the dialog. Reuse a matching invitation of this moderator, or create one.
+ * @param {number} share of the chosen lifetime that a reused invitation must have left */
+async function show(share) {
   const knock = $("invite-knock").checked;
   const guestRole = $("invite-viewers").checked ? "observer" : "participant";
+  const ttlS = Number($("invite-lifetime").value) || null;
+  const hasLifetime = (/** @type {number} */ left) => (ttlS ? left > share * ttlS && left < ttlS + SKEW_SECONDS : left === Infinity);
+  const request = ++requests;
   draw(null, "");
   try {
     const { invitations } = await client.call("listInvitations");
-    const isReusable = (/** @type {Invitation} */ { by, role, uses, name, until = Infinity, ...rest }) =>
+    const isReusable = (/** @type {Invitation} */ { by, role, uses, name, until, ...rest }) =>
       by === client.you?.identity && role === guestRole && !uses && !name && Boolean(rest.knock) === knock &&
-      Number(until) > Date.now() / 1000 + MIN_LIFETIME_SECONDS;
-    draw(invitations.find(isReusable) ?? (await client.call("createInvitation", { knock, role: guestRole, key: crypto.randomUUID?.() })));
+      hasLifetime((until ?? Infinity) - Date.now() / 1000);
+    const options = { knock, role: /** @type {"observer"|"participant"} */ (guestRole), ttlS, key: crypto.randomUUID?.() };
+    const invitation = invitations.find(isReusable) ?? (await client.call("createInvitation", options));
+    if (request === requests) draw(invitation);
   } catch (error) {
     draw(null, explain(error));
   }
@@ -46,7 +57,7 @@ function draw(invitation, status) {
   shown = invitation;
   $("invite-link").value = invitation ? invitationUrl(invitation.code ?? "") : "";
   $("invite-copy").disabled = $("invite-revoke").disabled = !invitation;
-  $("invite-done").textContent = status ?? (ends ? translate("invite.until", { ends }) : "");
+  $("invite-done").textContent = status ?? (ends ? translate("invite.until", { ends }) : translate("invite.endless"));
 }
 
 async function copy() {
@@ -70,8 +81,8 @@ async function revoke() {
 
 $("invite-button").onclick = $("alone-invite").onclick = () => {
   $("invite").showModal();
-  void show();
+  void show(REUSED_SHARE);
 };
-$("invite-knock").onchange = $("invite-viewers").onchange = show;
+$("invite-knock").onchange = $("invite-viewers").onchange = $("invite-lifetime").onchange = () => show(CHOSEN_SHARE);
 $("invite-copy").onclick = copy;
 $("invite-revoke").onclick = revoke;

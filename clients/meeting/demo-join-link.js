@@ -1,7 +1,8 @@
 // @ts-check
 /**
  * Join links: the parameters in the URL fragment, and the claims of the token. The token moves from the address bar to sessionStorage
- * before any other module runs, so that a copied URL names the room but does not let anybody join under your identity.
+ * before any other module runs, so that a copied URL names the room but does not let anybody join under your identity. An invitation
+ * that gives more rights than a guest's follows as soon as the node has named its role.
  */
 
 import { store, load } from "./palaver-storage.js";
@@ -46,11 +47,23 @@ export function currentLink() {
   const link = parseLink(location.hash);
   if (!link.token) {
     const stored = parseLink(load(LINK_KEY, "sessionStorage"));
-    return stored.token && roomUrlOf(stored) === location.href ? stored : link;
+    if (link.code && link.code === stored.code) history.replaceState(null, "", roomUrlOf(stored));
+    return (stored.token || stored.code) && roomUrlOf(stored) === location.href ? stored : link;
   }
-  // Without storage, a reload needs the token in the address.
-  if (store(LINK_KEY, location.hash, "sessionStorage")) history.replaceState(null, "", roomUrlOf(link));
+  hideLink(location.hash);
   return link;
+}
+
+/** Move the current invitation from the address bar to sessionStorage. @param {string} room the room of the invitation */
+export function hideInvitation(room) {
+  const { code, mode, auto } = currentLink();
+  hideLink(`#${code}&${new URLSearchParams({ room, ...(mode && { mode }), ...(auto && { auto: "1" }) })}`);
+}
+
+/** @param {string} fragment */
+function hideLink(fragment) {
+  // Without storage, a reload needs the link in the address.
+  if (store(LINK_KEY, fragment, "sessionStorage")) history.replaceState(null, "", roomUrlOf(parseLink(fragment)));
 }
 
 // Remove the query of the "Reload" link, which index.html shows when the scripts fail to load.

@@ -17,6 +17,10 @@ const DEVICE_ACTION_LABELS = /** @type {const} */ ({
   camera: { mute: "moderate.cameraOff", unmute: "moderate.askCamera" },
 });
 
+/** Mute participants. They can undo the mute, unless the moderator has chosen to lock mutes.
+ * @param {Palaver} client @param {import("./protocol.js").MuteTarget} target */
+export const mute = (client, target) => client.call("mute", { target, lasting: $("lock-mutes").checked });
+
 /** @param {Action[]} actions */
 export const actionButtons = (actions) =>
   actions.map(({ label, run }) => make("button", { type: "button", textContent: label, onclick: () => tryAction(run) }));
@@ -88,7 +92,7 @@ export function actionsFor(client, you, who) {
 function deviceActions(client, { peer, on }, source) {
   const target = { peer, source };
   const labels = DEVICE_ACTION_LABELS[source];
-  if (on[source]) return [{ label: translate(labels.mute), run: () => client.call("mute", { target }) }];
+  if (on[source]) return [{ label: translate(labels.mute), run: () => mute(client, target) }];
   const hasProducer = [...client.producers.values()].some((producer) => producer.peer === peer && producer.source === source);
   return hasProducer ? [{ label: translate(labels.unmute), run: () => client.call("unmute", { target }) }] : [];
 }

@@ -3,7 +3,7 @@
 
 import { $, make } from "./demo-dom.js";
 import { withText, translate } from "./demo-language.js";
-import { actionButtons, actionMenu, actionsFor, actionsForIdentity, listAudience } from "./demo-moderation.js";
+import { actionButtons, actionMenu, actionsFor, actionsForIdentity, listAudience, mute } from "./demo-moderation.js";
 import { tryAction } from "./demo-notice.js";
 import { isModerator, roleName } from "./demo-roles.js";
 import { avatar, nameOf, ParticipantViews } from "./demo-tile.js";
@@ -20,7 +20,7 @@ export function setUpPeopleList(call) {
   const rows = new ParticipantViews($("roll"), () => new ParticipantRow());
   const all = { target: { allExcept: [], source: /** @type {const} */ ("microphone") } };
   $("roll").replaceChildren();
-  $("mute-all").onclick = () => tryAction(() => client.call("mute", all));
+  $("mute-all").onclick = () => tryAction(() => mute(client, all.target));
   $("unmute-all").onclick = () => tryAction(() => client.call("unmute", all));
   $("viewers").open = false;
   $("viewers").ontoggle = () => ($("viewers").open ? tryAction(() => showViewers(client)) : $("viewer-list").replaceChildren());

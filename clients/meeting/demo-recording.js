@@ -1,9 +1,10 @@
 // @ts-check
-/** Recording indicator and notices for all participants, and the start and stop button for moderators. */
+/** Recording indicator and notices for all participants, and the buttons for moderators. */
 
 import { $ } from "./demo-dom.js";
 import { withText, translate } from "./demo-language.js";
 import { dropStaleNotices, showNotice } from "./demo-notice.js";
+import { openRecordings } from "./demo-recording-list.js";
 
 /** @param {import("./palaver-call.js").Call} call @param {boolean} isPossible whether the server records calls */
 export function setUpRecording(call, isPossible) {
@@ -20,6 +21,8 @@ export function setUpRecording(call, isPossible) {
     showNotice(detail ? translate("withDetail", { sentence, detail }) : sentence, { topic: "recording" });
   }
 
+  $("recording-buttons").hidden = !isPossible;
+  $("recordings-button").onclick = () => openRecordings(call.client);
   $("record").hidden = !isPossible || call.kind !== "node";
   $("record").onclick = () => {
     if (isStarting) return;

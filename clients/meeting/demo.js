@@ -1,7 +1,7 @@
 // @ts-check
 /** Entry point of the meeting page: the join form, the early check of its token, and the switch between the form and the call. */
 
-import { claimsOf, currentLink, parseLink } from "./demo-join-link.js"; // first, because it hides the token
+import { claimsOf, currentLink, hideInvitation, parseLink } from "./demo-join-link.js"; // first, because it hides the token
 import { $, showText } from "./demo-dom.js";
 import { initLanguage, translate } from "./demo-language.js";
 import { Lobby } from "./demo-lobby.js";
@@ -42,7 +42,7 @@ async function loadConfig() {
 }
 
 /**
- * Authenticate with a token or invitation code, and return its room, name and right to publish. The connection stays open for `takeClient`.
+ * Authenticate with a token or invitation code, and return its room, name, role and right to publish. The connection stays open for `takeClient`.
  * Reject if the node refuses the token, or after three attempts without an answer.
  * @param {string} gateway @param {string} token @param {string} [room] the room that the user will join, if known
  */
@@ -55,7 +55,7 @@ async function checkToken(gateway, token, room) {
     try {
       const { grants, name, role } = await answered;
       prepareConnections();
-      return { room: String(grants.room), name, canPublish: grants.canPublish && role && role !== "observer" };
+      return { room: String(grants.room), name, role, canPublish: grants.canPublish && role && role !== "observer" };
     } catch (/** @type {any} */ error) {
       if (tries === 3 || !["timeout", "unreachable"].includes(error.reason)) throw error;
     }
@@ -97,8 +97,9 @@ async function checkInvitation(code) {
   showGuestFields(true);
   try {
     const { gateway } = await loadConfig();
-    const { room, name, canPublish } = await checkToken(gateway, code);
+    const { room, name, role, canPublish } = await checkToken(gateway, code);
     if (currentLink().code !== code) return false; // another link was opened in the meantime
+    if (role !== "participant" && role !== "observer") hideInvitation(room); // people copy the address to invite others
     // A code does not name its room. Connect again with the name, so that a load balancer selects the room's owner. Viewers stay spread.
     if (canPublish) void checkToken(gateway, code, room).catch(() => {}); // "Join" shows what is wrong
     $("room").value = room;

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from playwright.async_api import expect
 from harness.browser import BrowserClient, Participant, join_link
 from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
 from harness.meeting_page import ROOM, Meeting
+from harness.operator import ADMIN_TOKEN
 from harness.waiting import wait_until
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import LockRoom
@@ -85,7 +87,10 @@ async def test_revoking_an_invitation_rejects_new_guests_but_keeps_an_admitted_g
     await come_in(anna, "Anna")
     await expect(anna.page.locator("#problem")).to_contain_text("You have knocked")
     await olga.page.keyboard.press("Escape")
-    await olga.page.locator("#waiting").get_by_role("button", name="Let in").click()
+    await expect(olga.page.locator("#notice")).to_contain_text("Anna would like to come in")
+    await olga.page.get_by_role("button", name="Not now").click()
+    await expect(olga.page.locator("#notice")).not_to_contain_text("would like to come in")
+    await olga.page.locator("#waiting li", has_text="Anna").get_by_role("button", name="Let in").click()
     await asyncio.gather(anna.wait_until_connected(2), olga.wait_until_connected(2))
     await olga.click("invite-button")
     await olga.page.get_by_role("button", name="Revoke this link").click()
@@ -95,6 +100,38 @@ async def test_revoking_an_invitation_rejects_new_guests_but_keeps_an_admitted_g
     await ben.page.reload()
     await expect(ben.page.locator("#problem")).to_contain_text("This invitation has been taken back.")
     await anna.wait_until_connected(2)
+
+
+async def test_a_hosts_link_leaves_the_address_bar_and_the_host_chooses_the_lifetime_of_invitations(
+    meeting: Meeting,
+) -> None:
+    node = await meeting.node(http={"admin_token": ADMIN_TOKEN})
+    path = f"/v1/rooms/{ROOM}/invitations"
+    code = (await node.ask(path, "POST", {"role": "moderator", "ttlS": None})).json["code"]
+    host = await meeting.open(f"{node.http}/#{code}&mode=p2p")
+    page, public_address = host.page, f"{node.http}/#room={ROOM}&mode=p2p"
+    await expect(page).to_have_url(public_address)
+    await page.reload()
+    await come_in(host, "Hanna")
+    await host.wait_until_connected(1)
+    await page.evaluate(f"location.hash = '{code}'")
+    await expect(page).to_have_url(public_address)
+
+    links, field = {"7 days": await invited(host)}, page.locator("#invite-link")
+    for choice in ("1 hour", "without limit", "7 days"):
+        await page.get_by_label("The link lasts").select_option(label=choice)
+        await expect(field).not_to_have_value("")
+        assert links.setdefault(choice, await field.input_value()) == await field.input_value()
+    ends = {f"{node.http}/#{made['code']}": made.get("until") for made in (await node.ask(path)).json["invitations"]}
+    assert [ends[link] and round((ends[link] - time.time()) / 3600) for link in links.values()] == [168, 1, None]
+
+    guest = await meeting.open(public_address)
+    await guest.click("join")
+    await expect(guest.page.locator("#problem")).to_contain_text("join link")
+    await guest.page.goto(links["1 hour"])
+    await expect(guest.page.get_by_label("Your name")).to_be_visible()
+    await expect(guest.page.locator("#summary")).to_have_text(re.compile(f"Join .?{ROOM}"))
+    assert guest.page.url == links["1 hour"]
 
 
 @pytest.mark.release

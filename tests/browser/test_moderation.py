@@ -27,7 +27,14 @@ async def test_a_moderator_can_mute_ask_to_unmute_promote_and_remove_a_participa
     async def press(label: str) -> None:
         await row(olga, "ben").get_by_role("button", name=label, exact=True).click()
 
-    await press("Mute")
+    await olga.page.get_by_role("button", name="Mute everybody").click()
+    await expect(ben.page.locator("#microphone")).to_have_attribute("aria-pressed", "false")
+    for is_locked in (False, True):
+        await ben.click("microphone")
+        await expect(row(olga, "ben")).not_to_contain_text("Muted")
+        await olga.page.get_by_label("Lock my mutes").set_checked(is_locked)
+        await press("Mute")
+        await expect(ben.page.locator("#microphone")).to_have_attribute("aria-pressed", "false")
     await expect(ben.page.locator("#notice")).to_contain_text("A moderator muted your microphone.")
     await expect(row(olga, "ben")).to_contain_text("Muted")
     await olga.wait_for_tile("ben", microphone="off", camera="on")

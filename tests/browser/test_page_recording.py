@@ -1,4 +1,4 @@
-"""Recording from the meeting page, with an indicator for all participants including late joiners."""
+"""Recording from the meeting page, with an indicator for all participants including late joiners, and the download."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ from harness.meeting_page import ROOM, Meeting, join_url, wait_for_mutual_video
 from harness.node import running_node
 from palaver.client import connect
 from palaver.recording.room_recorder import RoomRecorder
+
+SET_COOKIE_ENABLED = "(value) => Object.defineProperty(navigator, 'cookieEnabled', { value, configurable: true })"
 
 
 async def played(browser: Browser, file: Path) -> list[int]:
@@ -58,6 +60,18 @@ async def test_a_meeting_host_records_the_call_and_all_participants_see_the_reco
         for one in olga, ben:
             await expect(one.page.locator("#recorded")).to_be_hidden()
             await expect(one.page.locator("#notice")).to_contain_text("The recording has ended.")
+        await expect(ben.page.locator("#recordings-button")).to_be_hidden()
+        await olga.click("recordings-button")
+        urls: list[str] = []
+        olga.page.on("request", lambda request: urls.append(request.url))
+        for name, has_cookies in (("olga.webm", True), ("ben.webm", False)):
+            await olga.page.evaluate(SET_COOKIE_ENABLED, has_cookies)
+            async with olga.page.expect_download() as started:
+                await olga.page.get_by_role("button", name=f"Download {name}").click()
+            download = await started.value
+            assert (download.suggested_filename, download.url.startswith("blob:")) == (name, not has_cookies)
+            assert Path(await download.path()).read_bytes() == next(tmp_path.glob(f"*/{name}")).read_bytes()
+        assert urls and not any("eyJ" in url for url in urls), "no URL contains a token"
         assert (olga.problems, ben.problems) == ([], [])
     files = {each.name: each for each in tmp_path.glob("*/*.webm")}
     assert files.keys() >= {"olga.webm", "ben.webm"}

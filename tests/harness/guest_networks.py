@@ -104,6 +104,11 @@ class Internet:
         self.hosts.run(device.host, "ip -batch -", "link del wlan0")
         self._connect(device.host, next(self._routers), "rmnet0", SYMMETRIC_NAT)
 
+    def drop_half_of_incoming_datagrams(self, device: Device) -> None:
+        """Let the device's router lose half of the UDP packets towards the device, at random."""
+        rule = 'insert rule inet firewall forward iifname "eth0" meta l4proto udp numgen random mod 2 == 0 drop'
+        self.hosts.run(device.host - 1000, "nft -f -", rule)
+
     def _connect(self, host: int, router: int, link: str, network: Network) -> None:
         """Create a router, and make it the default route of a host."""
         run = self.hosts.run

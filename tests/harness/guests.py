@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from playwright.async_api import Browser, Playwright, async_playwright
+from playwright.async_api import Browser, Page, Playwright, async_playwright
 
 from harness import host_network, shaped_link
 from harness.browser import HEADLESS_FLAGS, KEPT, SMALL_CAMERA, chromium_path
@@ -125,8 +125,10 @@ class PageControls(NamedTuple):
 class Guest:
     """Person with one page in a browser."""
 
-    def __init__(self, name: str, device: Device, page: PageControls) -> None:
+    def __init__(self, name: str, device: Device, page: PageControls, tab: Page | None = None) -> None:
         self.name, self.device = name, device
+        self.tab = tab
+        """Playwright's page, if the browser is Chromium."""
         self._page = page
 
     async def call(self, function: str, *arguments: str) -> Any:
@@ -204,7 +206,7 @@ async def new_profile(name: str, device: Device, browser: Browser) -> AsyncItera
         async def call(function: str, *arguments: str) -> Any:
             return await page.evaluate(f"(all) => ({function})(...all)", list(arguments))
 
-        yield Guest(name, device, PageControls(page.goto, call, page.mouse.click))
+        yield Guest(name, device, PageControls(page.goto, call, page.mouse.click), page)
 
 
 class Guests:

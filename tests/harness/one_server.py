@@ -78,6 +78,7 @@ async def running_server(
     """Run the commands of the page in the network namespace of the prefix `on_host`, and wait for the certificate.
 
     `addresses` are the records of DOMAIN in the machine's hosts file. `settings` are in the settings file before the first start.
+    With the option `failing`, the authority fails the first order, and the operator reloads the service after its recovery.
     """
     packages = directory / "packages"
     files = prepare_packages(packages)
@@ -97,9 +98,22 @@ async def running_server(
             (install,) = code_blocks(PAGE, "sh", "Install")
             output = await machine.run(f"cp /packages/palaver_rtc-*.whl .\n{install}", seconds=INSTALL_SECONDS)
             (link,) = re.findall(rf"https://{DOMAIN}/#\S+", output)
+            if pebble_options.get("failing"):
+                await _recover_from_outage(machine, authority)
             await wait_until(lambda: READY in machine.log)
             secret = await machine.run(f"cat {SECRETS}/auth.keys.{KEY_ID}")
             yield Server(machine, authority, link, secret.strip())
+
+
+async def _recover_from_outage(machine: Machine, authority: Pebble) -> None:
+    async def is_reported() -> bool:
+        return "outage" in await machine.run("/opt/palaver/bin/palaver invite demo")
+
+    await wait_until(authority.count_failed_requests)
+    await wait_until(is_reported, "`palaver invite` says why its link does not work yet")
+    assert READY not in machine.log
+    authority.recover()
+    await machine.run(f"systemctl reload {UNIT}")
 
 
 async def check_operation(server: Server) -> None:

@@ -104,6 +104,7 @@ async def test_every_livekit_whip_and_whep_route_is_covered_by_the_access_and_li
         router = node.node._parts.doors._server._runner.app.router
         requests = [(client.method, client.target) for client in CLIENTS] + [*WITHOUT_TOKEN]
         requests += [tuple(route.split()) for client in CLIENTS for route in client.other_routes]
+        requests += [("GET", "/recordings")]  # see test_recording_downloads.py
         tested = {(await router.resolve(make_mocked_request(*request))).route for request in requests}
         assert [route for route in router.routes() if route not in tested] == []
         entrances = node.node._parts.doors.entrances

@@ -61,6 +61,14 @@ async def test_invitation_and_lock_survive_the_loss_of_a_node_and_a_restart_of_t
         assert made["code"] not in palaver("invite", ROOM, "--list", "--state-dir", state)
 
 
+async def test_invite_revokes_an_invitation_by_its_id_code_or_link() -> None:
+    async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:
+        for form in ("{id}", "{code}", "https://call.example.org/#{code}&mode=p2p"):
+            made = (await node.ask("/v1/rooms/demo/invitations", "POST", {})).json
+            options = ("--revoke", form.format(**made), "--url", node.http, "--admin-token", ADMIN_TOKEN, "--json")
+            assert json.loads(await asyncio.to_thread(palaver, "invite", "demo", *options)) == {"changed": True}
+
+
 @pytest.mark.parametrize("room", ["x" * 129, "a\x07b", "e\u0301"])
 async def test_invitation_to_an_invalid_room_name_is_refused(room: str) -> None:
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:

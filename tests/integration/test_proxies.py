@@ -177,6 +177,7 @@ async def test_proxy_serves_the_meeting_page_but_no_other_route_of_the_side_port
         for path in PAGE_FILES:
             await wait_until(partial(serves, path, load_page(path).body), path)
         await wait_until(partial(serves, "/config.json", f'"gateway":"{proxied.url}"'.encode()))
+        await wait_until(partial(serves, "/recordings?room=garden", b"a token is missing"))
         for path in ("/metrics", "/console", "/v1/rooms", "/v1/rooms/a.js", "/v1/rooms/..%2F..%2Fa.js"):
             status, body = await get(path)
             assert status in (400, 404) or (status, body) == (200, b""), path  # Caddy's answer without a route is empty

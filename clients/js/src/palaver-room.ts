@@ -1,6 +1,6 @@
 /** The client's mirror of the room state, kept up to date from events, replies and snapshots. */
 
-import type { Deletion, Events, JoinResult, Lease, MuteTarget, PeerInfo, ProducerInfo, RoomProperties, OwnPeerInfo } from "./protocol.js";
+import type { Deletion, Events, JoinResult, Lease, Mute, PeerInfo, ProducerInfo, RoomProperties, OwnPeerInfo } from "./protocol.js";
 
 /**
  * Another participant of the room. `peer` is an alias of `id`. `muted` lists the sources that a moderator muted before they had a producer.
@@ -114,7 +114,7 @@ export class Room {
       const listedPeers = (params.listedPeers ?? this.details.listedPeers) || undefined;
       const chat = params.chat ?? this.details.chat;
       this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers, listedPeers, chat });
-    } else if (method === "mute" || method === "unmute") this.#applyMute(params.target, method === "mute");
+    } else if (method === "mute" || method === "unmute") this.#applyMute(params, method === "mute");
     else if (method === "pauseProducer" || method === "resumeProducer") {
       const producer = this.producers.get(params.id);
       if (producer) producer.paused = result.paused.self || result.paused.moderator;
@@ -137,14 +137,14 @@ export class Room {
   /**
    * Apply this client's `mute` or `unmute` request to other participants. Producers stay paused after `unmute` until their owners resume.
    */
-  #applyMute(target: "self" | MuteTarget, isMuted: boolean): void {
+  #applyMute({ target, lasting = true }: Mute, isMuted: boolean): void {
     if (target === "self") return;
     const named = target.producer ? this.producers.get(target.producer) : undefined;
     const [to, only] = [named?.peer ?? target.peer, named?.source ?? target.source];
     const isTarget = ({ peer, identity }: Peer) =>
       to ? to === peer : !target.producer && ![peer, identity].some((name) => target.allExcept?.includes(name));
     for (const peer of [...this.peers.values()].filter(isTarget)) {
-      const sources = UNANNOUNCED.filter((source) => (only ?? source) === source);
+      const sources = UNANNOUNCED.filter((source) => (lasting || !isMuted) && (only ?? source) === source);
       this.apply(isMuted ? "mediaMuted" : "mediaUnmuted", { peer: peer.peer, sources });
       for (const producer of !isMuted ? [] : named ? [named] : this.producers.values())
         if (producer.peer === peer.peer && (only ?? producer.source) === producer.source) producer.paused = true;

@@ -216,6 +216,9 @@ export class Palaver extends Emitter<ClientEvents> {
     void this.#credentials.replace(this, token);
   }
 
+  /** Return the current token, for HTTP requests to the node. A guest's token is the invitation code with the guest's id. */
+  readonly getToken = (): Promise<string | undefined> => this.#credentials.token();
+
   /**
    * Send a protocol request and return the result. The request is queued while the client connects, and is sent again after a resume, which
    * is safe because all built-in methods are idempotent if the caller chooses the `id` of created objects. A method of the application

@@ -831,6 +831,8 @@ export interface Mp4Options {
 
 export interface Mute {
   target: "self" | MuteTarget;
+  /** Only for `mute`. False: participants can unmute themselves. */
+  lasting?: boolean | undefined;
 }
 
 export interface MuteResult {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from io import BufferedReader
 from typing import Any, Final, TypeGuard
 
 import msgspec
@@ -62,9 +63,7 @@ def _operation(operation: Operation) -> dict[str, Any]:
         "summary": operation.summary,
         "parameters": [*_path_parameters(operation.path), *_query_parameters(operation.query)],
         "responses": {
-            str(operation.status): _stream(operation)
-            if operation.streams
-            else _json(_schema(operation.result), operation.summary),
+            str(operation.status): _success(operation),
             **{str(status): {"$ref": "#/components/responses/Error"} for status in _statuses(operation)},
         },
     }
@@ -111,7 +110,11 @@ def _is_struct(kind: Any) -> TypeGuard[type[msgspec.Struct]]:
     return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 
-def _stream(operation: Operation) -> dict[str, Any]:
+def _success(operation: Operation) -> dict[str, Any]:
+    if operation.result is BufferedReader:
+        return {"description": operation.summary, "content": {"application/octet-stream": {}}}
+    if not operation.streams:
+        return _json(_schema(operation.result), operation.summary)
     description = f"{operation.summary} Server-sent events whose data are JSON, mostly a {operation.result.__name__}."
     return {"description": description, "content": {"text/event-stream": {"schema": {"type": "string"}}}}
 

@@ -1,9 +1,9 @@
-"""Admin operations that start, stop, list, retry and delete recordings."""
+"""Admin operations that start, stop and list recordings, and the types of those for finished recordings."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Annotated, Protocol
+from typing import Annotated
 
 from msgspec import Meta
 
@@ -61,26 +61,6 @@ class DeleteRecordingResult(Result):
     unreached: Annotated[
         list[str], Meta(description="Nodes whose parts no answering node has. Their files may remain.")
     ]
-
-
-class FinishedRecordingsPort(Protocol):
-    """Changes to a finished recording at all nodes that have a part of it. Methods raise ProtocolError."""
-
-    async def retry(self, id: str, store: S3Store | None) -> RetryRecordingResult: ...
-
-    async def delete(self, id: str) -> DeleteRecordingResult: ...
-
-
-def finished_recording_operations(recordings: FinishedRecordingsPort) -> tuple[Operation, ...]:
-    return (
-        Operation("POST", "/v1/recordings/{id}/retry", "retryRecording",
-                  "Repeat the failed mixes and uploads of a finished recording.",
-                  lambda call: recordings.retry(call.path["id"], call.body.s3), RetryRecordingResult,
-                  body=RetryRecordingBody),
-        Operation("DELETE", "/v1/recordings/{id}", "deleteRecording",
-                  "Delete the files and the status of a finished recording at all nodes. Uploaded objects stay.",
-                  lambda call: recordings.delete(call.path["id"]), DeleteRecordingResult),
-    )  # fmt: skip
 
 
 class RecordingsApi:

@@ -7,6 +7,7 @@ import hmac
 import logging
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
+from io import BufferedReader
 from typing import Any, Final
 
 from aiohttp import web
@@ -132,8 +133,8 @@ class AdminHttpHandlers:
         try:
             self._authenticate(request)
         except ProtocolError as auth_error:
-            return _http_error(error_response(auth_error))
-        return _http_error(error_response(error), headers)
+            return _http_response(error_response(auth_error))
+        return _http_response(error_response(error), headers)
 
     def _http_handler(self, operation: Operation) -> Handler:
         async def serve(request: web.Request) -> web.StreamResponse:
@@ -143,8 +144,10 @@ class AdminHttpHandlers:
                 if operation.streams:
                     chunks: Any = operation.handler(decode_request(operation, admin_request))
                     return await self.streams.send(request, chunks)
+                if operation.result is BufferedReader:
+                    return web.Response(body=await operation.execute(decode_request(operation, admin_request)))
             except Exception as error:
-                return _http_error(failure_response(operation, error))
+                return _http_response(failure_response(operation, error))
             return _http_response(await self._api.execute(admin_request))
 
         return serve
@@ -196,12 +199,6 @@ async def _read_body(request: web.Request) -> bytes:
     return decompress(bytes(data), encoding, MAX_BODY_BYTES) if data else b""
 
 
-def _http_error(response: AdminResponse, headers: dict[str, str] | None = None) -> web.Response:
-    headers = headers or {}
-    if response.status == 401:
-        headers["WWW-Authenticate"] = "Bearer"
-    return _http_response(response, headers)
-
-
 def _http_response(response: AdminResponse, headers: dict[str, str] | None = None) -> web.Response:
+    headers = {"WWW-Authenticate": "Bearer"} if response.status == 401 else headers
     return web.Response(body=response.body, status=response.status, content_type="application/json", headers=headers)

@@ -53,8 +53,8 @@ class LocalAdmin(AsyncAdmin):
                     f"a body can have at most {MAX_BODY_BYTES} bytes",
                     limit=ExceededLimit("bodyBytes", MAX_BODY_BYTES),
                 )
-            if operation.streams:
-                raise ProtocolError("method_not_found", "a stream needs HTTP: use on_event, or GET /v1/events")
+            if operation.streams or operation.id == "downloadRecording":
+                raise ProtocolError("method_not_found", "a stream needs HTTP, as does a file; for events, use on_event")
             request = AdminRequest(operation.id, parameters, query, body or b"", CLIENT)
             return await self._on_loop(self._execute(node.admin_api, request))
         except ProtocolError as error:

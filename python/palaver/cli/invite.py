@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from typing import Annotated, Any, Final
 from urllib.parse import quote, urlsplit
@@ -17,6 +18,8 @@ from palaver.cli.view import TableView, show
 from palaver.net.outgoing import is_loopback
 
 NEVER: Final = "never"
+_LINK_OR_CODE: Final = re.compile(r"(?:.*#)?(\w{7})\w{11}(?:&.*)?")
+"""Pattern of an invitation's link or code. The group is the invitation's id."""
 INVITATION_COLUMNS: Final = TableLayout(
     ("id", "role", "for", "until", "guests", "link"),
     right=frozenset(),
@@ -40,7 +43,7 @@ def invite(
         bool, typer.Option("--list", help="List the existing invitations instead of creating one.")
     ] = False,
     revoke: Annotated[
-        str | None, typer.Option(metavar="ID", help="Revoke the invitation with this id instead of creating one.")
+        str | None, typer.Option(metavar="ID", help="Revoke the invitation with this id, code or link.")
     ] = None,
     url: Url = None,
     admin_token: AdminToken = None,
@@ -63,7 +66,8 @@ def invite(
     node = find_node(url, admin_token, state_dir)
     path = f"/v1/rooms/{quote(room, safe='')}/invitations"
     if revoke is not None:
-        result = node.delete(f"{path}/{quote(revoke, safe='')}")
+        id = match[1].lower() if (match := _LINK_OR_CODE.fullmatch(revoke.strip())) else revoke
+        result = node.delete(f"{path}/{quote(id, safe='')}")
         if json:
             print_json(result)
         elif result["changed"]:

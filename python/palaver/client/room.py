@@ -286,7 +286,7 @@ class Room:
                     self.listed_peers = params["listedPeers"] or None
                 self.chat = params.get("chat") or self.chat
             case "mute" | "unmute" if params["target"] != "self":
-                self._apply_mute(params["target"], is_muted=method == "mute")
+                self._apply_mute(params["target"], method == "mute", method == "unmute" or params.get("lasting", True))
             case "pauseProducer" | "resumeProducer" if params["id"] in self.producers:
                 self.producers[params["id"]].paused = any(result["paused"].values())
             case "refreshToken":
@@ -303,7 +303,7 @@ class Room:
         if "iceServers" in result:
             self.ice_servers = list(result["iceServers"])
 
-    def _apply_mute(self, target: Mapping[str, Any], is_muted: bool) -> None:
+    def _apply_mute(self, target: Mapping[str, Any], is_muted: bool, is_lasting: bool) -> None:
         """Apply the result of this client's mute or unmute of others. Paused producers stay paused until their owners resume."""
         target_peer, target_source, target_producer = target.get("peer"), target.get("source"), None
         if target.get("producer"):
@@ -312,7 +312,7 @@ class Room:
                 return
             target_peer, target_source = target_producer.peer, target_producer.source
         exempt = target.get("allExcept") or ()
-        sources = [source for source in UNANNOUNCED_SOURCES if target_source in (None, source)]
+        sources = [source for source in UNANNOUNCED_SOURCES if is_lasting and target_source in (None, source)]
         for peer in self.peers.values():
             is_exempt = peer.id != target_peer if target_peer else (peer.id in exempt or peer.identity in exempt)
             if is_exempt:

@@ -1,25 +1,29 @@
-"""Construction of the adapters for other protocols (doors) that a node's settings enable: WHIP, WHEP and LiveKit."""
+"""Construction of the adapters (doors) for WHIP, WHEP and LiveKit that the settings enable, and of the route for recordings."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable
 from functools import partial
 from http import HTTPStatus
+from io import BufferedReader
 from typing import Final
+from weakref import WeakSet
 
 from aiohttp import web
 
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest
-from palaver.doors.entrance import Entrance
-from palaver.doors.guard import EntranceGuard
+from palaver.doors.entrance import Entrance, HttpEntrance, HttpError
+from palaver.doors.guard import AdmittedHttpRequest, EntranceGuard
 from palaver.doors.media_session_table import AskOwner, MediaSessionTable
-from palaver.doors.requests import RequestHead
+from palaver.doors.requests import RequestHead, bearer_of, error_of
 from palaver.doors.server import AdapterHttpServer
 from palaver.doors.stream_keys import StreamKeys
 from palaver.doors.whip import WhipAdapter
 from palaver.gateway import ClientGateway
+from palaver.gateway.page_transfer import limit_buffers
 from palaver.protocol.errors import ProtocolError
 from palaver.settings.groups import DoorSettings
 from palaver.signaling.plane import SignalingPlane
@@ -34,6 +38,8 @@ NEED_NATIVE_ENGINE: Final = {
 LiveKit's SDKs need data channels. WHIP and WHEP sessions cannot be renegotiated, so a switch of the engine would end them, and
 FFmpeg would not notice. Agent workers and LiveKit's server API have no media.
 """
+MAX_DOWNLOADS: Final = 32
+"""Maximum number of simultaneous downloads of recordings, each of which holds a socket and a file without a time limit."""
 
 EngineRefusal = Callable[[str], ProtocolError | None]
 """Function that takes a value of NEED_NATIVE_ENGINE, and returns the error for those clients, or None if they may join."""
@@ -54,14 +60,16 @@ class ProtocolAdapters:
         create_agent_token: Callable[..., str],
         engine_refusal: EngineRefusal = lambda clients: None,
         ask_owner: AskOwner | None = None,
+        open_recording: Callable[[str, str, str], Awaitable[BufferedReader]] | None = None,
     ) -> None:
         """Create the protocol adapters (doors) that the settings enable.
 
         `node` returns the id of this node, or an empty string without a cluster. `ask_node` sends an admin request to another
         node. `administer` executes an admin operation at the node that owns the room. `create_agent_token` returns a token for
         an identity, a room and further grants, or raises LookupError. `ask_owner` is only needed in a cluster.
+        `open_recording(id, name, room)` opens a file of a room's recording, or raises ProtocolError.
         """
-        self.entrances: list[Entrance] = []
+        self.entrances: list[Entrance] = [_recordings_entrance(administer, open_recording)] if open_recording else []
         """All entrances of the enabled doors."""
         self.operations: tuple[Operation, ...] = ()
         """Internal admin operations that other nodes of the cluster call on this node."""
@@ -126,6 +134,41 @@ class ProtocolAdapters:
 
     async def close(self) -> None:
         await self._server.close()
+
+
+def _recordings_entrance(
+    administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
+    open_recording: Callable[[str, str, str], Awaitable[BufferedReader]],
+) -> HttpEntrance:
+    """Return the route `GET /recordings?room=…`, at which moderators get the list, or with `id` and `file` a file."""
+    downloads: WeakSet[BufferedReader] = WeakSet()
+    headers = {"Cache-Control": "no-store"}
+
+    async def serve(request: AdmittedHttpRequest) -> web.Response:
+        room, id, name = (request.head.query.get(key, "") for key in ("room", "id", "file"))
+        listed = await administer(AdminRequest("listRecordings", {"room": room}, {}, caller=request.claims))
+        if listed.status != HTTPStatus.OK:  # the room's owner has checked the caller's role
+            raise HttpError(listed.status, error_of(listed)[1])
+        if not id:
+            return web.Response(body=listed.body, content_type="application/json", headers=headers)
+        if sum(not file.closed for file in downloads) >= MAX_DOWNLOADS:
+            raise HttpError(HTTPStatus.TOO_MANY_REQUESTS, f"this node is already sending {MAX_DOWNLOADS} files")
+        downloads.add(file := await open_recording(id, name, room))
+        if request.http.transport is not None:
+            limit_buffers(request.http.transport)
+        request.release()
+        return web.Response(body=file, headers=headers)  # aiohttp reads the file in a thread, piece by piece
+
+    return HttpEntrance(
+        routes=[("GET", "/recordings")],
+        handler=serve,
+        holder="participant",
+        # A browser's download can carry its token in no other header than Cookie, and proxies log URLs.
+        token_of=lambda head: (
+            bearer_of(head) or "".join(re.findall(r"palaver-download=([^;]*)", head.header("cookie")))
+        ),
+        error_response=lambda status, message: web.Response(status=status, text=f"{message}\n", headers=headers),
+    )
 
 
 async def _no_other_owner(room: str, request: bytes) -> None:

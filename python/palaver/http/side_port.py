@@ -60,9 +60,9 @@ def websocket_upgrade(gateway: ClientGateway) -> Middleware:
 
 
 def _is_gateway_request(path: str, request: web.Request) -> bool:
-    """Return whether a request for the gateway's `path` is a WebSocket upgrade, or a client's query why an upgrade failed."""
+    """Return whether a request is for recordings, or is an upgrade at the gateway's `path` or a query why one failed."""
     target = request.raw_path.partition("?")[0]
-    return target == path and ("Upgrade" in request.headers or "origin" in request.query)
+    return target == "/recordings" or (target == path and ("Upgrade" in request.headers or "origin" in request.query))
 
 
 def _request_head(request: web.Request) -> bytes:

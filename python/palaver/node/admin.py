@@ -20,7 +20,6 @@ from palaver.admin import (
     RequestExecutor,
     RoomsApi,
 )
-from palaver.admin.recordings import finished_recording_operations
 from palaver.admin.room_state import RoomStateApi
 from palaver.cluster import ClusterMember
 from palaver.node.admin_nodes import LinkedClusterAdminClient
@@ -44,6 +43,7 @@ class NodeAdminService(NamedTuple):
     nodes: LinkedClusterAdminClient | None
     door_api: AdminApi
     """Room operations for `node.room`, and for other server APIs such as LiveKit's RoomService. Always enabled."""
+    recordings: FinishedRecordings
 
     async def ask_node(self, node: str, request: bytes) -> AdminResponse | None:
         """Return the reply of another node to a request, or None without a reply."""
@@ -73,6 +73,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         *participants.internal_operations,
         node.recorders.mixes.part_operation,
         *finished.internal_operations,
+        *finished.operations,
         *RoomStateApi(administration, nodes).operations,
         room_api.send_operation,
     )
@@ -101,7 +102,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     )
     door_api: AdminApi = AdminApi(door_operations, room_api.notify_participants, nodes)
     if webhooks is None:
-        return NodeAdminService(None, handle_request, events, nodes, door_api)
+        return NodeAdminService(None, handle_request, events, nodes, door_api, finished)
     machine = node.machine_drain
     drain = DrainApi(
         machine or node.drain, lambda: len(sessions.sessions), machine.wait_for_workers if machine else None
@@ -113,7 +114,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         *events.operations,
         refusals.list_operation,
         *feature_operations,
-        *finished_recording_operations(finished),
+        *finished.operations,
         *node_api.operations,
     ]
     statuses: StatusSource = dict if rooms is None else rooms.statuses
@@ -123,4 +124,4 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     elif cluster is not None:
         table += ClusterApi(NatsClusterAdmin(cluster, statuses, majority)).operations
     api = AdminApi(table, room_api.notify_participants, nodes)
-    return NodeAdminService(api, handle_request, events, nodes, door_api)
+    return NodeAdminService(api, handle_request, events, nodes, door_api, finished)

@@ -316,6 +316,7 @@ class NodeComponents(NodeParts):
             ),
             engine_refusal=self.engine_switch.refusal,
             ask_owner=lambda room, request: self.admin.ask_owner(room, request),
+            open_recording=lambda id, name, room: self.admin.recordings.open_file(id, name, room),
         )
         self.drain = NodeDrain(live, plane.sessions, gateway, rooms, tasks.spawn)
         self.turn = TurnDriver(self, rooms, lambda: self.media)
@@ -325,7 +326,7 @@ class NodeComponents(NodeParts):
             self.machine_drain = MachineDrain(live, self.drain, handoff, lambda: len(plane.sessions.sessions))
             handoff.drain = self.machine_drain
         self.recorders = RecorderManager(
-            live, plane.sessions, gateway, self.drain, lambda request: self.admin.door_api.execute(request)
+            live, plane.sessions, gateway, lambda: self.drain.is_on, lambda call: self.admin.door_api.execute(call)
         )
         plane.recordings.check_capacity = self.recorders.check_capacity
         plane.recordings.on_mix_requested = self.recorders.mixes.begin

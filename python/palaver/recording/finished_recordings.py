@@ -1,4 +1,4 @@
-"""Admin requests that repeat the failed steps of a finished recording, or delete it, at all nodes that have a part.
+"""Admin requests that list and open the files of finished recordings, and that retry or delete a recording at all nodes.
 
 | operation | to | purpose |
 |---|---|---|
@@ -9,20 +9,24 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
-from typing import TypeVar
+from io import BufferedReader
+from typing import Any, TypeVar
 
 import msgspec
 
+from palaver.admin import recordings as api
 from palaver.admin.operation import Operation, OperationCall
-from palaver.admin.recordings import DeleteRecordingResult, RetryRecordingResult
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import Params
+from palaver.recording import part_folder
 from palaver.recording.mixes import MixManager, PartReport
 from palaver.recording.recording_result import reopened_status
+from palaver.rooms.rights import RANK, is_moderator
 
 T = TypeVar("T")
 
@@ -54,8 +58,48 @@ class FinishedRecordings:
         )
         self._erase = Operation("DELETE", "/parts/{id}", "eraseRecording", "", self._erase_here, ChangeReport)
         self.internal_operations = (self._inspect, self._reopen, self._erase)
+        self.operations = (
+            Operation("GET", "/v1/rooms/{room}/recordings", "listRecordings",
+                      "List the recordings of a room with their files.", self._list, dict, accepts_caller=True),
+            Operation("GET", "/v1/recordings/{id}/files/{file}", "downloadRecording", "Get a file of a finished recording.",
+                      lambda call: self.open_file(call.path["id"], call.path["file"]), BufferedReader),
+            Operation("POST", "/v1/recordings/{id}/retry", "retryRecording",
+                      "Repeat the failed mixes and uploads of a finished recording.",
+                      lambda call: self.retry(call.path["id"], call.body.s3), api.RetryRecordingResult,
+                      body=api.RetryRecordingBody),
+            Operation("DELETE", "/v1/recordings/{id}", "deleteRecording",
+                      "Delete the files and the status of a finished recording at all nodes. Uploaded objects stay.",
+                      lambda call: self.delete(call.path["id"]), api.DeleteRecordingResult),
+        )  # fmt: skip
 
-    async def retry(self, id: str, store: S3Store | None) -> RetryRecordingResult:
+    async def open_file(self, id: str, name: str, room: str | None = None) -> BufferedReader:
+        """Open a media file of a finished recording, which must belong to `room` if that is given. Raise ProtocolError."""
+        mix, _ = await self._find(id, None, room)
+        files, absent = await asyncio.to_thread(part_folder.downloads, self._mixes.folder_of(id), mix)
+        if name not in files:
+            raise ProtocolError("not_found", "; ".join(["this node has no such file of the recording", *absent]))
+        return await asyncio.to_thread(lambda: files[name].open("rb"))
+
+    async def _list(self, call: OperationCall) -> dict[str, Any]:
+        """List a room's recordings at all nodes, with their files on this disk. A caller must moderate the room right now."""
+        if (caller := call.caller) is not None:
+            caller.grants.check_room(call.path["room"])
+            room = self._mixes.sessions.rooms.get(call.path["room"])
+            person = room and room.find_participant(caller.identity)
+            joined = person.session.token_claims if person and is_moderator(person.role) else None
+            if not joined or RANK[caller.role] < RANK[joined.role]:  # the identity alone does not raise a lesser token
+                raise ProtocolError("forbidden", "only moderators who are in the room get its recordings", need="role")
+        query = {"room": call.path["room"], "cluster": "true", "unmixed": "true", "limit": "1000"}
+        response = await self._mixes.administer(AdminRequest("listMixes", {}, query))
+        page = msgspec.json.decode(response.body, type=api.MixPage)
+        return {"recordings": await asyncio.to_thread(list, map(self._entry_of, page.mixes)), "silent": page.silent}
+
+    def _entry_of(self, mix: Mix) -> dict[str, Any]:
+        files, absent = part_folder.downloads(self._mixes.folder_of(mix.id), mix) if mix.is_final else ({}, [])
+        sizes = [{"name": name, "bytes": path.stat().st_size} for name, path in files.items()]
+        return {"id": mix.id, "state": mix.state, "started": mix.started, "files": sizes, "absent": absent}
+
+    async def retry(self, id: str, store: S3Store | None) -> api.RetryRecordingResult:
         """Repeat the failed mixes and uploads of a recording, optionally with another store. Raise ProtocolError."""
         mix, reports = await self._find(id, store)
         repeatable = {report.part for report in reports if report.part and not report.obstacle}
@@ -71,21 +115,21 @@ class FinishedRecordings:
         if not repeatable <= {change.part for change in changes if not change.error}:
             cause = next((change.error for change in changes if change.error), "a node does not answer")
             raise ProtocolError("unavailable", f"not all failed parts are repeated: {cause}")
-        return RetryRecordingResult(reopened_status(mix, body.retries, body.parts, body.at))
+        return api.RetryRecordingResult(reopened_status(mix, body.retries, body.parts, body.at))
 
-    async def delete(self, id: str) -> DeleteRecordingResult:
+    async def delete(self, id: str) -> api.DeleteRecordingResult:
         """Delete the files and the status of a recording at all nodes that answer. Raise ProtocolError."""
         mix, _ = await self._find(id, None)
         changes = await self._ask_all(self._erase, id, ChangeReport)
         if cause := next((change.error for change in changes if change.error), ""):
             raise ProtocolError("unavailable", f"not all files are deleted: {cause}")
         erased = {change.part for change in changes}
-        return DeleteRecordingResult(id, [part.node for part in mix.parts if part.id not in erased])
+        return api.DeleteRecordingResult(id, [part.node for part in mix.parts if part.id not in erased])
 
-    async def _find(self, id: str, store: S3Store | None) -> tuple[Mix, list[PartReport]]:
+    async def _find(self, id: str, store: S3Store | None, room: str | None = None) -> tuple[Mix, list[PartReport]]:
         """Return the latest status of a finished recording, and the reports of the nodes that know it."""
         reports = await self._ask_all(self._inspect, id, PartReport)
-        if not reports:
+        if not reports or room not in (None, reports[0].mix.room):
             raise ProtocolError("not_found", "no node that answers has this recording")
         mix = max((report.mix for report in reports), key=lambda mix: (mix.retries, mix.ended))
         if any(not report.mix.is_final and (report.part or not mix.is_final) for report in reports):

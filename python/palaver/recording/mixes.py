@@ -140,8 +140,8 @@ class MixManager:
         """`administer` executes an admin operation at a room's owner. `has_recorder(id)` says whether this node runs one."""
         self.cluster = RecordingCluster()
         self._settings = settings
-        self._sessions = sessions
-        self._administer = administer
+        self.sessions = sessions
+        self.administer = administer
         self._has_recorder = has_recorder
         self._processor = PartProcessor(settings)
         self.uploads = self._processor.uploads
@@ -157,7 +157,7 @@ class MixManager:
         if root := self._settings.recording.folder:
             for mix in await asyncio.to_thread(part_folder.read_statuses, Path(root), MAX_FINISHED):
                 if mix.id not in self._recordings:
-                    recording = self._recordings[mix.id] = _Recording(mix, self._folder_of(mix.id))
+                    recording = self._recordings[mix.id] = _Recording(mix, self.folder_of(mix.id))
                     if not mix.is_final:
                         mix.problem = ""
                         self._follow(recording, JOIN_SECONDS if self._settings.tree.cluster.enabled else 0)
@@ -226,7 +226,7 @@ class MixManager:
         self._update()
         if (recording := self._recordings.get(id)) is None or (room := recording.room) is None:
             return
-        folder, store = self._folder_of(id), room.recording.store
+        folder, store = self.folder_of(id), room.recording.store
         await _wait_for_acceptance(recording)
         recording.folder, recording.part = folder, await asyncio.to_thread(part_folder.part_id, folder)
         part = self._own_part(recording)
@@ -294,8 +294,8 @@ class MixManager:
         self._update()
         recording = self._recordings.get(id)
         if recording is None and self._settings.recording.folder and id.isprintable() and "/" not in id:
-            mix = await asyncio.to_thread(part_folder.read_status, self._folder_of(id))
-            recording = _Recording(mix, self._folder_of(id)) if mix is not None and mix.id == id else None
+            mix = await asyncio.to_thread(part_folder.read_status, self.folder_of(id))
+            recording = _Recording(mix, self.folder_of(id)) if mix is not None and mix.id == id else None
         if recording is not None:
             await self._find_part(recording)
         return recording
@@ -308,7 +308,7 @@ class MixManager:
 
     def _update(self) -> None:
         """Pick up the recordings of new rooms, and advance those whose recorder has joined or which have ended."""
-        for room in self._sessions.index.recorded.values():
+        for room in self.sessions.index.recorded.values():
             if (mix := room.recording.status) is not None:
                 self._track(room, mix)
         for id, recording in self._recordings.items():
@@ -317,7 +317,7 @@ class MixManager:
                 continue
             if owned.has_moved:
                 recording.room, mix.problem = None, ""
-            elif self._sessions.rooms.get(owned.id) is not owned or owned.recording.requested_id != id:
+            elif self.sessions.rooms.get(owned.id) is not owned or owned.recording.requested_id != id:
                 recording.room, mix.problem = None, ""
                 mix.state, mix.stopped = "mixing", time.time()
                 self._announce(mix)
@@ -325,7 +325,7 @@ class MixManager:
     def _track(self, room: Room, mix: Mix) -> None:
         recording = self._recordings.get(mix.id)
         if recording is None:
-            recording = self._recordings[mix.id] = _Recording(mix, self._folder_of(mix.id))
+            recording = self._recordings[mix.id] = _Recording(mix, self.folder_of(mix.id))
         if recording.room is not room or recording.mix is not mix:
             recording.mix, recording.room = mix, room
             if not (mix.parts or recording.acceptance) and self._settings.recording.folder:
@@ -352,14 +352,14 @@ class MixManager:
             self._tasks.add(recording.task)
             recording.task.add_done_callback(self._tasks.discard)
 
-    def _folder_of(self, id: str) -> Path:
+    def folder_of(self, id: str) -> Path:
         return Path(self._settings.recording.folder, id).absolute()
 
     async def _is_requested(self, recording: _Recording) -> bool:
         mix = recording.mix
         if recording.room is not None or mix.stopped:
             return recording.room is not None
-        return await is_requested_at_owner(self._administer, mix.room, mix.id)
+        return await is_requested_at_owner(self.administer, mix.room, mix.id)
 
     # --- this node's part ---
 
@@ -572,9 +572,7 @@ class MixManager:
 
     def _observe(self, name: EventName, mix: Mix, reason: str = "") -> None:
         # Independent of the room, which may be closed long before the file is complete.
-        self._sessions.observe(
-            RoomChangeEvent(name, mix.room, 0, reason=reason, details=copy(mix), is_independent=True)
-        )
+        self.sessions.observe(RoomChangeEvent(name, mix.room, 0, reason=reason, details=copy(mix), is_independent=True))
 
 
 async def _wait_for_acceptance(recording: _Recording, seconds: float | None = None) -> None:

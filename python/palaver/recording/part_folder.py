@@ -129,6 +129,21 @@ def list_files(folder: Path, mix: Mix, part: RecordingPart) -> PartFiles:
     return PartFiles(sources, has_mix, (folder / INDEX_FILE).exists(), not (folder / UNRELEASED_FILE).exists())
 
 
+def downloads(folder: Path, mix: Mix) -> tuple[dict[str, Path], list[str]]:
+    """Return the media files of a finished recording by name, and where the results of other parts are. Raise OSError."""
+    own = stored_part(folder, mix)
+    present = list_files(folder, mix, own)
+    paths = [Path(own.path)] * present.has_mix + [folder / name for name in present.sources]
+    has_result = present.has_mix if own.path and mix.layout != "none" else bool(paths)
+    absent = [
+        f"the result of part {part.number} "
+        + ("is in the object store" if part.objects else "is deleted" if part.id == own.id else f"is at {part.node}")
+        for part in mix.parts
+        if part.state != "aborted" and not (part.id == own.id and has_result)
+    ]
+    return {path.name: path for path in paths if not path.is_symlink()}, absent
+
+
 def write_receipt(folder: Path, draft: Path, path: Path) -> None:
     """Note that the finished mix `draft` is about to get the name `path`. Raise OSError."""
     stat = draft.stat()

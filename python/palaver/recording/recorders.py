@@ -19,7 +19,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import logging
 import os
 import shutil
@@ -32,7 +31,7 @@ from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import Awaitable, Callable, Mapping
 from importlib.util import find_spec
 from pathlib import Path
-from typing import IO, Final, Protocol
+from typing import IO, Final
 
 from palaver.admin import AdminResponse
 from palaver.admin.requests import AdminRequest
@@ -80,12 +79,6 @@ REFUSAL_REPORT_SECONDS: Final = 60.0
 """Time for which a recording that was refused for lack of capacity stays in the node's health report, in seconds."""
 
 
-class DrainState(Protocol):
-    @property
-    def is_on(self) -> bool:
-        """Whether the node drains."""
-
-
 class RecorderManager:
     """Supervisor of this node's recorder processes. Keep `run` running as a task while the node serves, then call `close`."""
 
@@ -94,14 +87,14 @@ class RecorderManager:
         settings: LiveSettings,
         sessions: SessionManager,
         gateway: ClientGateway,
-        drain: DrainState,
+        is_draining: Callable[[], bool],
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
     ) -> None:
         """Create the supervisor. `administer` executes an admin operation at the node that owns the room."""
         self._settings = settings
         self._sessions = sessions
         self._gateway = gateway
-        self._drain = drain
+        self._is_draining = is_draining
         self._administer = administer
         self._tasks: dict[str, asyncio.Task[None]] = {}
         """Tasks that each supervise one recorder process, by recording id, which is also the key of the other dicts."""
@@ -182,7 +175,7 @@ class RecorderManager:
         while True:
             if not self._settings.recording.folder:
                 self.start_failure = ""
-            elif not self._drain.is_on:  # a node that closes must not open its private port
+            elif not self._is_draining():  # a node that closes must not open its private port
                 previous = self.start_failure
                 self.start_failure = await self._try_start()
                 if not self.start_failure:
@@ -250,7 +243,7 @@ class RecorderManager:
         for id in self._processes.keys() - wanted.keys():
             if not self._rooms[id].has_moved:
                 _send_signal(self._processes[id], signal.SIGINT)
-        if self._drain.is_on:
+        if self._is_draining():
             return
         now = sessions.now()
         # Not `lost_at` of the session: after the loss of a machine, that time is up to half a minute in the future.
@@ -418,12 +411,8 @@ class RecorderManager:
 
 def _find_interrupted(folder: Path) -> list[Path]:
     """Return the folders of recordings whose index file has no end time. Some may still run: recorders can outlive a node."""
-    found = []
-    for index in folder.glob("*/recording.json"):
-        with contextlib.suppress(OSError, ValueError):
-            if not json.loads(index.read_bytes()).get("ended"):
-                found.append(index.parent)
-    return found
+    folders = (index.parent for index in folder.glob("*/recording.json"))
+    return [recording for recording in folders if (index := read_index(recording)) and not index.get("ended")]
 
 
 def missing_packages(settings: RecordingSettings) -> str:

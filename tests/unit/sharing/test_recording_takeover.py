@@ -118,9 +118,8 @@ def test_room_owner_waking_from_a_stall_ends_no_recording_before_it_learns_the_c
     cluster.advance(0.1)
     node, stale_room = cluster.nodes[call.first_owner], call.room
     gateway = SimpleNamespace(table=SimpleNamespace(may_read=node.router.may_read))
-    no_drain = SimpleNamespace(is_on=False)
     manager = RecorderManager(
-        LiveSettings(cluster.settings), node.plane.sessions, cast(Any, gateway), cast(Any, no_drain), AsyncMock()
+        LiveSettings(cluster.settings), node.plane.sessions, cast(Any, gateway), lambda: False, AsyncMock()
     )
     call.alice.take()
     cluster.stop(call.first_owner)
@@ -142,8 +141,8 @@ def test_recording_that_moves_to_a_node_without_capacity_waits_and_reports_its_p
     assert cluster.owner() != call.first_owner
     sessions = cluster.nodes[cluster.owner()].plane.sessions
     settings = SimpleNamespace(recording=RecordingSettings(folder="recordings"))
-    gateway, no_drain = SimpleNamespace(table=SimpleNamespace(may_read=None)), SimpleNamespace(is_on=False)
-    manager = RecorderManager(cast(Any, settings), sessions, cast(Any, gateway), cast(Any, no_drain), AsyncMock())
+    gateway = SimpleNamespace(table=SimpleNamespace(may_read=None))
+    manager = RecorderManager(cast(Any, settings), sessions, cast(Any, gateway), lambda: False, AsyncMock())
     manager.usage = NodeUsage(available_bytes=0)
     for _ in range(3):
         manager._update_recorders()

@@ -12,6 +12,15 @@ def test_unmute_all_does_not_resume_the_moderators_own_microphone(stage: Stage, 
     assert moderator.call("roomInfo")["producers"][0]["paused"] is True
 
 
+def test_participants_can_undo_a_mute_that_is_not_lasting(stage: Stage, moderator: Client, alice: Client) -> None:
+    microphone(alice)
+    alice.take()
+    assert moderator.call("mute", target={"allExcept": []}, lasting=False)["affected"] == 1
+    assert "youMuted" in [event["event"] for event in alice.take()]
+    assert alice.call("unmute", target="self")["affected"] == 1
+    assert microphone(stage.enter("carol"), "c")["paused"] is False
+
+
 def test_participant_excepted_from_unmute_all_stays_muted(stage: Stage, moderator: Client) -> None:
     bob = stage.enter("bob")
     moderator.call("mute", target={"allExcept": []})

@@ -72,7 +72,7 @@ class Room {
             this.apply("roomUpdated", { attributes: Object.fromEntries(attributes), maxPeers, listedPeers, chat });
         }
         else if (method === "mute" || method === "unmute")
-            this.#applyMute(params.target, method === "mute");
+            this.#applyMute(params, method === "mute");
         else if (method === "pauseProducer" || method === "resumeProducer") {
             const producer = this.producers.get(params.id);
             if (producer)
@@ -94,14 +94,14 @@ class Room {
         const isOpen = this.details?.chat !== "moderators" || this.you?.grants["roomAdmin"] === true;
         return hasReceiver && isOpen && this.you?.grants["canPublishData"] !== false;
     }
-    #applyMute(target, isMuted) {
+    #applyMute({ target, lasting = true }, isMuted) {
         if (target === "self")
             return;
         const named = target.producer ? this.producers.get(target.producer) : undefined;
         const [to, only] = [named?.peer ?? target.peer, named?.source ?? target.source];
         const isTarget = ({ peer, identity }) => to ? to === peer : !target.producer && ![peer, identity].some((name) => target.allExcept?.includes(name));
         for (const peer of [...this.peers.values()].filter(isTarget)) {
-            const sources = UNANNOUNCED.filter((source) => (only ?? source) === source);
+            const sources = UNANNOUNCED.filter((source) => (lasting || !isMuted) && (only ?? source) === source);
             this.apply(isMuted ? "mediaMuted" : "mediaUnmuted", { peer: peer.peer, sources });
             for (const producer of !isMuted ? [] : named ? [named] : this.producers.values())
                 if (producer.peer === peer.peer && (only ?? producer.source) === producer.source)

@@ -111,6 +111,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     setToken(token) {
         void this.#credentials.replace(this, token);
     }
+    getToken = () => this.#credentials.token();
     async call(method, params = {}, { timeoutMs } = {}) {
         const expiresAt = performance.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
         if (method !== "claim" && method !== "release")

@@ -743,6 +743,8 @@ export interface Mp4Options {
 }
 export interface Mute {
     target: "self" | MuteTarget;
+    /** Only for `mute`. False: participants can unmute themselves. */
+    lasting?: boolean | undefined;
 }
 export interface MuteResult {
     /** Number of producers whose effective state changed. */

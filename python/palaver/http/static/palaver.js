@@ -158,6 +158,8 @@ export class Palaver extends Emitter {
     setToken(token) {
         void this.#credentials.replace(this, token);
     }
+    /** Return the current token, for HTTP requests to the node. A guest's token is the invitation code with the guest's id. */
+    getToken = () => this.#credentials.token();
     async call(method, params = {}, { timeoutMs } = {}) {
         const expiresAt = performance.now() + (timeoutMs ?? (MEDIA_SETUP.includes(method) ? MEDIA_SETUP_MS : REQUEST_MS));
         if (method !== "claim" && method !== "release")

@@ -30,6 +30,7 @@ class MuteTarget(Params):
 
 class Mute(Params):
     target: Literal["self"] | MuteTarget
+    lasting: Annotated[bool, Meta(description="Only for `mute`. False: participants can unmute themselves.")] = True
 
 
 class MuteResult(Result):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, Literal
 
 from palaver.observe.connection_outcomes import PEER_REPORT_SECONDS, Attempt, ConnectionOutcomes
@@ -79,8 +80,8 @@ class MediaControlHandler:
 
     @staticmethod
     def mute(message: Message, params: Mute) -> MuteResult:
-        """Mute the caller's own producers or, as a moderator, those of others, which also applies to their later producers."""
-        return _change_mutes(mute_as, message, params)
+        """Mute the caller's own producers or, as a moderator, those of others. A lasting mute also covers later producers."""
+        return _change_mutes(partial(mute_as, is_lasting=params.lasting), message, params)
 
     @staticmethod
     def unmute(message: Message, params: Mute) -> MuteResult:
