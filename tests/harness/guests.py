@@ -75,7 +75,6 @@ _RECEIVED = """async () => {
         }
     return total;
 }"""
-# Chromium reports a candidate of a TURN server as peer-reflexive at times, but always with `relayProtocol`.
 _PATHS = """async () => {
     const paths = [];
     for (const pc of kept.filter(({ connectionState }) => connectionState === "connected")) {
@@ -83,7 +82,7 @@ _PATHS = """async () => {
         const selected = [...stats.values()].find((entry) => entry.selectedCandidatePairId || entry.selected);
         const pair = stats.get(selected?.selectedCandidatePairId) ?? selected;
         const local = stats.get(pair?.localCandidateId);
-        if (local) paths.push(local.relayProtocol ? `TURN over ${local.relayProtocol}` : local.protocol);
+        if (local) paths.push(local.candidateType === "relay" ? `TURN over ${local.relayProtocol}` : local.protocol);
     }
     return paths;
 }"""

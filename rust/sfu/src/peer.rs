@@ -33,7 +33,7 @@ use crate::packet::Packet;
 use crate::quality::QUALITY_INTERVAL;
 use crate::rsa_certificates::WEAK_KEY_ALERT;
 use crate::stream::{OutgoingRtpStream, Ssrcs};
-use crate::stun::{DEFAULT_PRIORITY, is_relayed, is_success_response};
+use crate::stun::{DEFAULT_PRIORITY, is_relayed, is_success_response, relayed_address};
 use crate::working_set::{Prefetcher, WorkingSet};
 
 /// Dummy SSRC for a PLI that is sent only to learn the nominated ICE address pair from the datagram that str0m produces.
@@ -124,8 +124,8 @@ pub(crate) struct Peer {
     /// Path in the latest `Event::Path`.
     reported_path: Option<NetworkPath>,
     reported_paths: u8,
-    /// Remote addresses that belong to the TURN server of a node.
-    relayed: Vec<SocketAddr>,
+    /// Remote addresses that belong to the TURN server of a node, each with the relayed address that the peer knows.
+    relayed: Vec<(SocketAddr, SocketAddr)>,
     /// Time of str0m's next timeout for this connection.
     pub(crate) due: Option<Instant>,
     /// Time of this connection's entry in the heap of timers, which is not later than `due`.
@@ -433,8 +433,9 @@ impl Peer {
 
     /// Note the first authentic packet from a remote address. Return the path to report, if the peer has had none so far.
     pub(crate) fn note_source(&mut self, protocol: Protocol, from: SocketAddr, bytes: &[u8]) -> Option<NetworkPath> {
-        if is_relayed(bytes) && self.relayed.len() < MAX_RELAYED {
-            self.relayed.push(from);
+        if is_relayed(bytes) {
+            self.relayed.truncate(MAX_RELAYED - 1);
+            self.relayed.insert(0, (from, relayed_address(bytes).unwrap_or(from)));
         }
         if self.reported_path.is_none() { self.note_route(protocol, from) } else { None }
     }
@@ -442,7 +443,7 @@ impl Peer {
     /// Note the remote address of the selected candidate pair. Return the path to report, if the path has changed.
     pub(crate) fn note_route(&mut self, protocol: Protocol, remote: SocketAddr) -> Option<NetworkPath> {
         let path = match protocol {
-            Protocol::Udp if self.relayed.contains(&remote) => NetworkPath::Relay,
+            Protocol::Udp if self.relayed.iter().any(|&(source, _)| source == remote) => NetworkPath::Relay,
             Protocol::Udp => NetworkPath::Udp,
             _ => NetworkPath::Tcp,
         };
@@ -475,6 +476,18 @@ impl Peer {
         } else if checks.len() < MAX_CHECKS {
             checks.push(ConnectivityCheck { protocol, from, user, needs_triggered_check: true });
         }
+    }
+
+    /// Return str0m's response to a relayed check with the relayed address as its mapped address (RFC 8656 § 3), or None for other packets.
+    ///
+    /// With the address of the relay's socket, a client sees a peer-reflexive candidate, which libnice refuses if it must use a relay.
+    pub(crate) fn relayed_response(&mut self, response: &Transmit) -> Option<Transmit> {
+        let &(_, relayed) = self.relayed.iter().find(|(source, _)| *source == response.destination)?;
+        let original =
+            StunMessage::parse(&response.contents).ok().filter(StunMessage::is_successful_binding_response)?;
+        let (reply, mut bytes) = (StunMessage::binding_reply(original.trans_id(), relayed), [0; MAX_STUN_BYTES]);
+        let length = reply.to_bytes(Some(self.password().as_bytes()), &mut bytes, hmac).ok()?;
+        Some(Transmit { contents: bytes[..length].to_vec().into(), ..*response })
     }
 
     /// Return the triggered check (RFC 8445 § 7.3.1.4) that must follow a STUN message of str0m, if that is the response to the first

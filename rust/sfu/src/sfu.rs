@@ -684,12 +684,13 @@ impl Sfu {
                     break;
                 }
                 Ok(Output::Transmit(transmit)) => {
-                    self.outbox.push(&transmit);
                     if !is_stun(&transmit.contents) {
+                        self.outbox.push(&transmit);
                         let (from, to) = (transmit.source, transmit.destination);
                         peer.egress.route = Some(TransportTuple { protocol: transmit.proto, from, to });
                         self.events.extend(peer.note_route(transmit.proto, to).map(|path| Event::Path(id, path)));
                     } else {
+                        self.outbox.push(peer.relayed_response(&transmit).as_ref().unwrap_or(&transmit));
                         peer.packet_rate.add(CHECK_COST, now);
                         if peer.is_full_agent {
                             self.demux.expect(transmit.proto, transmit.destination, id);

@@ -1,5 +1,7 @@
 //! Attributes of STUN messages, read without str0m: for finding the peer of a connectivity check, and for checks that str0m refuses.
 
+use std::net::{Ipv6Addr, SocketAddr};
+
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 
 use crate::keys::hmac;
@@ -15,7 +17,7 @@ const BINDING_SUCCESS: [u8; 2] = [1, 1];
 const USERNAME: [u8; 2] = [0, 6];
 const MESSAGE_INTEGRITY: [u8; 2] = [0, 8];
 const PRIORITY: [u8; 2] = [0, 0x24];
-/// Type of the empty attribute with which a node's TURN server marks the connectivity checks that it relays to an engine.
+/// Type of the attribute with which a node's TURN server marks the connectivity checks that it relays to an engine.
 const RELAYED: [u8; 2] = [0xc1, 0xa7];
 /// Size of the attribute MESSAGE-INTEGRITY with its type and length, in bytes.
 const INTEGRITY_SIZE: usize = 24;
@@ -47,6 +49,12 @@ pub(crate) fn local_ufrag(message: &[u8]) -> Option<&[u8]> {
 
 pub(crate) fn is_relayed(check: &[u8]) -> bool {
     find_attribute(check, RELAYED).is_some()
+}
+
+/// Return the address of the TURN allocation that has sent a check. The servers of release 0.5 mark a check without this address.
+pub(crate) fn relayed_address(check: &[u8]) -> Option<SocketAddr> {
+    let &[ip @ .., _, _, high, low] = find_attribute(check, RELAYED)?.1.first_chunk::<20>()?;
+    Some((Ipv6Addr::from(ip).to_canonical(), u16::from_be_bytes([high, low])).into())
 }
 
 pub(crate) fn is_success_response(message: &[u8]) -> bool {

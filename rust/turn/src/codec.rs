@@ -1,6 +1,6 @@
 //! Framing of streams, and the messages that carry a packet to a client or an engine.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use turn_types::attribute::{Data, XorPeerAddress};
 use turn_types::message::DATA;
@@ -14,8 +14,9 @@ use turn_types::stun::prelude::{MessageWrite, MessageWriteExt};
 const MAX_MESSAGE_BYTES: usize = 4096;
 /// Maximum size of a relayed packet, in bytes. With any header of this crate, it fits into a receive buffer of 2048 bytes.
 pub(crate) const MAX_PAYLOAD_BYTES: usize = 1900;
-/// Empty, comprehension-optional attribute by which an engine recognizes a relayed ICE check.
-const RELAYED_MARK: [u8; 4] = [0xC1, 0xA7, 0, 0];
+/// Type and length of the comprehension-optional attribute that tells an engine the relayed address of an ICE check. The value is an IPv6
+/// or IPv4-mapped address, and the port in 32 bits.
+const RELAYED_MARK: [u8; 4] = [0xC1, 0xA7, 0, 20];
 /// Type and length of FINGERPRINT.
 const FINGERPRINT_HEADER: [u8; 4] = [0x80, 0x28, 0, 4];
 
@@ -58,7 +59,7 @@ pub(crate) fn write_data_indication(output: &mut Vec<u8>, id: TransactionId, pee
 
 /// Append a packet for an engine. An ICE check gets `RELAYED_MARK` before its FINGERPRINT, where MESSAGE-INTEGRITY does not cover it and
 /// other receivers ignore it (RFC 8489 § 14.5).
-pub(crate) fn write_for_engine(output: &mut Vec<u8>, payload: &[u8]) {
+pub(crate) fn write_for_engine(output: &mut Vec<u8>, payload: &[u8], relayed: SocketAddr) {
     let is_check = payload.starts_with(&[0, 1])
         && parse_stun(payload).is_some_and(|message| message.has_method(BINDING))
         && payload.len() >= MessageHeader::LENGTH + 8
@@ -68,8 +69,12 @@ pub(crate) fn write_for_engine(output: &mut Vec<u8>, payload: &[u8]) {
     }
     let start = output.len();
     output.extend_from_slice(&payload[..payload.len() - 8]);
-    output.extend_from_slice(&RELAYED_MARK);
-    let length = (payload.len() + RELAYED_MARK.len() - MessageHeader::LENGTH) as u16;
+    let ip = match relayed.ip() {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+        IpAddr::V6(ip) => ip,
+    };
+    output.extend(RELAYED_MARK.into_iter().chain(ip.octets()).chain(u32::from(relayed.port()).to_be_bytes()));
+    let length = (output.len() - start + 8 - MessageHeader::LENGTH) as u16;
     output[start + 2..start + 4].copy_from_slice(&length.to_be_bytes());
     let fingerprint = Fingerprint::compute(&[&output[start..]]);
     output.extend_from_slice(&FINGERPRINT_HEADER);

@@ -246,11 +246,12 @@ impl Server {
         let charge = payload.len().max(MIN_CHARGED_BYTES) as u32;
         sender.bandwidth_due =
             self.bandwidth.admit(sender.bandwidth_due, now.monotonic, charge).ok_or(DropReason::Bandwidth)?;
+        let from = RelayedAddress { server: self.number, port: sender.id.port };
         if let Some(&internal) = self.engines.get(&peer) {
             let engine = Destination::Engine { allocation: sender.id, announced: peer, internal };
-            self.outbox.push(engine, |output| codec::write_for_engine(output, payload));
+            let relayed = from.to_socket_address(sender.is_ipv6);
+            self.outbox.push(engine, |output| codec::write_for_engine(output, payload, relayed));
         } else {
-            let from = RelayedAddress { server: self.number, port: sender.id.port };
             let to = RelayedAddress::parse(peer).ok_or(DropReason::Unreachable)?;
             let packet = PeerPacket { room: sender.user.room, from, to, payload };
             if to.server == self.number {
