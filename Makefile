@@ -129,7 +129,7 @@ test-release: $(VENV)/.tools ## run the further seeds and variants of tests, whi
 test-all: test ## run the quick tests, then the slow tests (ARGS=tests/… runs only those)
 	$(if $(NAMED_TESTS),,@$(MAKE) --no-print-directory test-slow)
 
-test-newest: $(VENV)/.tools newest ## run the tests of proxies, NATS, coturn and Prometheus with their newest releases
+test-newest: $(VENV)/.tools newest ## run the tests of proxies, NATS, coturn, Prometheus and Pion with their newest releases
 	$(PYTEST_SUITE) newest tests/integration
 
 lock: ## update the lock files of the tests' Python and npm packages

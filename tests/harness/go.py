@@ -17,6 +17,15 @@ QUICK_BUILD = ("-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w")
 
 
 @cache
+def upgraded_module(module: Path, dependency: str) -> Path:
+    """Return the folder of a copy of a Go module that uses the latest release of a dependency."""
+    assert GO is not None
+    copy = shutil.copytree(module, PROGRAMS / "newest" / module.name, dirs_exist_ok=True)
+    subprocess.run([GO, "get", f"{dependency}@latest", "."], cwd=copy, check=True)
+    return copy
+
+
+@cache
 def go_program(module: Path) -> Path:
     """Return the program of the Go module in this folder. Build the program if its sources have changed."""
     assert GO is not None

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from harness.cluster import process_cluster, wait_for_node_list
+from harness.encoder import encoder
 from harness.livekit.client import LiveKitClient, process_client, python_client
 from harness.livekit.go_sdk import build_go_participant, needs_go
 from harness.livekit.scenarios import ROOM, follow_a_move, join, ours
@@ -19,6 +20,7 @@ from harness.settings import KEY_ID, SECRET
 from harness.suites import for_release
 from harness.video_measurements import NATIVE, joined_client
 from harness.waiting import wait_until
+from harness.whip import endpoint_url
 from palaver.doors import websocket
 from palaver.doors.client import InProcessClient
 from palaver.doors.livekit.publications import TRANSPORT
@@ -28,9 +30,9 @@ from palaver.signaling.tokens import mint
 pytestmark = [needs_go, pytest.mark.timeout(900)]  # the first run downloads and compiles the SDK
 
 
-@pytest.fixture(scope="session")
-def program(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
-    return build_go_participant(tmp_path_factory.mktemp("go"))
+@pytest.fixture(scope="session", params=["pinned", pytest.param("newest Pion", marks=pytest.mark.newest)])
+def program(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> list[Path]:
+    return build_go_participant(tmp_path_factory.mktemp("go"), has_newest_pion=request.param != "pinned")
 
 
 @pytest.fixture
@@ -82,7 +84,7 @@ async def test_livekit_go_sdk_receives_another_codec_in_a_section_that_was_unuse
         await join(gus, node, "gus")
         await gus.receives("otto", "video")  # in the only section that lists all codecs
         await join(lena, node, "lena")
-        for codec in ("VP8", "H264"):
+        for codec in ("VP8", "H264"):  # the section of the first is too narrow for the second
             await lena.run("publish", codec)
             subscribed = f"subscribed lena video video/{codec}"
             await gus.until(lambda state, subscribed=subscribed: subscribed in state["log"], subscribed)
@@ -90,6 +92,22 @@ async def test_livekit_go_sdk_receives_another_codec_in_a_section_that_was_unuse
             for source, kind in ("camera", "video"), ("microphone", "audio"):
                 await lena.run("unpublish", source)
                 await gus.until(lambda state, kind=kind: f"ended lena {kind}" in state["log"], f"has lost the {kind}")
+
+
+@pytest.mark.release
+async def test_livekit_go_sdk_receives_four_h264_cameras_that_declare_no_codec(
+    program: list[Path], tmp_path: Path
+) -> None:
+    async with (
+        running_node(doors={"livekit": True, "whip": True}) as node,
+        process_client(program, has_two_connections=True) as gus,
+        AsyncExitStack() as stack,
+    ):
+        await join(gus, node, "gus")
+        for name in ("north", "east", "south", "west"):
+            (folder := tmp_path / name).mkdir()
+            await stack.enter_async_context(encoder(endpoint_url(node, "/whip"), node.token(name, ROOM), folder))
+            await gus.receives(name, "video", "audio")
 
 
 async def test_livekit_go_sdk_keeps_receiving_a_track_after_a_resume(node: RunningNode, gus: LiveKitClient) -> None:

@@ -9,7 +9,7 @@ import av
 import numpy as np
 import pytest
 
-from harness.go import GO, go_program
+from harness.go import GO, go_program, upgraded_module
 from harness.livekit.client import HERE
 
 needs_go = pytest.mark.skipif(GO is None, reason="go is not installed (Debian: golang)")
@@ -18,13 +18,14 @@ SECONDS = 150
 """Duration of the media files, in seconds. The SDK plays a file once."""
 
 
-def build_go_participant(directory: Path) -> list[Path]:
+def build_go_participant(directory: Path, *, has_newest_pion: bool = False) -> list[Path]:
     """Build the program, and write its media files into a directory. Return the command line for `process_client`."""
     tone, small, large = directory / "tone.ogg", directory / "small.ivf", directory / "large.ivf"
     _write_tone(tone)
     _write_picture(small, 160, 90)
     _write_picture(large, 320, 180)
-    return [go_program(HERE / "go"), tone, small, large]
+    module = upgraded_module(HERE / "go", "github.com/pion/webrtc/v4") if has_newest_pion else HERE / "go"
+    return [go_program(module), tone, small, large]
 
 
 def _write_tone(path: Path) -> None:

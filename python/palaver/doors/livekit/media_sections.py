@@ -5,12 +5,13 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 from msgspec.structs import replace
 
 from palaver.doors.livekit.ids import participant_sid, producer_of, track_sid
 from palaver.doors.livekit.track import CODECS, RIDS
+from palaver.protocol.types import Kind
 from palaver.sdp.codecs import add_parameter, codec_names, prefer_codec, without_codecs
 from palaver.sdp.simulcast import SENT_RIDS
 from palaver.sdp.text import (
@@ -58,7 +59,7 @@ class SubscribedTrack(NamedTuple):
     """Name shared by the tracks of a participant that browsers must play in sync, or an empty string."""
     is_stereo: bool = False
     codecs: tuple[str, ...] = ()
-    """Codec and backup codec that the publisher has declared."""
+    """Codecs in which the track may arrive."""
 
     @property
     def sid(self) -> str:
@@ -302,6 +303,20 @@ def widen_codecs(answer: ParsedSdp) -> ParsedSdp:
     return _with_sections(answer, changed)
 
 
+def unfit_sections(answer: ParsedSdp, tracks: Mapping[str, SubscribedTrack]) -> set[str]:
+    """Return the mids of the sections that lack a codec of their track, and of the free sections that would lack it, too.
+
+    Pion fixes the codecs of a section at its first offer, and from 4.2.28 on drops packets of other codecs.
+    """
+    sections = dict(_track_sections(answer))
+    listed = {mid: {*codec_names(section.capabilities).values()} for mid, section in sections.items()}
+    supported = {kind: {*CODECS[kind]} & set().union(*listed.values()) for kind in CODECS}
+    lacking = {mid: supported[cast("Kind", section.kind)] - listed[mid] for mid, section in sections.items()}
+    unfit = {mid for mid, track in tracks.items() if lacking.get(mid, set()).intersection(track.codecs)}
+    needed = {codec for mid in unfit for codec in tracks[mid].codecs}
+    return unfit | {mid for mid in lacking.keys() - tracks.keys() if lacking[mid] & needed}
+
+
 def park_sections(offer: ParsedSdp, count: int) -> ParsedSdp:
     """Return the node's offer in which the inactive sections among the first `count` are `recvonly`.
 
@@ -312,7 +327,9 @@ def park_sections(offer: ParsedSdp, count: int) -> ParsedSdp:
     return _with_sections(offer, {mid: section.with_direction("recvonly") for mid, section in inactive})
 
 
-def reactivate_sections(answer: ParsedSdp) -> ParsedSdp:
-    """Return a client's answer in which the sections that `name_tracks` has made inactive receive again."""
+def reactivate_sections(answer: ParsedSdp, unfit: Collection[str] = ()) -> ParsedSdp:
+    """Return a client's answer in which the sections that `name_tracks` has made inactive receive, and the `unfit` do not."""
     inactive = _track_sections(answer, ("inactive",))
-    return _with_sections(answer, {mid: section.with_direction("recvonly") for mid, section in inactive})
+    changed = {mid: section.with_direction("recvonly") for mid, section in inactive}
+    changed |= {mid: section.with_direction("inactive") for mid, section in _track_sections(answer) if mid in unfit}
+    return _with_sections(answer, changed)

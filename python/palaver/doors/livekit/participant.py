@@ -61,7 +61,7 @@ from palaver.doors.livekit.signal_socket import PING_SECONDS, SILENT_SECONDS, Si
 from palaver.doors.livekit.subscriber_connection import SUBSCRIBER, SubscriberConnection
 from palaver.doors.livekit.subscriptions import Subscriptions
 from palaver.doors.livekit.token_profile import TokenProfile
-from palaver.doors.livekit.track import MIME_TYPES
+from palaver.doors.livekit.track import CODECS, MIME_TYPES
 from palaver.doors.requests import HTTP_STATUS, claims_of
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
@@ -693,9 +693,8 @@ class LiveKitParticipant(ClientEventListener):
             if track := self.view.tracks.get(id):
                 is_first = self._first_producers.setdefault(mid, id) == id
                 sync_group = track.sync_group if is_first and self._syncs_tracks else ""
-                tracks[mid] = SubscribedTrack(
-                    track.peer, id, sync_group, track.is_stereo, (track.codec, track.backup_codec)
-                )
+                codecs = CODECS[track.kind] if track.is_codec_assumed else (track.codec, track.backup_codec)
+                tracks[mid] = SubscribedTrack(track.peer, id, sync_group, track.is_stereo, codecs)
         return tracks
 
     async def _accept_answer(self, answer: rtc.SessionDescription) -> None:

@@ -117,6 +117,8 @@ class SubscriberSectionMap:
     def __init__(self) -> None:
         self.assigned: dict[str, str | None] = {}
         """Mid by producer, for all producers that the client receives. None: the client must offer another section first."""
+        self.unfit: set[str] = set()
+        """Mids that the media node does not assign until the next answer. Their consumers must be created again to move."""
         self.awaits_sync_state = False
         """Whether a resuming client has yet to say what it receives. Until then it keeps all consumers that the media node has,
         because the Go SDK negotiates first, and ends a track whose section has been inactive."""
@@ -143,7 +145,7 @@ class SubscriberSectionMap:
         self.assigned[producer] = mid
 
     def release(self, producer: str) -> None:
-        self.assigned.pop(producer, None)
+        self.unfit.discard(self.assigned.pop(producer, None) or "")
 
     def negotiate(self, assigned: Mapping[str, str], offered: Counter[str] | None = None) -> dict[str, str]:
         """Record an SDP negotiation, and return the producer that each media section of the node's SDP must carry, by mid.

@@ -19,6 +19,7 @@ from palaver.doors.livekit.media_sections import (
     park_sections,
     parse_sdp,
     reactivate_sections,
+    unfit_sections,
     widen_codecs,
 )
 from palaver.doors.livekit.section_map import SectionCapacity, SubscriberSectionMap
@@ -55,8 +56,10 @@ class SubscriberConnection:
         self.restart: Restart | None = None
         """Kind of restart that the next offer performs, such as "ice", or None for no restart."""
         self.is_pion = False
-        """Whether the client is built on Pion, like the Go SDK. Pion accepts a codec of any section in all sections, and its time
-        for an offer grows with the square of the formats in each section, so offers do not repeat the list."""
+        """Whether the client is built on Pion, like the Go SDK. Pion's time for an offer grows with the square of the formats
+        in each section, so a section lists only the codecs that it needs."""
+        self._tracks: dict[str, SubscribedTrack] = {}
+        """Tracks in the last offer, by mid."""
         self._known_sections = 0
         """Number of media sections in the last offer."""
         self._negotiation: asyncio.Task[None] | None = None
@@ -88,11 +91,14 @@ class SubscriberConnection:
         if self._pending_generation is None:
             return
         generation, self._pending_generation = self._pending_generation, None
-        active = reactivate_sections(parse_sdp(answer.sdp))
+        parsed = parse_sdp(answer.sdp)
+        unfit = unfit_sections(parsed, self._tracks) if self.is_pion else set()
+        active = reactivate_sections(parsed, unfit)
         sdp = (widen_codecs(active) if self.is_pion else active).text
         self.on_answer(answer.sdp, sdp)
         self.sections.confirm()
         await self.client.call("sdpAnswer", SdpAnswer(SUBSCRIBER, sdp, generation), Empty)
+        self.sections.unfit = unfit
 
     def close(self) -> None:
         if self._negotiation is not None:
@@ -107,7 +113,7 @@ class SubscriberConnection:
         self._pending_generation = offer.generation
         sdp = parse_sdp(offer.sdp)
         self.capacity.measure(sdp, Counter(section.kind for section in sdp.media), offer.max_sections)
-        tracks = self.tracks_of(self.sections.negotiate(offer.consumers))
+        tracks = self._tracks = self.tracks_of(self.sections.negotiate(offer.consumers))
         sdp = name_tracks(sdp, tracks)
         if self.is_pion:
             # A resumed client knows the sections of its earlier signaling connection.

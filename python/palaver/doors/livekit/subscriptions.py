@@ -292,7 +292,7 @@ class Subscriptions:
                 missing = missing[: max(0, MAX_WAITING - sum(mid is None for mid in assigned.values()))]
             held = self._held_producers()
             negotiated = set(filter(self.sections.is_negotiated, self._unstarted - held))
-            if surplus := [id for id in assigned if id not in selected]:
+            if surplus := [id for id, mid in assigned.items() if id not in selected or mid in self.sections.unfit]:
                 for id in surplus:
                     self.sections.release(id)
                     self._is_flowing.pop(id, None)

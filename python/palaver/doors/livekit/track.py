@@ -114,6 +114,8 @@ class Track(Struct):
     is_encrypted: bool = False
     codec: str = ""
     """Name of the codec in SDP. Empty for an announced video whose codec only the SDP offer will show."""
+    is_codec_assumed: bool = False
+    """Whether the publisher has declared no codec, as over WHIP, and may send another one than `codec`."""
     backup_codec: str = ""
     backup_mid: str | None = None
     """Media section in which the client sends the backup codec of its own track."""
@@ -146,6 +148,7 @@ class Track(Struct):
             producer.label,
             is_encrypted=producer.encrypted,
             codec=producer.codec or CODECS[producer.kind][0],
+            is_codec_assumed=not producer.codec,
             backup_codec=producer.backup_codec,
             details=TrackDetails.of(producer.metadata),
         )
