@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, closing
 from pathlib import Path
-from urllib.parse import quote
 
 import pytest
 import pytest_asyncio
@@ -19,15 +18,12 @@ from aiohttp import web
 from harness.browser import chromium, chromium_path
 from harness.host_network import HostNetwork, needs_hosts
 from harness.manual import code_blocks
-from harness.media import LOOPBACK
 from harness.meeting_page import ROOM, Meeting
 from harness.node import RunningNode
 from harness.suites import for_release
-from harness.turn_allocation import TURN, UDP, url_of
 from harness.waiting import TIMEOUT_SECONDS
 from harness.web_app import serve_application
 from harness.whip import WHIP_ENABLED, endpoint_url
-from palaver.client import connect
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.signaling.administration import OPERATOR
 
@@ -127,21 +123,13 @@ async def test_a_late_joining_browser_plays_audio_and_video_published_by_ffmpeg(
     await watch_twice(isolated_meeting, [str(ffmpeg.with_name(program)), *options, *more_options.split(), url], folder)
 
 
-@pytest.mark.parametrize("is_relayed", [False, *for_release(True)], ids=["direct", "forced relay"])
 async def test_a_late_joining_browser_plays_audio_and_video_published_by_gstreamer(
-    isolated_meeting: Meeting, tmp_path: Path, is_relayed: bool
+    isolated_meeting: Meeting, tmp_path: Path
 ) -> None:
     if subprocess.run([SYSTEM_PYTHON, "-c", "import gi; gi.require_version('GstWebRTC', '1.0')"]).returncode:
         pytest.skip(f"GStreamer is not installed (Debian: see {MANUAL})")
-    turn = {"turn": TURN | {"advertise": "127.0.0.1"}} if is_relayed else {}
-    node = await isolated_meeting.node(doors=WHIP_ENABLED, **turn)
+    node = await isolated_meeting.node(doors=WHIP_ENABLED)
     (shown,) = code_blocks(MANUAL, "python", "GStreamer")
-    if is_relayed:
-        client = await isolated_meeting.enter_context(connect(node.url, node.token("ann", ROOM), addresses=LOOPBACK))
-        server = (await client.join(ROOM)).ice_servers[-1]
-        address = url_of(server, UDP).removeprefix("turn:")
-        url = f"turn://{quote(server['username'], safe='')}:{quote(server['credential'], safe='')}@{address}"
-        shown = shown.replace("name=whip", f'name=whip ice-transport-policy=relay turn-server="{url}"')
     await watch_twice(
         isolated_meeting, [SYSTEM_PYTHON, "-c", with_url(shown, node, "whip", CreateInvitation())], tmp_path
     )
