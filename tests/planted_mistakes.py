@@ -5,8 +5,10 @@ Each mistake has a `type: ignore`, which mypy reports as unused if it no longer 
 
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path
 from typing import Any, Generic, TypedDict, TypeVar
+from uuid import uuid4
 
 import msgspec
 import pydantic
@@ -34,6 +36,7 @@ def logins(request: LoginRequest) -> list[Identity]:
     app.asgi({"gateway.prot": 7880})  # type: ignore[dict-item]
     return [
         {"identity": request.cookies["user"], "room": "lesson", "role": "presenter", "private": {"plan": "free"}},
+        {"identity": 7, "room": uuid4(), "seconds": timedelta(hours=1)},
         {"identity": "ada"},  # type: ignore[typeddict-item]
         {"identity": "ada", "room": "lesson", "role": "teacher"},  # type: ignore[typeddict-item]
         {"identity": "ada", "room": "lesson", "private": {"age": 7}},  # type: ignore[dict-item]
@@ -99,6 +102,7 @@ async def rooms(node: RunningNode) -> int:
     await room.send("grade", Grade(), identities="ada")  # type: ignore[arg-type]
     await room.send("grade", Grade(), identity="ada")  # type: ignore[call-arg]
     room.send("grade", Grade())  # type: ignore[unused-coroutine]
+    await node.send_to(7, "grade", await node.room(uuid4()).send("grade", Grade()))
     await node.send_to(["ada"], "grade", Grade())  # type: ignore[arg-type]
     for participant in await node.admin.participants(room.name):
         await node.send_to(participant["identiy"], "grade", Grade())  # type: ignore[typeddict-item]

@@ -6,9 +6,11 @@ import json
 import logging
 import time
 from contextlib import AsyncExitStack
+from uuid import uuid4
 
 import pytest
 from aiohttp import web
+from starlette.responses import Response
 
 from harness.embedding import NO_MEDIA
 from harness.mounted import SECRET, cookie, login_app, site, web_server
@@ -87,6 +89,22 @@ async def test_the_join_webhook_gets_no_private_data():
     ):
         await ada.call("join", room="room")
     assert [(body["identity"], "private" in body) for body in bodies] == [("ada", False)]
+
+
+async def test_a_quoted_cookie_has_the_value_that_the_web_framework_has_set():
+    app, sessions = login_app()
+    sessions[value := '{"name": "Müller", "id": 7}'] = "ada"
+    (response := Response()).set_cookie("session", value)
+    headers = {"Cookie": response.headers["Set-Cookie"].partition(";")[0]}
+    async with embed(app, NO_MEDIA) as node, connected_client(node.url, headers=headers) as client:
+        assert (await client.call("auth"))["identity"] == "ada"
+
+
+async def test_rooms_and_people_can_have_the_ids_of_a_database():
+    app, _ = login_app(identity=7, room=(room := uuid4()))
+    async with embed(app, NO_MEDIA) as node, connect(node.url, headers=cookie("ada")) as client:
+        await client.join(str(room))
+        assert await node.room(room).send("price", 1) == await node.send_to(7, "outbid", 1) == 1
 
 
 async def test_a_login_opens_only_its_room():

@@ -152,6 +152,17 @@ def test_a_forgotten_lifespan_is_named():
         web.get("/rtc/palaver.js")
 
 
+@pytest.mark.parametrize("is_beside", [False, True])
+def test_the_root_path_of_a_proxy_works_whether_or_not_the_web_server_adds_it_to_the_path(is_beside):
+    rtc = login_app()[0].asgi(NO_MEDIA)
+    with TestClient(rtc.beside(Starlette(), "/rtc") if is_beside else site(rtc), root_path="/r") as web:
+        for root in "/r/rtc", "/rtc":
+            assert web.get(f"{root}/palaver.js").status_code == 200
+            with web.websocket_connect(f"{root}/v1", headers=cookie("ada")) as websocket:
+                websocket.send_json({"jsonrpc": "2.0", "id": 1, "method": "auth", "params": {}})
+                assert websocket.receive_json()["result"]["identity"] == "ada"
+
+
 def test_beside_keeps_the_lifespan_from_the_other_application():
     async def other(scope, receive, send):
         assert scope["type"] == "http"

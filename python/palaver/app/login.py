@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from http.cookies import SimpleCookie
 from typing import TYPE_CHECKING, Any, Final, NotRequired
 from urllib.parse import parse_qsl
 
@@ -15,6 +16,9 @@ from palaver.settings.addresses import normalize_origin
 from palaver.token_issuing import RoomScope
 
 if TYPE_CHECKING:
+    from datetime import timedelta
+    from uuid import UUID
+
     from palaver.app.running_node import RunningNode
     from palaver.gateway import WebSocketConnection
     from palaver.node import SignalingNode
@@ -37,9 +41,9 @@ class LoginRequest:
 class Identity(TokenOptions):
     """Result of `authenticate`: the arguments of `make_token`, and private data for `on_join` and the methods."""
 
-    identity: str
-    room: str | RoomScope
-    seconds: NotRequired[int]
+    identity: str | int | UUID
+    room: str | int | UUID | RoomScope
+    seconds: NotRequired[int | timedelta]
     private: NotRequired[Mapping[str, str]]
 
 
@@ -75,7 +79,7 @@ def log_in(
     own = {normalize_origin(f"{scheme}://{host}") for scheme in (["https"] if is_secure else ["https", "http"])}
     if "origin" not in headers or normalize_origin(headers["origin"]) in own - {None}:
         pairs = (pair.strip().partition("=") for pair in reversed(headers.get("cookie", "").split(";")))
-        cookies = {name: value.strip('"') for name, _, value in pairs if name}
+        cookies = {name: SimpleCookie().value_decode(value)[0] for name, _, value in pairs if name}
         query = dict(parse_qsl(request.target.partition("?")[2]))
         client.pause_reading()
         node.plane.spawn(

@@ -49,8 +49,8 @@ class AsgiApp:
 
         async def route(scope: Scope, receive: Receive, send: Send) -> None:
             root = f"{scope.get('root_path', '')}/{path.strip('/')}"
-            if scope["type"] == "lifespan" or scope["path"].startswith(f"{root}/"):
-                return await self({**scope, "root_path": root}, receive, send)
+            if scope["type"] == "lifespan" or _full_path(scope).startswith(f"{root}/"):
+                return await self({**scope, "root_path": root, "path": _full_path(scope)}, receive, send)
             return await other(scope, receive, send)
 
         return route
@@ -59,14 +59,18 @@ class AsgiApp:
         from palaver.gateway.asgi import serve
 
         if scope["type"] != "lifespan":
-            return await serve(self.node.gateway, scope, receive, send)
+            return await serve(self.node.gateway, {**scope, "path": _full_path(scope)}, receive, send)
         event = await receive()
         try:
             async with self.lifespan():
                 await send({"type": "lifespan.startup.complete"})
                 event = await receive()
-        except (
-            Exception
-        ):  # the server would take an exception for a lack of lifespan support, and start without the node
+        except Exception:  # the server would take it for a lack of lifespan support, and start without the node
             return await send({"type": f"{event['type']}.failed", "message": traceback.format_exc()})
         return await send({"type": "lifespan.shutdown.complete"})
+
+
+def _full_path(scope: Scope) -> str:
+    """Return a request's path with the prefix that a proxy has removed. Uvicorn adds the prefix, but other servers do not."""
+    prefix, path = scope.get("app_root_path", scope.get("root_path", "")), str(scope.get("path", ""))
+    return path if path.startswith(f"{prefix}/") else f"{prefix}{path}"

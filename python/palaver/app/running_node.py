@@ -10,6 +10,7 @@ from palaver.server import AsyncAdmin, TokenOptions
 from palaver.server.tokens import issue_and_warn
 from palaver.settings.addresses import local_address
 from palaver.signaling.tokens import signing_key
+from palaver.token_issuing import RoomScope, id_to_text
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
         SignalingRouter,
         StreamRouter,
     )
-    from palaver.token_issuing import RoomScope
 
 
 class _StoppedNode(NamedTuple):
@@ -80,12 +80,13 @@ class RunningNode:
             options.setdefault("aud", auth.audience)
         return issue_and_warn(key_id, secret, identity, room, seconds, options)
 
-    def room(self, name: str) -> RoomHandle:
-        return RoomHandle(name, self._call)
+    def room(self, name: str | int | UUID) -> RoomHandle:
+        return RoomHandle(id_to_text(name), self._call)
 
-    async def send_to(self, identity: str, topic: str, data: object) -> int:
+    async def send_to(self, identity: str | int | UUID, topic: str, data: object) -> int:
         """Send a message to a person in all rooms of the cluster. Return the number of rooms that have confirmed it."""
-        return int(await self._call("sendTo", None, {"topic": topic, "data": data, "identities": [identity]}))
+        message = {"topic": topic, "data": data, "identities": [id_to_text(identity)]}
+        return int(await self._call("sendTo", None, message))
 
     def _release_node(self) -> None:
         """Keep only the settings and addresses, because a program may hold this handle for long after the node's end."""
