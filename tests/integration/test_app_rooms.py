@@ -219,6 +219,22 @@ async def test_an_older_class_keeps_the_fields_of_a_newer_one():
                 await read(node, kind)
 
 
+async def test_value_that_the_json_of_a_pydantic_model_would_lose_is_refused():
+    class Quiz(pydantic.BaseModel):
+        question: str = ""
+        hidden: pydantic.SecretStr | None = None
+        excluded: str = pydantic.Field("", exclude=True)
+        renamed: str = pydantic.Field("", serialization_alias="other")
+
+    async with alone() as node:
+        for name, value in {"hidden": pydantic.SecretStr("42"), "excluded": "42", "renamed": "42"}.items():
+            with pytest.raises(TypeError, match="loses a value"):
+                async with node.room("room").state(Quiz) as quiz:
+                    quiz.question = "6 times 7"
+                    setattr(quiz, name, value)
+        assert await read(node, Quiz) == Quiz()
+
+
 async def test_messages_reach_a_room_some_of_its_people_or_a_person_in_all_rooms():
     async with two_nodes() as (owner, other, ada, _), raw_joined(owner, "ben") as ben:
         names = (f"room-{number}" for number in range(100))

@@ -52,8 +52,10 @@ class RoomHandle:
             stored = await self._begin(end)
             before = _encode_fields(state := _decode_fields(stored["data"], kind))
             yield state
-            if (after := _encode_fields(state)) != before:
-                _decode_fields(after, kind)  # a value of the wrong type would make every later block fail
+            # A value of the wrong type would make every later block fail, so decode what will be stored.
+            decoded = _decode_fields(after := _encode_fields(state), kind)
+            if hasattr(state, "model_dump") and decoded != state:
+                raise TypeError(f"the JSON of {kind.__name__} loses a value, as with SecretStr, exclude or an alias")
         except BaseException:
             with suppress(ProtocolError, RuntimeError):  # the turn also ends by itself
                 await self._call("endState", self.name, end)
