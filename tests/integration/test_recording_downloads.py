@@ -145,6 +145,7 @@ async def test_admin_api_sends_a_file_only_for_the_admin_token(node: RunningNode
     assert (await ask("zo%C3%AB.webm", ADMIN_TOKEN)).body == CONTENT
     assert (await ask("zo%C3%AB.webm", node.token("olga", ROOM, "owner"))).status == 401
     assert (await ask("..%2Fsecret%2Fzo%C3%AB.webm", ADMIN_TOKEN)).status == 404
+    assert (await node.ask("/v1/rooms/a%07b/recordings")).status == 400
 
 
 async def test_large_downloads_wait_for_their_readers_and_are_limited_in_number(

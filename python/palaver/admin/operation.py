@@ -29,7 +29,7 @@ class OperationCall(Struct, frozen=True):
 
     @property
     def new_room(self) -> str:
-        """Room name from the path, for operations that may create the room. Raises ProtocolError invalid_params if invalid."""
+        """Room name from the path, for a room that may not exist. Raises ProtocolError invalid_params if invalid."""
         try:
             rule = broken_rule(msgspec.convert(self.path["room"], Name))
         except msgspec.ValidationError as error:

@@ -89,7 +89,7 @@ class FinishedRecordings:
             joined = person.session.token_claims if person and is_moderator(person.role) else None
             if not joined or RANK[caller.role] < RANK[joined.role]:  # the identity alone does not raise a lesser token
                 raise ProtocolError("forbidden", "only moderators who are in the room get its recordings", need="role")
-        query = {"room": call.path["room"], "cluster": "true", "unmixed": "true", "limit": "1000"}
+        query = {"room": call.new_room, "cluster": "true", "unmixed": "true", "limit": "1000"}
         response = await self._mixes.administer(AdminRequest("listMixes", {}, query))
         page = msgspec.json.decode(response.body, type=api.MixPage)
         return {"recordings": await asyncio.to_thread(list, map(self._entry_of, page.mixes)), "silent": page.silent}
