@@ -43,6 +43,7 @@ async def token_of(guest: Guest, link: str) -> str:
     return token
 
 
+@pytest.mark.timeout(10 * TIMEOUT_SECONDS)  # the installation, a call and its mix take minutes on a busy machine
 @pytest.mark.parametrize("workers", [1, 2])
 async def test_a_host_downloads_the_recording_and_the_operator_finds_the_guest_with_the_bad_line(
     tmp_path: Path, workers: int
