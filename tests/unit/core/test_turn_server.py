@@ -175,7 +175,7 @@ async def test_packets_of_all_sizes_reach_the_engine_and_return(lab, transport):
     assert stats["half_open"] == 0 and not any(stats["drops"].values())
 
 
-async def test_engine_gets_a_valid_ice_check_with_the_mark_of_the_relay(lab):
+async def test_engine_gets_a_valid_ice_check_with_the_relayed_address(lab):
     server = lab.start()
     engine, client = await lab.start_engine(server), await lab.allocate(server)
     check = stun.Message(stun.Method.BINDING, stun.Class.REQUEST, attributes={"USERNAME": "engine:client"})
@@ -183,7 +183,9 @@ async def test_engine_gets_a_valid_ice_check_with_the_mark_of_the_relay(lab):
     client.transport.sendto(bytes(check), ANNOUNCED)
     data, _ = await engine.receive()
     assert stun.parse_message(data).check_message_integrity(b"password")
-    assert data[-12:-8] == b"\xc1\xa7\0\0"
+    host, port = client.address
+    mapped = socket.inet_pton(socket.AF_INET6, f"::ffff:{host}")
+    assert data[-32:-8] == b"\xc1\xa7\0\x14" + mapped + port.to_bytes(4)
 
 
 async def test_other_sockets_neither_get_nor_send_packets(lab):
