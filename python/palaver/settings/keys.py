@@ -68,6 +68,8 @@ _LINE_BREAKS: Final = re.compile(r"\\[rn]|\s")
 """Line breaks in PEM text, including escaped ones from environment variables, and spaces."""
 _ENV_LINE: Final = re.compile(r"(export +)?([A-Z][A-Z0-9]+_\w+|SECRET|TOKEN|PASSWORD|KEY)=[^=]")
 """Start of a line from a .env file. Base64 has = only at its end."""
+_FIRST_FOLDER: Final = re.compile(r"/[^/]+/|(~|\.\.?|[\w.-]{3,})/(?=[\w./-]+$)")
+"""First folder of an absolute or relative path. The rule for relative paths is narrower, so that random secrets pass."""
 _DER_SEQUENCE: Final = b"\x30"
 
 
@@ -138,8 +140,8 @@ def why_no_secret(text: str) -> str:
     Services cannot look into folders such as /etc/palaver/secrets, so a path also counts if only its first folder exists. A name
     without / and . does not count, because a short password may equal the name of a file by chance.
     """
-    folder = re.match(r"/[^/]+/", text := normalize_secret(text))
-    if (folder and os.path.isdir(folder[0])) or (re.search("[/.]", text) and os.path.isfile(text)):
+    folder = _FIRST_FOLDER.match(text := normalize_secret(text))
+    if (folder and os.path.isdir(os.path.expanduser(folder[0]))) or (re.search("[/.]", text) and os.path.isfile(text)):
         return "is a path, which anybody could guess: to read the secret from that file, write file:PATH"
     if _ENV_LINE.match(text) or ("\n" in text and re.search(r"(?m)^#", text) and not is_pem(text)):
         return "must be only the secret: remove the comment or the NAME= from it"

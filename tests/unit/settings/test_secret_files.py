@@ -92,6 +92,11 @@ def test_value_of_a_file_variable_is_neither_used_as_the_secret_nor_printed(vari
     [
         ("turn.secret", "is a path"),
         ("/etc/palaver/a folder that is closed or not mounted/secret", "is a path"),
+        ("secrets/in-a-closed-folder", "is a path"),
+        ("./mistyped.secret", "is a path"),
+        ("~/turn.secret", "is a path"),
+        ("~/k3Jx$9fQ2mZ7+Lw0aVt5YbN8", ""),
+        ("k3Jx/9fQ2mZ7eLw0aVt5YbN8", ""),
         (f"PALAVER_MEDIA__TURN_SECRET={SECRET}", "must be only the secret"),
         (f"export SECRET={SECRET}", "must be only the secret"),
         (f"# rotated in May\n{SECRET}", "must be only the secret"),
@@ -106,6 +111,8 @@ def test_only_paths_and_lines_with_more_than_the_secret_are_refused(value, cause
     monkeypatch.chdir(tmp_path)
     Path("turn.secret").touch()
     Path("minio").touch()
+    Path("secrets").mkdir()
+    monkeypatch.setenv("HOME", str(tmp_path))
     _, problems = read(overrides=flags({"media.turn_secret": value}))
     assert [cause in problem.message for problem in problems] == ([True] if cause else [])
 
