@@ -108,7 +108,7 @@ def _history(node: LocalNodeClient, name: str) -> TableView:
 CALL_COLUMNS: Final = TableLayout(
     ("meeting", "name", "minutes", "quality", "rating", "loss", "delay", "path", "browser"),
     right=frozenset({"minutes", "delay"}),
-    optional=("browser", "minutes", "path", "delay", "rating"),
+    optional=("browser", "minutes", "path", "delay", "quality"),
     truncated=frozenset({"name", "browser"}),
 )
 BARS: Final = "▁▂▃▄▅▆▇█"
@@ -140,11 +140,10 @@ def room_row(room: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def participant_row(participant: Mapping[str, Any]) -> tuple[str, ...]:
-    is_connected = participant["state"] == "joined"
     return (
         participant["identity"],
         participant["role"] + (", hidden" if participant.get("hidden") else ""),
-        _node_name(participant.get("node")) if is_connected else "none now",
+        _node_name(participant.get("node")) if participant["state"] == "joined" else "none now",
         participant.get("name") or "-",
         participant["peer"],
         participant.get("mediaNode") or "-",

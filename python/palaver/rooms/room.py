@@ -1220,7 +1220,8 @@ class Room:
         if is_listed:
             self.version += 1
         actor, note = (by, "") if cause is None else (cause.by, cause.note)
-        quality = None if participant.history is None else participant.history.summarize(self._context.clock())
+        history = None if participant.grants.recorder else participant.history  # a recording is nobody's call
+        quality = None if history is None else history.summarize(self._context.clock())
         self.observe(
             "participant_left", participant, reason=reason, by=actor, note=note, details=quality, media_loss=media_loss
         )

@@ -10,7 +10,7 @@ from rich.cells import cell_len
 from rich.console import Console
 
 from palaver.cli.columns import MARGIN
-from palaver.cli.rooms import PARTICIPANT_COLUMNS, ROOM_COLUMNS, headline, participant_row, room_row
+from palaver.cli.rooms import CALL_COLUMNS, PARTICIPANT_COLUMNS, ROOM_COLUMNS, headline, participant_row, room_row
 
 NODE = {"id": "5" * 32, "name": "node-1"}
 
@@ -79,3 +79,10 @@ def test_participant_table_shows_each_participants_signaling_node_and_media_node
     lines = PARTICIPANT_COLUMNS.plain([participant_row(one), participant_row(away)]).split("\n")
     assert lines[1].split() == ["alice", "owner", "node-1", "-", "p_1", "node-3"]
     assert lines[2].split() == ["bob", "observer,", "hidden", "none", "now", "-", "p_2", "-"]
+
+
+def test_narrow_terminal_loses_the_chart_of_a_long_call_but_neither_its_rating_nor_its_loss() -> None:
+    row = ("2026-12-31 16:16", "Ben", "60", "▃" * 24, "poor", "36% receiving", "4 ms", "udp", "Chrome/156")
+    out = io.StringIO()
+    Console(width=60, file=out).print(CALL_COLUMNS.table([row], 60))
+    assert out.getvalue().splitlines()[1].split() == ["2026-12-31", "16:16", "Ben", "poor", "36%", "receiving"]

@@ -82,6 +82,7 @@ class MeasuredCall:
 def test_leave_event_keeps_the_quality_of_a_call_when_the_room_closes() -> None:
     call = MeasuredCall()
     call.stage.enter("reader")
+    call.stage.enter_with("recorder", recorder=True).call("networkQuality", rttMs=1, lossUp=0)
     call.measure(call.anna, 0.0)
     call.ben.call("networkQuality", rttMs=20, lossUp=0, relay="tls", browser="Firefox/140")
     for loss in (0.0, 0.5, 0.0):
@@ -92,7 +93,7 @@ def test_leave_event_keeps_the_quality_of_a_call_when_the_room_closes() -> None:
         True, [4.8, 0.8, 4.8], 30, 0.5, 0.0, 0.5, 40, "relay", "tls", "Firefox/140"
     )
     assert not summaries["anna"].poor
-    assert summaries["reader"] is None
+    assert summaries["reader"] is None and summaries["recorder"] is None
     assert call.stage.plane.sessions.rated_calls == {"good": 1, "poor": 1}
 
 
