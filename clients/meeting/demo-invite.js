@@ -28,6 +28,9 @@ export function setUpInvitations(current) {
   draw();
 }
 
+/** Return the part of an identity that outlasts a tab. A host's link gives each tab another identity, `guest-INVITATION-GUEST`. */
+const holderOf = (identity = "") => identity.replace(/^(guest-\w{7})-\w{10}$/, "$1");
+
 /** Show an invitation link in the dialog. Reuse a matching invitation of this moderator, or create one.
  * @param {number} share of the chosen lifetime that a reused invitation must have left */
 async function show(share) {
@@ -40,7 +43,7 @@ async function show(share) {
   try {
     const { invitations } = await client.call("listInvitations");
     const isReusable = (/** @type {Invitation} */ { by, role, uses, name, until, ...rest }) =>
-      by === client.you?.identity && role === guestRole && !uses && !name && Boolean(rest.knock) === knock &&
+      holderOf(by) === holderOf(client.you?.identity) && role === guestRole && !uses && !name && Boolean(rest.knock) === knock &&
       hasLifetime((until ?? Infinity) - Date.now() / 1000);
     const options = { knock, role: /** @type {"observer"|"participant"} */ (guestRole), ttlS, key: crypto.randomUUID?.() };
     const invitation = invitations.find(isReusable) ?? (await client.call("createInvitation", options));

@@ -5,7 +5,7 @@ import { $, make } from "./demo-dom.js";
 import { currentLanguage, translate } from "./demo-language.js";
 
 /** @typedef {import("./palaver.js").Palaver} Palaver */
-/** @typedef {{id: string, state: string, started: number, files: {name: string, bytes: number}[], absent: string[]}} Recording */
+/** @typedef {{id: string, state: string, started: number, files: {name: string, bytes: number, of?: string | null}[], absent: string[]}} Recording */
 
 /** Interval at which the open dialog reloads a list with an unfinished recording, in ms. */
 const REFRESH_MS = 2000;
@@ -57,8 +57,9 @@ function entryOf(client, recording) {
   return make("li", {},
     make("b", {}, clock.format(started * 1000)),
     ...remarks.flatMap((text) => (text ? [make("p", { className: "hint" }, text)] : [])),
-    ...files.map(({ name, bytes }) => make("button", { type: "button", onclick: () => download(client, id, name).catch(showError) },
-      make("span", {}, translate("recordings.download", { name })), make("small", {}, size.format(bytes / 1e6)))));
+    ...files.map(({ name, bytes, of }) => make("button", { type: "button", onclick: () => download(client, id, name).catch(showError) },
+      make("span", {}, translate("recordings.download", { name }), ...(of ? [" (", make("bdi", {}, of), ")"] : [])),
+      make("small", {}, size.format(bytes / 1e6)))));
 }
 
 /** Let the browser download a file. A request of the page comes first, because the browser would not show the reason for a refusal.

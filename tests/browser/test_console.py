@@ -64,7 +64,11 @@ async def test_command_and_console_show_the_calls_of_earlier_meetings_after_a_re
             f"bob 0 █ good none 30 ms - {markup}".split(),
         ]
         assert (await node.ask("/v1/rooms/garden/log?quality=true&before=3")).status == 400
-        await page.evaluate("location.hash = 'room=garden'")
+        await expect(page.locator("#rooms-empty")).to_contain_text("For earlier meetings")
+        async with joined_client(node, "dora", "garden-party"):
+            await page.fill("#search", "garden")
+            await expect(page.locator("#room-list")).to_contain_text("garden-party")
+            await page.get_by_role("link", name="What happened in").click()
         await expect(page.locator("#meetings table")).to_contain_text(["bob", "50% receiving"])
         await expect(page.locator("#meetings tbody th small")).to_contain_text([markup, markup])
         async with joined_client(node, "cleo", "garden") as client:

@@ -133,6 +133,18 @@ async def test_a_hosts_link_leaves_the_address_bar_and_the_host_chooses_the_life
     await expect(guest.page.locator("#summary")).to_have_text(re.compile(f"Join .?{ROOM}"))
     assert guest.page.url == links["1 hour"]
 
+    # On another day, the host's link gives another identity, which can still revoke the lasting link.
+    await page.evaluate("sessionStorage.clear()")
+    await page.goto("about:blank")
+    await page.goto(f"{node.http}/#{code}&mode=p2p")
+    await come_in(host, "Hanna")
+    assert await invited(host) == links["7 days"]
+    await page.get_by_label("The link lasts").select_option(label="without limit")
+    await expect(field).to_have_value(links["without limit"])
+    await host.click("invite-revoke")
+    await expect(page.locator("#invite-done")).to_contain_text("revoked. Guests")
+    assert links["without limit"][-len(code) :] not in str((await node.ask(path)).json)
+
 
 @pytest.mark.release
 async def test_promoted_guest_reloads_the_meeting_page_of_a_locked_room_and_can_still_speak(meeting: Meeting) -> None:

@@ -34,6 +34,7 @@ def store(root: Path, id: str, room: str = ROOM, /, *, has_files: bool = True, *
     part = RecordingPart(part_folder.part_id(folder), 1, "a", "complete", 1, 2, path=str(folder))
     if has_files:
         (folder / "zoë.webm").write_bytes(CONTENT)
+        (folder / part_folder.INDEX_FILE).write_text(json.dumps({"files": [{"file": "zoë.webm", "name": "Zoë K."}]}))
     status = Mix(id, room, 1, "none", Mp4Options(), "complete", 1, 2, 2, stopped=2, parts=[replace(part, **changes)])
     part_folder.write_status(folder, status)
 
@@ -88,13 +89,16 @@ async def test_only_the_current_moderators_of_a_room_get_its_recording(
     await ben.call("join", room=ROOM, token=(bens_token := node.token("ben", ROOM)))
     stranger = await join(stack, node, node.token("olga", "board", "owner"), "board")
     knocking = (await host.call("createInvitation", role="moderator", knock=True))["code"]
-    invited = await join(stack, node, (await host.call("createInvitation", role="moderator"))["code"] + "~guest-one")
+    invitation = await host.call("createInvitation", role="moderator")
+    invited = await join(stack, node, f"{invitation['code']}~guest-one")
     for token in (hosts_token, invited):
         response = await get(node, token)
         assert (response.status, response.body, response.headers["cache-control"]) == (200, CONTENT, "no-store")
         assert response.headers["content-disposition"].startswith("attachment")
 
+    await host.call("revokeInvitation", id=invitation["id"])
     refused = {
+        "moderator who stays after the revocation of their link": (invited, 403),
         "no token": ("", 401),
         "admin token": (ADMIN_TOKEN, 401),
         "participant": (bens_token, 403),
@@ -135,6 +139,7 @@ async def test_no_name_leads_out_of_a_recordings_media_and_absent_files_are_expl
         "uploaded": ([], ["the result of part 1 is in the object store"]),
         "elsewhere": ([], ["the result of part 1 is at a"]),
     }
+    assert [file["of"] for entry in listed["recordings"] for file in entry["files"]] == [None, "Zoë K."]
 
 
 async def test_admin_api_sends_a_file_only_for_the_admin_token(node: RunningNode) -> None:

@@ -63,7 +63,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     sessions, administration = plane.sessions, plane.administration
     node_api = NodeApi(lambda: node_report(node), lambda: node_view(node))
     participants: ParticipantsApi = ParticipantsApi(plane.moves, lambda request: door_api.execute(request))
-    finished = FinishedRecordings(node.recorders.mixes)
+    finished = FinishedRecordings(node.recorders.mixes, plane.invitations.is_revoked)
     nodes = LinkedClusterAdminClient(rooms, cluster, sessions) if rooms and cluster else None
     room_api = RoomsApi(sessions, administration, nodes)
     # Only other nodes, other protocols and the application may call these operations.

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Callable
 from io import BufferedReader
 from typing import Any, TypeVar
 
@@ -48,8 +49,9 @@ class ChangeReport(Params):
 class FinishedRecordings:
     """Coordinator of the requests at the node that the operator asks, and their handler at every node."""
 
-    def __init__(self, mixes: MixManager) -> None:
+    def __init__(self, mixes: MixManager, is_invitation_revoked: Callable[[str], bool] = lambda id: False) -> None:
         self._mixes = mixes
+        self._is_invitation_revoked = is_invitation_revoked
         self._inspect = Operation(
             "GET", "/parts/{id}/files", "inspectRecording", "", self._inspect_here, PartReport | None
         )
@@ -89,15 +91,19 @@ class FinishedRecordings:
             joined = person.session.token_claims if person and is_moderator(person.role) else None
             if not joined or RANK[caller.role] < RANK[joined.role]:  # the identity alone does not raise a lesser token
                 raise ProtocolError("forbidden", "only moderators who are in the room get its recordings", need="role")
+            if is_moderator(joined.role) and self._is_invitation_revoked(joined.invitation):
+                raise ProtocolError("forbidden", "the invitation that made you a moderator is revoked", need="role")
         query = {"room": call.new_room, "cluster": "true", "unmixed": "true", "limit": "1000"}
         response = await self._mixes.administer(AdminRequest("listMixes", {}, query))
         page = msgspec.json.decode(response.body, type=api.MixPage)
         return {"recordings": await asyncio.to_thread(list, map(self._entry_of, page.mixes)), "silent": page.silent}
 
     def _entry_of(self, mix: Mix) -> dict[str, Any]:
-        files, absent = part_folder.downloads(self._mixes.folder_of(mix.id), mix) if mix.is_final else ({}, [])
-        sizes = [{"name": name, "bytes": path.stat().st_size} for name, path in files.items()]
-        return {"id": mix.id, "state": mix.state, "started": mix.started, "files": sizes, "absent": absent}
+        folder = self._mixes.folder_of(mix.id)
+        paths, absent = part_folder.downloads(folder, mix) if mix.is_final else ({}, [])
+        people = {entry["file"]: entry.get("name") for entry in part_folder.read_index(folder).get("files", ())}
+        files = [{"name": name, "bytes": path.stat().st_size, "of": people.get(name)} for name, path in paths.items()]
+        return {"id": mix.id, "state": mix.state, "started": mix.started, "files": files, "absent": absent}
 
     async def retry(self, id: str, store: S3Store | None) -> api.RetryRecordingResult:
         """Repeat the failed mixes and uploads of a recording, optionally with another store. Raise ProtocolError."""
