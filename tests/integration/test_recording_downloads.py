@@ -34,7 +34,8 @@ def store(root: Path, id: str, room: str = ROOM, /, *, has_files: bool = True, *
     part = RecordingPart(part_folder.part_id(folder), 1, "a", "complete", 1, 2, path=str(folder))
     if has_files:
         (folder / "zoë.webm").write_bytes(CONTENT)
-        (folder / part_folder.INDEX_FILE).write_text(json.dumps({"files": [{"file": "zoë.webm", "name": "Zoë K."}]}))
+        index = {"ended": "stopped", "files": [{"file": "zoë.webm", "name": "Zoë K."}]}
+        (folder / part_folder.INDEX_FILE).write_text(json.dumps(index))
     status = Mix(id, room, 1, "none", Mp4Options(), "complete", 1, 2, 2, stopped=2, parts=[replace(part, **changes)])
     part_folder.write_status(folder, status)
 
