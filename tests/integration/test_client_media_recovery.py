@@ -162,7 +162,7 @@ async def test_python_client_recreates_a_broken_transport_only_once_and_can_paus
         await wait_until(lambda: bob.media._recv not in ([], [breaking]), "the connections are made anew")
         (replacement,) = bob.media._recv
         await sink.wait_for_frames()
-        await wait_until(lambda: not bob.media._tasks, "nothing more is to be done")
+        await wait_until(lambda: len(bob.media._tasks) == 1, "only the task for quality reports is left")
         assert bob.media._recv == [replacement]
 
 

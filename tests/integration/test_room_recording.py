@@ -626,6 +626,8 @@ async def test_stale_recorder_that_shuts_down_does_not_end_the_recording_of_its_
         recording, call = RoomRecorder(stale, tmp_path, report=reports), stale.call
 
         async def call_after_replacement(method: str, **params: Any) -> Any:
+            if method == "networkQuality":  # is sent by a timer
+                return await call(method, **params)
             session = node.node.plane.sessions.index.sessions_covered_by("recorder")[0]
             socket, session.sink = session.sink, None  # the room's new owner cannot close this socket
             assert socket is not None
