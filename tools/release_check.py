@@ -58,6 +58,7 @@ BENCHMARKS: Final = {
     "bench-start": ("benches/first_start.py", "--quick"),
     "bench-turn": ("benches/turn_relay.py", "--quick"),
     "bench-turn-setup": ("benches/turn_setup.py", "--quick"),
+    "bench-web": ("benches/web_servers.py", "--quick"),
     "rolling-restart": ("benches/rolling_restart.py", "--quick"),
     "sim": ("benches/simulate.py", "--quick"),
     "flood": ("benches/flood.py", "--seconds", "1", "--rate", "1000"),
