@@ -23,7 +23,8 @@ class RoomHandle:
     """Room at whichever node of the cluster owns it. `RunningNode.room` returns one."""
 
     def __init__(self, name: str, call: Callable[[str, str, object], Awaitable[Any]]) -> None:
-        self.name, self._call = name, call
+        self.name = name
+        self._call = call
 
     async def send(self, topic: str, data: object, *, identities: list[str] | set[str] | None = None) -> int:
         """Send a message to all participants, or to those with `identities`. Return the number of recipients."""

@@ -144,7 +144,7 @@ def why_no_secret(text: str) -> str:
     if (folder and os.path.isdir(os.path.expanduser(folder[0]))) or (re.search("[/.]", text) and os.path.isfile(text)):
         return "is a path, which anybody could guess: to read the secret from that file, write file:PATH"
     if _ENV_LINE.match(text) or ("\n" in text and re.search(r"(?m)^#", text) and not is_pem(text)):
-        return "must be only the secret: remove the comment or the NAME= from it"
+        return "must be only the secret, so remove the comment or the NAME= from it"
     return ""
 
 
