@@ -126,7 +126,7 @@ async def test_media_flow_beside_a_data_channel_and_continue_when_another_sdp_se
         await alice.sending.getTransceivers()[1].stop()
         await alice.offer(alice.send)
         await sound.wait_for_frames()
-        assert node.stats()["framesForwarded"] > forwarded
+        await wait_until(lambda: node.stats()["framesForwarded"] > forwarded)
         await alice.publish(screen=TestPicture(width=160, height=120))
         node.close_producer("r", "camera")
         await (await bob.subscribe("video", "screen", "c3")).wait_for_frames()

@@ -60,7 +60,8 @@ async def test_inter_node_media_pipes_carry_video_and_audio_through_a_pause_and_
         nodes.open_pipe(2, "microphone", "audio", "alice")
         sound = await bob.subscribe("audio", "microphone", "c2")
         await asyncio.gather(picture.wait_for_frames(), sound.wait_for_frames())
-        assert 0 < edge.stats()["pipeBytesReceived"] <= origin.stats()["pipeBytesSent"]
+        # An engine's thread publishes its counters after it has sent, so the receiver's can be ahead for a moment.
+        await wait_until(lambda: 0 < edge.stats()["pipeBytesReceived"] <= origin.stats()["pipeBytesSent"])
         assert edge.stats()["producers"] == 0
 
         origin.pause_producer("r", "microphone", True)  # the publisher's node enforces a mute by itself
