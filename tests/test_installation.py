@@ -165,7 +165,7 @@ async def test_service_with_workers_records_a_call(service: Installation, tmp_pa
 async def test_folder_outside_the_state_directory_is_reported_until_the_drop_in_allows_it(
     service: Installation, tmp_path: Path
 ) -> None:
-    (allow_folder,) = code_blocks("docs/recording.md", "sh", "A folder outside the state directory")
+    (allow_folder,) = code_blocks("docs/recording-reference.md", "sh", "A folder outside the state directory")
     await service.machine.run("install -d -m 777 /srv/recordings")
     await service.configure({"recording.folder": "/srv/recordings"})
 

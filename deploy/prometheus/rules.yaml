@@ -1,5 +1,5 @@
 # Prometheus alerts for palaver nodes. `severity: page` needs a reaction now, `ticket` within days.
-# The `runbook` of an alert explains what to do; docs/watching.md describes every metric.
+# The `runbook` of an alert explains what to do; docs/monitoring.md describes every metric.
 groups:
   - name: palaver
     rules:

@@ -145,7 +145,7 @@ def test_hung_event_loop_misses_the_systemd_watchdog_and_dumps_a_traceback(servi
 async def test_service_under_real_systemd_reads_relative_paths_and_opens_port_443_with_the_drop_in(
     tmp_path: Path,
 ) -> None:
-    (install_drop_in,) = code_blocks("docs/deploying.md", "sh", "Clients that only have port 443")
+    (install_drop_in,) = code_blocks("docs/media-and-turn.md", "sh", "Clients that only have port 443")
     invitation = Authority.create(tmp_path / "authority", "test").invite(name="a", ttl_seconds=3_600)
     files = {
         "/opt/palaver/bin/palaver": f'#!/bin/sh\nexec {PYTHON} -P -m palaver "$@"',

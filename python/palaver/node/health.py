@@ -64,7 +64,7 @@ ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "refusals": HealthIssuePolicy(log_after_seconds=DAY),
     "recording": HealthIssuePolicy(),
 }
-"""Rules for each kind of health issue. Programs and alerts use the keys, so they must not change. docs/watching.md explains
+"""Rules for each kind of health issue. Programs and alerts use the keys, so they must not change. docs/monitoring.md explains
 them."""
 
 
