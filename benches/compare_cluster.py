@@ -1,7 +1,7 @@
 """Comparison of a palaver cluster with one of Serf: delivery of broadcasts, time to detect a crash, and cost of a node.
 
     make bench-cluster                       # some minutes; prints the tables
-    make bench-cluster ARGS="--write"        # and writes them to docs/benchmarks/ and docs/internals/gossip.md, with a plot
+    make bench-cluster ARGS="--write"        # and writes them to docs/benchmarks/
     make bench-cluster ARGS="--only delivery"
 
 Delivery: one of five members on loopback sends 300 messages a second, as broadcasts or as user events of Serf.
@@ -31,11 +31,8 @@ sys.path[:0] = [str(ROOT / "tests")]
 from cluster_sides import CLUSTERS, ClusterUnderTest, serf_program  # noqa: E402
 
 from harness.host_network import missing_requirement  # noqa: E402
-from palaver.bench.plot import PlotSeries, line_plot, zero_axis  # noqa: E402
 from palaver.bench.server_process import ServerProcess  # noqa: E402
 
-PAGE = ROOT / "docs" / "internals" / "gossip.md"
-PLOT = "gossip-serf.svg"
 NODES = 20
 SETTLE_SECONDS = 20.0
 """Time after which a complete cluster counts as idle, in seconds."""
@@ -104,22 +101,6 @@ def row_of(row: Comparison, samples: Samples) -> Row:
     return Row(row.label, figure, baseline, format_ratio(ours / theirs))
 
 
-def detection_plot(samples: Samples) -> str:
-    """Draw the share of survivors that have detected a crash over the time since the crash."""
-    lines = []
-    for side, belief in (("palaver", "unreachable"), ("palaver", "dead"), ("serf", "failed")):
-        times = sorted(samples[side, belief])
-        points = [(at, (index + 1) / len(times)) for index, at in enumerate(times)]
-        lines.append(PlotSeries(f"{side}: {belief}", [(0.0, 0.0), *points[:: max(1, len(points) // 60)], points[-1]]))
-    last = max(x for line in lines for x, _ in line.points)
-    return line_plot(
-        "SIGKILL of one node of 20: survivors that know",
-        zero_axis("seconds since", [last]),
-        zero_axis("share", [1.0]),
-        lines,
-    )
-
-
 def describe_serf() -> str:
     version = subprocess.run([serf_program(), "version"], capture_output=True, text=True, check=True).stdout
     return f"Serf {version.split()[0]} of Debian, `-profile=lan`, encrypted."
@@ -151,12 +132,10 @@ def compare_crashes(arguments: argparse.Namespace, skipped: Skipped) -> None:
     rows = [row_of(row, samples) for row in ROWS]
     notes = (
         f"The times are of {len(samples['palaver', 'dead'])} detections by Palaver and"
-        f" {len(samples.get(('serf', 'failed'), []))} by Serf.\n\n![share of survivors that have detected a crash]({PLOT})"
+        f" {len(samples.get(('serf', 'failed'), []))} by Serf."
     )
     head = (f"{arguments.nodes} nodes", "Palaver", "Serf", "ratio")
-    report(Section("serf", origin(skipped), rows, notes, head, PAGE), arguments, is_complete=not skipped)
-    if arguments.write and not (skipped or arguments.quick):
-        (PAGE.parent / PLOT).write_text(detection_plot(samples))
+    report(Section("serf", origin(skipped), rows, notes, head), arguments, is_complete=not skipped)
 
 
 PARTS = {"delivery": compare_delivery, "crashes": compare_crashes}

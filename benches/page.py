@@ -9,8 +9,10 @@ from __future__ import annotations
 import argparse
 import os
 import platform
+import resource
 import subprocess
 import sys
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -61,6 +63,22 @@ def has_debug_build() -> bool:
         with suppress(ImportError):  # an installation may lack the media engine
             import_module(library)
     return version.debug_build_warning() is not None
+
+
+def other_processes_share(began: float, busy: float) -> float:
+    """Return the share of this machine's processors that other processes have used since `began`."""
+    own = sum(
+        used.ru_utime + used.ru_stime
+        for used in map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+    )
+    share = (busy_seconds() - busy - own) / (time.monotonic() - began) / (os.cpu_count() or 1)
+    return max(0.0, share)
+
+
+def busy_seconds() -> float:
+    """Return how long all processors have been busy so far, time that the host took included (proc_stat(5))."""
+    user, nice, system, _, _, interrupts, soft, stolen = map(int, Path("/proc/stat").read_text().split()[1:9])
+    return (user + nice + system + interrupts + soft + stolen) / os.sysconf("SC_CLK_TCK")
 
 
 def describe_origin(target: str) -> str:

@@ -33,7 +33,7 @@ def row(people: int) -> tuple[float, ...]:
         join *= figure("benchmarks/failures.md", "replicated join", 3)
     cores = share * figure("benchmarks/signaling.md", measured, 1)
     memory = people * figure("benchmarks/signaling.md", measured, 1, index=1) / 1024**2
-    memory += processes * figure("internals/gossip.md", "memory per node, whole process", 1) / 1024
+    memory += processes * figure("benchmarks/core.md", "memory per node, whole process", 1) / 1024
     return processes, people / STAY_SECONDS, processes / join, cores, memory
 
 
