@@ -146,6 +146,7 @@ GOSSIP: Final = Diagram(
         },
         {
             "MessageCache": "is_duplicate(msg_id), track(msg_id)",
+            "program": "calls these two classes itself",
             "GossipBackoff": "should_send(to_node_id)",
         },
     ],
@@ -161,6 +162,7 @@ GOSSIP: Final = Diagram(
         "MetricsExporter": "MetricsTracker",
         "GossipMessage": "KeyManager",
         "GossipEnvelope": "KeyManager",
+        "program": "MessageCache GossipBackoff",
     },
 )
 

@@ -75,7 +75,7 @@ def test_the_design_page_gives_the_file_of_each_class_in_its_current_diagrams() 
     rows = re.findall(r"^\| (`[A-Z].+`) \| .+ \| `(\S+)` \|$", page, re.MULTILINE)
     files = {name: file for names, file in rows for name in re.findall(r"\w+", names)}
     drawn = {name for diagram in diagrams.DIAGRAMS.values() for row in diagram.rows for name in row}
-    assert files.keys() == drawn - {"handlers"}
+    assert files.keys() == drawn - {"handlers", "program"}
     for name, file in files.items():
         cls = getattr(signaling, name, None) or getattr(gateway, name, None) or getattr(cluster, name)
         if name in diagrams.NATIVE:
@@ -86,6 +86,8 @@ def test_the_design_page_gives_the_file_of_each_class_in_its_current_diagrams() 
     for path, diagram in diagrams.DIAGRAMS.items():
         assert path.read_text("utf-8") == diagrams.draw(diagram)
         assert f"]({path.name})" in page
+        connected = {*diagram.uses, *" ".join(diagram.uses.values()).split()}
+        assert {name for row in diagram.rows for name in row} == connected
 
 
 def test_the_design_page_names_every_handler() -> None:
