@@ -5,7 +5,6 @@ A page shows a file of examples/ between the lines `<!-- examples/folder/name.py
 
 from __future__ import annotations
 
-import inspect
 import re
 import sys
 import textwrap
@@ -25,7 +24,6 @@ from palaver.core import aliases
 from palaver.protocol.schema import tables
 from palaver.settings.describe import config_doc
 from palaver.settings.live import RELOADABLE
-from palaver.sharing.wire import Message
 
 sys.path.append(str(Path(__file__).resolve().parent.parent / "tests"))
 
@@ -79,16 +77,6 @@ def name_list(names: Iterable[str]) -> str:
     return ", ".join(f"`{name}`" for name in sorted(names, key=str.lower))
 
 
-def node_messages() -> str:
-    """Return a table of the messages between nodes. The purpose is the first sentence of the docstring."""
-    lines = ["| message | from | to | purpose |", "|---|---|---|---|"]
-    for message in Message.__subclasses__():
-        sender, receiver = message.route
-        purpose = re.split(r"(?<=\.)\s", inspect.getdoc(message) or "", maxsplit=1)[0]
-        lines.append(f"| `{message.__name__}` | {sender} | {receiver} | {' '.join(purpose.split()).rstrip('.')} |")
-    return "\n".join(lines)
-
-
 def livekit_features() -> str:
     """Return a list of the tested features of LiveKit, grouped by SDK."""
     lines = []
@@ -130,7 +118,6 @@ GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("building-on.md", "message-path"): lambda: textwrap.fill(name_list(MESSAGE_PATH), 140),
     ("guarantees.md", "failures"): failure_table.markdown,
     ("coming-from-livekit.md", "features"): livekit_features,
-    ("internals/rooms-across-nodes.md", "messages"): node_messages,
     **{(page, name): partial(example, page, name) for page, name in example_marks()},
 }
 """Functions that generate a part of a page, by page and name of the part's marks."""

@@ -26,6 +26,7 @@ from palaver.node.health import ISSUE_RULES
 from palaver.protocol.errors import REASONS
 from palaver.settings import LimitSettings, LiveSettings, Settings, read
 from palaver.settings.describe import all_settings
+from palaver.sharing.wire import Message
 
 pytestmark = pytest.mark.quick
 
@@ -250,7 +251,6 @@ def test_every_documented_test_file_exists(page: Path) -> None:
         ("building-on.md", "message-path"),
         ("guarantees.md", "failures"),
         ("coming-from-livekit.md", "features"),
-        ("internals/rooms-across-nodes.md", "messages"),
     ],
 )
 def test_generated_documentation_is_up_to_date(page: str, name: str, generate: ModuleType) -> None:
@@ -265,6 +265,16 @@ def test_generated_modules_are_up_to_date(name: str, generate: ModuleType) -> No
     server_code = generate.server_code
     shown, expected = (server_code.PACKAGE / name).read_text("utf-8"), server_code.MODULES[name]()
     assert ast.unparse(ast.parse(shown)) == ast.unparse(ast.parse(expected))
+
+
+def test_table_of_messages_between_nodes_has_each_message_with_its_route() -> None:
+    table = (ROOT / "docs/internals/rooms-across-nodes.md").read_text("utf-8").partition("## Messages between nodes")[2]
+    routes = {}
+    for names, sender, receiver in re.findall(r"^\| (`.+?) \| (.+?) \| (.+?) \|", table, re.MULTILINE):
+        forward, _, backward = names.partition(";")
+        routes |= dict.fromkeys(re.findall(r"\w+", forward), (sender, receiver))
+        routes |= dict.fromkeys(re.findall(r"\w+", backward), (receiver, sender))
+    assert routes == {message.__name__: message.route for message in Message.__subclasses__()}
 
 
 def test_documented_patterns_of_core_events_have_the_fields_in_their_order() -> None:

@@ -44,7 +44,7 @@ is unused; "reserve" also marks the name as used."""
 
 
 class Message(Struct, frozen=True, tag=True, array_like=True):
-    """Base class of all messages. docs/internals/rooms-across-nodes.md lists them, with the first sentence of each docstring."""
+    """Base class of all messages. docs/internals/rooms-across-nodes.md lists them, with their routes."""
 
     route: ClassVar[tuple[str, str]]
     """Roles of the sender and the receiver, in the words of docs/glossary.md. A `member` is any node of the cluster."""
