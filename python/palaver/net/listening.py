@@ -138,7 +138,7 @@ def explain_bind_error(group: str, host: str, port: int, error: OSError, holder:
         if is_https:
             return (
                 f"{where}: the port is taken{by}; stop {owner} (`ss -ltnp sport = 443` shows it), or run the node behind "
-                "that web server, without --domain and at another gateway.port (docs/deploying.md)"
+                "that web server, without --domain and at another gateway.port (docs/tls-and-proxies.md)"
             )
         return f"{where}: the port is taken{by}; stop {owner}, or set another {group}.port ({PORT_FLAGS[group]})"
     if error.errno in (errno.EACCES, errno.EPERM):
