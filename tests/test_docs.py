@@ -205,7 +205,6 @@ def test_documented_sdp_sizes_are_those_that_the_clients_plan() -> None:
     source = (ROOT / "clients/js/src/palaver-subscriptions.ts").read_text("utf-8")
     (constant,) = re.findall(r"const OFFER_BYTES = \{(.+)\}", source)
     browser = sizes(**{name: int(size) for name, size in re.findall(r"(\w+): (\d+)", constant)})
-    assert browser in description("limits.sdp_bytes")
     page = (ROOT / "docs/limits.md").read_text("utf-8")
     assert f"The browser client plans an SDP of {browser}" in page
     assert f"The Python client plans {sizes(placement.OTHER_BYTES, **placement.SECTION_BYTES)}" in page

@@ -1,4 +1,4 @@
-"""The lists and limits in docs/guarantees.md match the code. docs/internals/reliability.md names the tests of each promise."""
+"""The lists and limits in docs/guarantees.md match the code. docs/internals/reliability.md names the tests of each guarantee."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def names_between(start: str, end: str) -> set[str]:
     return set(re.findall(r"`(\w+)`", text))
 
 
-def test_promised_decisions_are_the_methods_that_wait_for_replication() -> None:
+def test_guaranteed_decisions_are_the_methods_that_wait_for_replication() -> None:
     waiting = {name for name, method in METHODS.items() if method.copied == "first"}
     assert names_between("An acknowledged decision survives", "are answered once") == waiting
 
@@ -54,6 +54,6 @@ def test_all_droppable_events_are_listed() -> None:
         ("has sent more than 1 MiB", 1 << 20, LimitSettings().log_bytes),
     ],
 )
-def test_promised_limit_matches_its_constant(words: str, documented: float, actual: float) -> None:
+def test_guaranteed_limit_matches_its_constant(words: str, documented: float, actual: float) -> None:
     assert words in PAGE
     assert actual == documented
