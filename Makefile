@@ -8,7 +8,6 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 # Let Python cache its bytecode. The tests start hundreds of processes, and each would otherwise compile its modules.
 export PYTHONDONTWRITEBYTECODE :=
 
-SIGNALING_BENCHES := $(filter-out benches/test_core.py benches/test_media.py,$(wildcard benches/test_*.py))
 PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
@@ -49,7 +48,7 @@ $(VENV)/.whole: pyproject.toml $(RUST_SOURCES)
 	@touch $(VENV)/.node $@
 
 $(VENV)/.release: $(PACKAGE_LISTS) $(RUST_SOURCES) # also the packages and the media clients of the benchmarks
-	@$(PYTHON) benches/durations.py $(MAKECMDGOALS)
+	@$(PYTHON) benches/targets.py $(MAKECMDGOALS)
 	@$(INSTALL) $(call outdated,tools,callers)
 	@touch $(VENV)/.node $(VENV)/.whole $@
 
@@ -183,87 +182,83 @@ cluster-hosts: $(VENV)/.tools ## test a cluster with network failures, in networ
 rolling-restart: $(VENV)/.release ## restart three nodes under the full load of `palaver bench mixed` (EARLIER=…/bin/python starts them with an earlier release)
 	$(BIN)/python benches/rolling_restart.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
-# Prints the expected duration of a benchmark, and stops the benchmark at its time limit.
-MEASURE = @$(BIN)/python benches/program.py $@
+# benches/targets.py has the program of each benchmark.
+MEASURE = @$(BIN)/python benches/program.py $@ $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
 bench: $(VENV)/.release ## measure the rates of the README beside rivals, in a few minutes once built; writes a table and a chart to target/bench
-	$(MEASURE) $(BIN)/python benches/headline.py $(ARGS)
+	$(MEASURE)
 
-PAGE_BENCHES := servers web machines gateway people rooms overload claims media small-calls recording turn networks regions calls livekit agents broadcasts cluster core node start
-
-bench-page: $(VENV)/.release ## measure all benchmarks of the manual and rewrite their tables, in about two hours (needs root, ip, nft, go, node, chromium)
-	@$(MAKE) --no-print-directory --jobs 1 --keep-going bench $(PAGE_BENCHES:%=bench-%) ARGS="--write"
+bench-page: $(VENV)/.release ## measure all tables of the manual at one commit, in under an hour (needs root, ip, nft, go, node, chromium; ARGS=bench-rooms repeats one)
+	@$(BIN)/python benches/all_tables.py $(ARGS)
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
-	$(MEASURE) $(BIN)/pytest $(SIGNALING_BENCHES) --benchmark-columns=min,median,mean,ops --benchmark-disable-gc $(ARGS)
+	$(MEASURE)
 
-bench-gateway: $(VENV)/.release ## compare the gateway with relays in C and Go, and with PeerJS; writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/compare_gateway.py $(ARGS)
+bench-gateway: $(VENV)/.release ## compare the gateway with relays in C and Go, and with PeerJS
+	$(MEASURE)
 
 bench-servers: $(VENV)/.release ## compare a node with Centrifugo and LiveKit's server (needs go; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/compare_servers.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
+	$(MEASURE)
 
 bench-web: $(VENV)/.release ## compare Palaver in uvicorn with python-socketio (needs redis-server); ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/web_servers.py $(ARGS)
+	$(MEASURE)
 
 bench-machines: $(VENV)/.release ## compare workers and a cluster with separate nodes and Centrifugo (needs go, redis-server, and root or eight cores; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/compare_machines.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
+	$(MEASURE)
 
 bench-media: $(VENV)/.release ## compare the native media engine with pion and Janus; ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/compare_media.py $(ARGS)
+	$(MEASURE)
 
-bench-small-calls: $(VENV)/.release ## measure many audio calls of two on several threads, and video calls of four; ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/small_calls.py $(ARGS)
+bench-small-calls: $(VENV)/.release ## measure the cost of a person in a video call (ARGS=--all adds audio calls on several threads); ARGS=--write writes docs/load-testing.md
+	$(MEASURE)
 
 bench-recording: $(VENV)/.release ## measure the CPU time and memory of a recorded call; ARGS=--write writes docs/load-testing.md
-	$(MEASURE) $(BIN)/python benches/recorded_calls.py $(ARGS)
+	$(MEASURE)
 
-bench-turn: $(VENV)/.release ## compare the cost of a packet at the TURN server with coturn, and measure what the server adds to a direct call (needs turnserver, root, ip, nft, chromium); ARGS=--write writes docs/benchmarks/
-	$(MEASURE) sh -ec '$(BIN)/python benches/turn_relay.py "$$@"; $(BIN)/python benches/turn_setup.py "$$@"' - $(ARGS)
+bench-turn: $(VENV)/.release ## compare the cost of a packet at the TURN server with coturn (needs turnserver); ARGS=--write writes docs/benchmarks/
+	$(MEASURE)
 
 bench-networks: $(VENV)/.release ## measure calls in Chromium with delay, loss, congestion and changing addresses (needs root, ip, nft, chromium, go, npm); ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/real_networks.py $(ARGS)
+	$(MEASURE)
 
-bench-regions: $(VENV)/.release ## measure traffic, failures and delay of a room with media in several regions (needs root, ip, nft, chromium); ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/regions.py $(ARGS)
+bench-regions: $(VENV)/.release ## measure traffic, failures and delay of a room with media in several regions (needs root, ip, nft, chromium)
+	$(MEASURE)
 
-bench-broadcasts: $(VENV)/.release ## compare broadcasts with Zenoh and ZeroMQ, and measure their latency, memory and rate over a distance (which needs root, ip, nft); ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/broadcasts.py $(ARGS)
+bench-broadcasts: $(VENV)/.release ## compare broadcasts with Zenoh and ZeroMQ, and measure their latency and their rate over a distance (which needs root, ip, nft); ARGS=--write writes docs/benchmarks/
+	$(MEASURE)
 
-bench-cluster: $(VENV)/.release ## compare delivery of broadcasts and detection of crashes with Serf (crashes need root, ip, nft); ARGS=--write writes docs/benchmarks/ and docs/internals/gossip.md
-	$(MEASURE) $(BIN)/python benches/compare_cluster.py $(ARGS)
+bench-cluster: $(VENV)/.release ## compare the detection of crashes and the cost of an idle node with Serf (needs root, ip, nft); ARGS=--write writes docs/benchmarks/
+	$(MEASURE)
 
-bench-rooms: $(VENV)/.release ## measure the pause after a killed node, and the cost of rooms that span nodes; ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/compare_rooms.py $(ARGS)
+bench-rooms: $(VENV)/.release ## measure the pause after a killed or frozen node (ARGS=--all adds the cost of replicas); ARGS=--write writes docs/benchmarks/
+	$(MEASURE)
 
-bench-claims: $(VENV)/.release ## measure how many new rooms wait for a paused node, and their messages at 4 and 32 nodes; ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/new_rooms.py $(ARGS)
+bench-claims: bench-rooms ## the same as bench-rooms
 
-bench-people: $(VENV)/.release ## measure the cost of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/people.py $(ARGS)
+bench-people: $(VENV)/.release ## measure the signaling of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/load-testing.md
+	$(MEASURE)
 
-bench-overload: $(VENV)/.release ## measure the loss of a busy node, a rush of calls, a full media thread and a stalled node (needs root, node, npm, nats-server); ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/overload.py $(ARGS)
+bench-overload: $(VENV)/.release ## measure the loss of a busy node and a rush of calls (needs root, node, npm; ARGS=--help lists more cases); ARGS=--write writes docs/benchmarks/
+	$(MEASURE)
 
 bench-agents: $(VENV)/.release ## measure a caller's silence after the worker of a voice agent is killed or frozen; ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/voice_takeover.py $(ARGS)
+	$(MEASURE)
 
-bench-calls: $(VENV)/.release ## measure the cost of filling calls of 2, 4 and 25 people; ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/call_setup.py $(ARGS)
+bench-calls: $(VENV)/.release ## measure the cost of filling calls of 2, 4 and 25 people, by Palaver's protocol and by LiveKit's
+	$(MEASURE)
 
-bench-livekit: $(VENV)/.release ## compare the cost of a join by LiveKit's protocol and by Palaver's; ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/livekit_joins.py $(ARGS)
+bench-livekit: bench-calls ## the same as bench-calls
 
-bench-start: $(VENV)/.release ## measure the duration of the first `make run`, and the speed of its node; ARGS=--write writes docs/benchmarks.md
-	$(MEASURE) $(BIN)/python benches/first_start.py $(ARGS)
+bench-start: $(VENV)/.release ## measure the duration of the first `make run`, and the speed of its node
+	$(MEASURE)
 
-bench-core: $(VENV)/.release ## compare the native core with foca, chitchat, memberlist and plain Python; writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/compare_core.py --write $(ARGS)
+bench-core: $(VENV)/.release ## compare the native core with memberlist, plain Python and other libraries (ARGS=--rust adds foca and chitchat); ARGS=--write writes docs/benchmarks/
+	$(MEASURE)
 
-bench-node: $(VENV)/.release ## measure the operations of a ProductionNode with 100 and 10,000 members (EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
-	$(MEASURE) $(BIN)/python benches/node_operations.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
+bench-node: $(VENV)/.release ## measure the operations of a ProductionNode with 100 and 10,000 members (EARLIER=…/bin/python adds an earlier release)
+	$(MEASURE)
 
-sim: $(VENV)/.release ## simulate clusters with many seeds and check their figures; ARGS=--write writes docs/internals/gossip.md
+sim: $(VENV)/.release ## simulate clusters with many seeds and check their figures
 	cargo build -q --release -p palaver-sim
 	$(BIN)/python benches/simulate.py $(ARGS)
 

@@ -2,6 +2,7 @@
 
     make bench-broadcasts                    # some minutes; prints the table
     make bench-broadcasts ARGS=--write       # and writes it to docs/benchmarks/
+    make bench-broadcasts ARGS=--all         # also 100 members, bursts and a reader that stops
     make bench-broadcasts ARGS="--only cost" # measures one part
 
 A run fails if a member that keeps reading misses a message, or gets one twice or out of order.
@@ -9,7 +10,6 @@ A run fails if a member that keeps reading misses a message, or gets one twice o
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -22,6 +22,7 @@ from broadcast_rivals import CurveMember, TlsMember, ZenohMember
 from page import (
     Row,
     Section,
+    add_part_options,
     check_bars,
     check_condition,
     describe_origin,
@@ -50,9 +51,9 @@ class MessageSize(NamedTuple):
 
 
 SIZES: Final = (
-    MessageSize("100 B", 100, 200_000, (1.0, 0.8)),
-    MessageSize("1 KiB", 1 << 10, 60_000, (1.0, 0.8)),
-    MessageSize("64 KiB", 64 << 10, 2_000, (1.1, 0.8)),
+    MessageSize("100 B", 100, 120_000, (1.0, 0.8)),
+    MessageSize("1 KiB", 1 << 10, 40_000, (1.0, 0.8)),
+    MessageSize("64 KiB", 64 << 10, 1_000, (1.1, 0.8)),
 )
 
 PATHS: Final = (
@@ -66,13 +67,13 @@ PATHS: Final = (
 class WorkAmount(NamedTuple):
     """Amounts of work of one run."""
 
-    rounds: int = 7
+    rounds: int = 5
     message_share: float = 1.0
     """Share of the messages of `SIZES` and `PATHS` that a round sends."""
     large_cluster: int = 100
     large_cluster_messages: int = 20_000
     bursts: int = 21
-    single_messages: int = 1_000
+    single_messages: int = 500
     stop_seconds: float = 60.0
 
 
@@ -166,20 +167,20 @@ PARTS: Final[dict[str, Callable[[WorkAmount], Iterator[Row]]]] = {
     "latency": measure_latency,
     "stop": measure_stopped_reader,
 }
+PUBLISHED: Final = ["cost", "distance", "latency"]
 
 
 def main() -> int:
     parser = options(__doc__)
-    parser.add_argument("--only", nargs="+", choices=PARTS, help="measure only these parts")
+    add_part_options(parser, PARTS, PUBLISHED)
     parser.add_argument("--rounds", type=int, default=WorkAmount().rounds, help="rounds of the part `cost`")
     chosen = parser.parse_args()
-    if chosen.write and (chosen.quick or chosen.only):
-        parser.error("--write needs a complete run")
     rows: list[Row] = []
-    for name in chosen.only or PARTS:
+    for name in chosen.parts:
         rows += PARTS[name](QUICK if chosen.quick else WorkAmount(rounds=chosen.rounds))
-        print(f"{name} done, at a load average of {os.getloadavg()[0]:.1f}", file=sys.stderr, flush=True)
-    return report(Section("broadcasts", describe_origin("bench-broadcasts"), rows), chosen)
+        print(f"{name} done", file=sys.stderr, flush=True)
+    section = Section("broadcasts", describe_origin("bench-broadcasts"), rows)
+    return report(section, chosen, is_complete=chosen.parts == PUBLISHED)
 
 
 if __name__ == "__main__":

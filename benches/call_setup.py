@@ -1,7 +1,6 @@
 """Benchmark of a node's processor time for filling a call, and of the wait that this causes in another room.
 
 make bench-calls                                            # prints the table
-make bench-calls ARGS="--write"                             # and puts it into docs/benchmarks/
 make bench-calls ARGS="--earlier ../old/.venv/bin/python"   # compares with the node of another checkout
 make bench-calls ARGS="--sizes 50 100 --protocols palaver --wait-size 0"
 """
@@ -29,7 +28,7 @@ sys.path.append(str(Path(__file__).parents[1] / "tests"))
 
 from gateway_tls import issue_certificate
 from loaded_node import ADMIN_API, print_progress
-from page import Check, Section, check_bars, describe_origin, format_ratio, options, report
+from page import Check, check_bars, format_ratio, options, print_results
 from program import WorkMissing
 
 from harness.process import NodeProcess, serving_process
@@ -219,13 +218,14 @@ def wait_row(nodes: Sequence[MeasuredNode], protocol: str, size: int) -> CallRow
 
 
 def main() -> int:
-    parser = options("Measure a node's processor time for filling calls in which everybody sends and receives.")
+    parser = options(
+        "Measure a node's processor time for filling calls in which everybody sends and receives.", has_table=False
+    )
     parser.add_argument("--earlier", metavar="PYTHON", help="Python of another checkout, whose node takes turns")
     parser.add_argument("--sizes", type=int, nargs="*", metavar="PEOPLE", help=f"sizes of the calls (default: {SIZES})")
     parser.add_argument("--protocols", nargs="+", choices=PROTOCOLS, help="the first is used for the other room's wait")
     parser.add_argument("--wait-size", type=int, metavar="PEOPLE", help=f"default: {WAIT_SIZE}; 0 leaves the wait out")
     chosen = parser.parse_args()
-    is_complete = all(option is None for option in (chosen.sizes, chosen.protocols, chosen.wait_size, chosen.earlier))
     sizes, wait_size = (SIZES[:2], 4) if chosen.quick else (SIZES, WAIT_SIZE)
     protocols = chosen.protocols or [*PROTOCOLS]
     with ExitStack() as stack:
@@ -237,7 +237,7 @@ def main() -> int:
         ]
         if chosen.wait_size != 0:
             rows.append(wait_row(nodes, protocols[0], chosen.wait_size or wait_size))
-    return report(Section("calls", describe_origin("bench-calls"), rows, head=HEAD), chosen, is_complete=is_complete)
+    return print_results(rows, chosen, HEAD)
 
 
 if __name__ == "__main__":

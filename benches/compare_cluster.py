@@ -1,15 +1,12 @@
-"""Comparison of a palaver cluster with one of Serf: delivery of broadcasts, time to detect a crash, and cost of a node.
+"""Comparison of a palaver cluster with one of Serf: time to detect a crash, and cost of an idle node.
 
-    make bench-cluster                       # some minutes; prints the tables
-    make bench-cluster ARGS="--write"        # and writes them to docs/benchmarks/
-    make bench-cluster ARGS="--only delivery"
+    make bench-cluster                       # some minutes; prints the table
+    make bench-cluster ARGS="--write"        # and writes it to docs/benchmarks/
 
-Delivery: one of five members on loopback sends 300 messages a second, as broadcasts or as user events of Serf.
-
-Crashes: each cluster has twenty nodes, each on a host of its own (a network namespace on a bridge). The two take turns for
-several rounds. A round first measures traffic, CPU and memory of idle nodes. Then it kills some nodes one after the other
-(SIGKILL), and reads from the logs of the survivors when they detected the crash. This part needs root, ip and nft. Serf comes
-from Debian's package; without this package, only palaver is measured.
+Each cluster has twenty nodes, each on a host of its own (a network namespace on a bridge). A round first measures traffic, CPU
+and memory of idle nodes. Then it kills some nodes one after the other (SIGKILL), and reads from the logs of the survivors when
+they detected the crash. The program needs root, ip and nft. Serf comes from Debian's package; without this package, only palaver
+is measured.
 """
 
 from __future__ import annotations
@@ -22,7 +19,6 @@ from collections import defaultdict
 from statistics import median
 from typing import NamedTuple
 
-from broadcast_delivery import delivery_section, palaver_delivery, serf_delivery
 from page import ROOT, Row, Section, describe_origin, format_ratio, options, report
 from program import Skipped
 
@@ -34,7 +30,7 @@ from harness.host_network import missing_requirement  # noqa: E402
 from palaver.bench.server_process import ServerProcess  # noqa: E402
 
 NODES = 20
-SETTLE_SECONDS = 20.0
+SETTLE_SECONDS = 10.0
 """Time after which a complete cluster counts as idle, in seconds."""
 
 Samples = dict[tuple[str, str], list[float]]
@@ -52,18 +48,18 @@ class Comparison(NamedTuple):
 
 
 ROWS = (
-    Comparison("time until a crashed node is unreachable (Serf: failed), median", "unreachable", "failed", "s", ".2f"),
-    Comparison("… p99", "unreachable", "failed", "s", ".2f", 0.99),
-    Comparison("time until a crashed node is dead (Serf: failed), median", "dead", "failed", "s", ".2f"),
-    Comparison("… p99", "dead", "failed", "s", ".2f", 0.99),
-    Comparison("bytes sent per node, link layer included", "traffic", "traffic", "bytes/s", ".0f"),
+    Comparison("unreachable (Serf: failed) after, median", "unreachable", "failed", "s", ".2f"),
+    Comparison("… slowest", "unreachable", "failed", "s", ".2f", 1.0),
+    Comparison("dead (Serf: failed) after, median", "dead", "failed", "s", ".2f"),
+    Comparison("… slowest", "dead", "failed", "s", ".2f", 1.0),
+    Comparison("bytes sent per node, link layer included", "traffic", "traffic", "bytes/s", ",.0f"),
     Comparison("CPU per node, whole process", "cpu", "cpu", "ms/s", ".2f"),
     Comparison("CPU per node, gossip thread (Serf: whole process)", "gossip cpu", "cpu", "ms/s", ".2f"),
     Comparison("memory per node, whole process", "memory", "memory", "MiB", ".1f"),
 )
 
 
-QUICK = {"nodes": 4, "settle": 0.0, "rounds": 1, "kills": 1, "idle": 1.0, "messages": 30, "grace": 2.0}
+QUICK = {"nodes": 4, "settle": 0.0, "kills": 1, "idle": 1.0}
 """Defaults of the options with `--quick`."""
 
 
@@ -106,21 +102,20 @@ def describe_serf() -> str:
     return f"Serf {version.split()[0]} of Debian, `-profile=lan`, encrypted."
 
 
-def origin(skipped: Skipped) -> str:
-    return describe_origin("bench-cluster") + ("" if "serf" in skipped else f" {describe_serf()}")
-
-
-def compare_delivery(arguments: argparse.Namespace, skipped: Skipped) -> None:
-    sides = {"Palaver": palaver_delivery(arguments.messages)}
-    if "serf" not in skipped:
-        sides["Serf"] = serf_delivery(serf_program(), arguments.messages, arguments.grace)
-    report(delivery_section(origin(skipped), sides), arguments, is_complete=not skipped)
-
-
-def compare_crashes(arguments: argparse.Namespace, skipped: Skipped) -> None:
+def main() -> int:
+    parser = options(__doc__)
+    parser.add_argument("--rounds", type=int, default=1, help="number of rounds for each cluster")
+    parser.add_argument("--kills", type=int, default=3, help="number of killed nodes in each round")
+    parser.add_argument(
+        "--idle", type=float, default=10.0, help="duration of the measurement of idle nodes, in seconds"
+    )
+    parser.set_defaults(**QUICK if parser.parse_args().quick else {"nodes": NODES, "settle": SETTLE_SECONDS})
+    arguments = parser.parse_args()
     if problem := missing_requirement():
-        skipped["crashes"] = problem
-        return
+        sys.exit(f"bench-cluster: {problem}")
+    skipped, notes = Skipped(), ""
+    with skipped.unless_possible("serf"):
+        notes = describe_serf()
     samples: Samples = defaultdict(list)
     for turn in range(arguments.rounds):
         for name, start in CLUSTERS.items():
@@ -130,38 +125,9 @@ def compare_crashes(arguments: argparse.Namespace, skipped: Skipped) -> None:
                 measure(side, name, arguments, samples)
             print(f"round {turn + 1}: {name} done", file=sys.stderr, flush=True)
     rows = [row_of(row, samples) for row in ROWS]
-    notes = (
-        f"The times are of {len(samples['palaver', 'dead'])} detections by Palaver and"
-        f" {len(samples.get(('serf', 'failed'), []))} by Serf."
-    )
     head = (f"{arguments.nodes} nodes", "Palaver", "Serf", "ratio")
-    report(Section("serf", origin(skipped), rows, notes, head), arguments, is_complete=not skipped)
-
-
-PARTS = {"delivery": compare_delivery, "crashes": compare_crashes}
-
-
-def main() -> int:
-    parser = options(__doc__)
-    parser.add_argument("--rounds", type=int, default=3, help="number of rounds for each cluster")
-    parser.add_argument("--kills", type=int, default=3, help="number of killed nodes in each round")
-    parser.add_argument(
-        "--idle", type=float, default=20.0, help="duration of the measurement of idle nodes, in seconds"
-    )
-    parser.add_argument("--messages", type=int, default=3_000, help="number of broadcasts")
-    parser.add_argument(
-        "--grace", type=float, default=60.0, help="time for Serf to deliver after the last broadcast, in seconds"
-    )
-    parser.add_argument("--only", choices=PARTS, help="measure only this part")
-    parser.set_defaults(**QUICK if parser.parse_args().quick else {"nodes": NODES, "settle": SETTLE_SECONDS})
-    arguments = parser.parse_args()
-    skipped = Skipped()
-    with skipped.unless_possible("serf"):
-        serf_program()
-    for name in [arguments.only] if arguments.only else PARTS:
-        PARTS[name](arguments, skipped)
-    print(skipped)
-    return 0
+    section = Section("serf", describe_origin("bench-cluster"), rows, notes or str(skipped), head)
+    return report(section, arguments, is_complete=not skipped)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,8 @@
 """Comparison of the native core with other libraries, and its growth with the size of a cluster.
 
-All programs take turns on one machine for several rounds, and the table has the medians. `--write` puts the table into
-docs/benchmarks/. `--python-only` measures only the calls from Python, which have a table of their own.
+All programs take turns on one machine for several rounds, and the tables have the medians. The default measures the calls from
+Python, which `--write` puts into docs/benchmarks/. `--rust` also measures the crates beside foca and chitchat, which takes ten
+minutes and builds of its own.
 """
 
 import json
@@ -16,7 +17,19 @@ from statistics import median
 from typing import NamedTuple
 
 from loaded_node import print_progress
-from page import ROOT, Check, Row, Section, check_condition, describe_origin, format_ratio, options, report, table
+from page import (
+    ROOT,
+    Check,
+    Row,
+    Section,
+    check_condition,
+    describe_origin,
+    format_ratio,
+    options,
+    print_results,
+    report,
+    table,
+)
 from program import Skipped, install
 
 HERE = Path(__file__).parent
@@ -46,7 +59,7 @@ class Comparison(NamedTuple):
     """Number of operations in one measurement, by which palaver's figure is divided."""
     rival_share: float = 1.0
     is_published: bool = True
-    """False for steps of other rows, and for figures that a table by size repeats."""
+    """Whether the manual shows the row, if it is a call from Python."""
 
 
 PY = "py/test_"
@@ -62,30 +75,26 @@ LINES = (
          "ingest newer and queue/memberlist", times=50),
     Comparison("ingest of a signed heartbeat", "bench/ingest/8 signed beats", share=8),
     Comparison("table only: datagram of 8 in → full datagram out, nothing new", "bench/datagram of 8/in and out, nothing new",
-         within=2_000,
-         is_published=False),
+         within=2_000),
     Comparison("engine: datagram in → out, 8 known records, no cipher",
-         "engine/datagram in and out, 8 known records, no cipher/1000", within=2_000,
-         is_published=False),
+         "engine/datagram in and out, 8 known records, no cipher/1000", within=2_000),
     Comparison("engine: the same, ChaCha20-Poly1305 both ways",
-         "engine/datagram in and out, 8 known records, with the cipher/1000",
-         is_published=False),
+         "engine/datagram in and out, 8 known records, with the cipher/1000"),
     Comparison("`merge` from Python, per record", PY + "palaver_merges_a_dict",
          PY + "naive_table_merges_a_dict", times=3, share=1e4, rival_share=1e4),
     Comparison("`merge_bytes` from Python, per record", PY + "palaver_merges_bytes",
          PY + "naive_table_merges_a_dict", times=50, share=1e4, rival_share=1e4),
-    Comparison("dedup lookup, native, 100k ids", "bench/dedup/look up_100000", within=40,
-         is_published=False),
+    Comparison("… in packets of eight", PY + "palaver_merges_packets_of_eight", "ingest unchanged/memberlist", share=1e4),
+    Comparison("dedup lookup, native, 100k ids", "bench/dedup/look up_100000", within=40),
     Comparison("lookup in `MessageCache` from Python, 64k ids", PY + "look_up[palaver]", PY + "look_up[naive]", 200,
          times=1, share=1e3, rival_share=1e3),
     Comparison("… of an unknown id", PY + "look_up_unknown[palaver]", PY + "look_up_unknown[naive]",
-         times=1, share=1e3, rival_share=1e3),
+         times=1, share=1e3, rival_share=1e3, is_published=False),
     Comparison("`track` of a new id", PY + "track_new_ids[palaver]", PY + "track_new_ids[naive]",
-         times=1, share=1e3, rival_share=1e3),
+         times=1, share=1e3, rival_share=1e3, is_published=False),
     Comparison("choice of 3 targets among 1,000", PY + "select_targets[palaver]", PY + "select_targets[naive]",
-         times=1, share=1e3, rival_share=1e3),
-    Comparison("pick 3 of 10,000", "bench/pick 3/of_10000", within=60,
-         is_published=False),
+         times=1, share=1e3, rival_share=1e3, is_published=False),
+    Comparison("pick 3 of 10,000", "bench/pick 3/of_10000", within=60),
     Comparison("filling a packet from 10,000 changes", "bench/fill a packet/of_10000", "fill a packet/memberlist", 1_500),
     Comparison("signing 100 bytes", PY + "palaver_signs", PY + "cryptography_signs", times=1),
     Comparison("signing 100 bytes", PY + "palaver_signs", PY + "pynacl_signs", times=1),
@@ -107,19 +116,17 @@ LINES = (
          PY + "cryptography_verifies_one", times=6, share=64),
     Comparison("signature check among 64, trusted keys", PY + "palaver_verifies_64[trusted]",
          PY + "pynacl_verifies_one", times=6, share=64),
-    Comparison("seal a packet of 1,050 B for one peer", "bench/pairwise/seal 1050 bytes",
-         is_published=False),
-    Comparison("open a packet of 1,050 B", "bench/pairwise/open 1050 bytes",
-         is_published=False),
-    Comparison("log append of 96 bytes", PY + "append_96_bytes[interval]", within=1_500),
-    Comparison("log replay, per entry", PY + "replay_10000", within=500, share=1e4),
+    Comparison("seal a packet of 1,050 B for one peer", "bench/pairwise/seal 1050 bytes"),
+    Comparison("open a packet of 1,050 B", "bench/pairwise/open 1050 bytes"),
+    Comparison("log append of 96 bytes", PY + "append_96_bytes[interval]", within=1_500, is_published=False),
+    Comparison("log replay, per entry", PY + "replay_10000", within=500, share=1e4, is_published=False),
     Comparison("a million unsigned members", "memory of a million/palaver", within=200e6),
     Comparison(
         "a million signed members, extrapolated from 31,250", "memory of signed/palaver", share=1 / 32
     ),
 )  # fmt: skip
-PYTHON_LINES = tuple(line for line in LINES if line.rival.startswith(PY))
-"""Calls from Python, which are compared with plain Python or the usual library."""
+PYTHON_LINES = tuple(line for line in LINES if line.ours.startswith(PY))
+"""Calls from Python, most of which are compared with plain Python or the usual library."""
 GROWTH = (
     ("unchanged merge", "bench/merge/unchanged_{}"),
     ("lookup of a message id in Rust", "bench/dedup/look up_{}"),
@@ -187,18 +194,17 @@ def measure(rounds: int, is_quick: bool, is_python_only: bool) -> tuple[Figures,
     skipped = Skipped()
     programs: list[list[str | Path]] = []
     with tempfile.TemporaryDirectory() as built:
-        if is_quick or is_python_only:
+        if not is_python_only and is_quick:
             print("Left out: foca and chitchat, whose program needs an optimized build of its own.")
-        else:
+        elif not is_python_only:
             with skipped.unless_possible("foca and chitchat"):
                 install("cargo", "build", "-q", "--release", folder=PEERS / "core-rivals")
                 target = Path(os.environ.get("CARGO_TARGET_DIR", PEERS / "core-rivals" / "target"))
                 programs += [[target / "release" / "core-rivals"], [target / "release" / "core-rivals", "signed"]]
-        if not is_python_only:
-            with skipped.unless_possible("memberlist"):
-                memberlist = Path(built) / "memberlist"
-                install("go", "build", "-o", memberlist, ".", folder=PEERS / "memberlist")
-                programs.append([memberlist])
+        with skipped.unless_possible("memberlist"):
+            memberlist = Path(built) / "memberlist"
+            install("go", "build", "-o", memberlist, ".", folder=PEERS / "memberlist")
+            programs.append([memberlist])
         taken: dict[str, list[float]] = defaultdict(list)
         for turn in range(rounds):
             print_progress(f"round {turn + 1} of {rounds}")
@@ -256,13 +262,14 @@ def other_library(line: Comparison) -> str:
     return "plain Python" if "naive" in line.rival else {"pynacl": "PyNaCl"}.get(who, who)
 
 
-def section(figures: Figures, origin: str, skipped: Skipped, is_quick: bool) -> Section:
+def describe_crates(figures: Figures, is_quick: bool) -> tuple[list[Row], str]:
+    """Return the rows of `--rust`, and its tables by size."""
     # The program with foca and chitchat measures the rows whose names end in "/palaver".
     lines = (line for line in LINES if line not in PYTHON_LINES)
     rows = [row(line, figures) for line in lines if not (is_quick and line.ours.endswith("/palaver"))]
     if idle := figures.get("engine/idle bytes sent, headers included/1000"):
         check = check_condition(f"≤ {IDLE_BYTES_BAR}", idle <= IDLE_BYTES_BAR)
-        rows.append(Row("idle bytes sent a second among 1,000", f"{idle:.0f}", check=check, is_published=False))
+        rows.append(Row("idle bytes sent a second among 1,000", f"{idle:.0f}", check=check))
     growth = table(
         ["entries", *(f"{size:,}" for size in SIZES)],
         [[what, *(format_figure(figures[name.format(size)]) for size in SIZES)] for what, name in GROWTH],
@@ -271,24 +278,25 @@ def section(figures: Figures, origin: str, skipped: Skipped, is_quick: bool) -> 
         ["members", *(f"{size:,}" for size in ENGINE_SIZES)],
         [[what, *(engine_figure(figures, name, size) for size in ENGINE_SIZES)] for what, name in ENGINE],
     )
-    notes = [str(skipped), growth, "### The gossip of one node", engine]
-    return Section("core", origin, rows, "\n\n".join(notes).strip())
+    return rows, f"{growth}\n\n{engine}"
 
 
 def main() -> int:
     parser = options(__doc__)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--python-only", action="store_true", help="measure only the calls from Python")
+    scope = parser.add_mutually_exclusive_group()
+    scope.add_argument("--python-only", action="store_true", help="measure only the calls from Python (the default)")
+    scope.add_argument("--rust", action="store_true", help="also measure the crates")
     chosen = parser.parse_args()
-    figures, skipped = measure(1 if chosen.quick else chosen.rounds, chosen.quick, chosen.python_only)
-    origin = describe_origin("bench-core ARGS=--python-only" if chosen.python_only else "bench-core")
-    status = report(Section("core-python", origin, [row(line, figures) for line in PYTHON_LINES]), chosen)
-    if chosen.python_only:
+    figures, skipped = measure(1 if chosen.quick else chosen.rounds, chosen.quick, not chosen.rust)
+    rows = [row(line, figures) for line in PYTHON_LINES]
+    status = report(Section("core-python", describe_origin("bench-core"), rows, str(skipped)), chosen)
+    if not chosen.rust:
         return status
     print()
     has_own_figures = chosen.quick or all(line.ours in figures for line in LINES)
-    results = section(figures, origin, skipped, chosen.quick)
-    return report(results, chosen, is_complete=has_own_figures) or status or int(not has_own_figures)
+    rows, notes = describe_crates(figures, chosen.quick)
+    return print_results(rows, chosen, notes=notes) or status or int(not has_own_figures)
 
 
 if __name__ == "__main__":

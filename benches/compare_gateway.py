@@ -1,7 +1,6 @@
 """Comparison of the gateway with other servers: CPU time of the server per message, with all features of Palaver enabled.
 
-    make bench-gateway                                   # some minutes; writes docs/benchmarks/
-    make bench-gateway ARGS="--dry"                      # only prints it
+    make bench-gateway                                   # some minutes; prints the table
     make bench-gateway ARGS="--only relay --rivals Go"   # one workload, and servers with this text in their names
     make bench-gateway ARGS="--only tls"                 # the cost of TLS, in about three minutes
     make bench-gateway ARGS="--earlier OTHER/.venv/bin/python"   # also compares the relay with that of another checkout
@@ -27,7 +26,7 @@ from gateway_tls import issue_certificate
 from gateway_wires import rival_plan
 from loaded_node import LoadedNode, print_progress
 from msgspec.structs import replace
-from page import Row, Section, check_bars, describe_origin, format_ratio, options, report
+from page import Row, check_bars, format_ratio, options, print_results
 from pairs import (
     FULL,
     LOAD_CORE,
@@ -223,11 +222,11 @@ def table_row(row: Comparison, outcome: Outcome) -> Row:
     check = check_bars(outcome.ratio, row.at_most)
     ratio = format_ratio(outcome.ratio, outcome.spread) + (", noisy" if outcome.noisy else "")
     figures = f"{outcome.ours:.1f} µs", f"{row.rival}: {outcome.theirs:.1f} µs"
-    return Row(row.label, *figures, ratio, check, is_published=row is not EARLIER_ROW)
+    return Row(row.label, *figures, ratio, check)
 
 
 def parse_options() -> argparse.Namespace:
-    parser = options("Compare the gateway with other servers.")
+    parser = options("Compare the gateway with other servers.", has_table=False)
     works = sorted({row.work.preset for row in ROWS} | {ALONE, TLS})
     parser.add_argument(
         "--only", choices=works, help="measure one workload, the cost of TLS, or the figures without another server"
@@ -236,14 +235,13 @@ def parse_options() -> argparse.Namespace:
         "--rivals", help="measure only servers with this text in their names; separate several texts with |"
     )
     parser.add_argument("--earlier", type=Path, help="Python of another checkout, whose relay without TLS is compared")
-    parser.add_argument("--dry", action="store_true", help="only print the table, as for a part of it")
-    chosen = parser.parse_args()
-    chosen.write = chosen.write or not (chosen.dry or chosen.only or chosen.rivals or chosen.quick)
-    return chosen
+    return parser.parse_args()
 
 
-def compare(only: str | None, rivals: str | None, earlier: Path | None, effort: Effort, amount: WorkAmount) -> Section:
-    """Run the comparison, and return the section of the page."""
+def compare(
+    only: str | None, rivals: str | None, earlier: Path | None, effort: Effort, amount: WorkAmount
+) -> tuple[list[Row], str]:
+    """Run the comparison, and return its rows and notes."""
     parts = rivals.lower().split("|") if rivals else [""]
     rows = [row for row in ROWS if (row.rival == PLAIN if only == TLS else only in (None, row.work.preset))]
     rows = [EARLIER_ROW] * bool(earlier) + [row for row in rows if any(part in row.rival.lower() for part in parts)]
@@ -265,15 +263,15 @@ def compare(only: str | None, rivals: str | None, earlier: Path | None, effort: 
     notes = str(skipped)
     if any(outcome.noisy for outcome in found.values()):
         notes += f"\n\nA ratio is noisy if other processes left fewer than {MIN_QUIET_PAIRS} of its measurements undisturbed."
-    return Section("gateway", describe_origin("bench-gateway"), lines, notes.strip())
+    return lines, notes.strip()
 
 
 def main() -> int:
     chosen = parse_options()
     os.sched_setaffinity(0, {LOAD_CORE})
     effort, amount = (QUICK_EFFORT, QUICK) if chosen.quick else (SHORT if chosen.only == TLS else FULL, WorkAmount())
-    section = compare(chosen.only, chosen.rivals, chosen.earlier, effort, amount)
-    return report(section, chosen, is_complete=not (chosen.dry or chosen.only or chosen.rivals))
+    rows, notes = compare(chosen.only, chosen.rivals, chosen.earlier, effort, amount)
+    return print_results(rows, chosen, notes=notes)
 
 
 if __name__ == "__main__":

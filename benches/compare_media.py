@@ -2,8 +2,9 @@
 
     make bench-media                        # some minutes; prints the table
     make bench-media ARGS="--write"         # and puts it into docs/benchmarks/
-    make bench-media ARGS="--only meeting"  # a part of it
-    make bench-media ARGS=--quick           # checks that all parts run, on a busy machine too
+    make bench-media ARGS=--all             # also the parts that the manual leaves out
+    make bench-media ARGS="--only meeting"  # one part
+    make bench-media ARGS=--quick           # checks that the parts run, on a busy machine too
 
 Real servers and peer connections communicate over loopback: servers on core 0, all callers on core 1. Callers use almost no
 processor time where a server may use both cores. To add a part, write a function below and add its name to `PARTS`.
@@ -30,7 +31,18 @@ from media_deaths import kill_home, kill_media_node, kill_media_server, kill_own
 from media_doors import LOOPBACK, NATIVE, RIVALS, ROOM, MediaSignaling, PalaverSignaling, Rival, install
 from media_floor import KernelFloor
 from media_pages import change_layers
-from page import ROOT, Row, Section, check_bars, describe_origin, format_ratio, options, report, row_with_verdict
+from page import (
+    ROOT,
+    Row,
+    Section,
+    add_part_options,
+    check_bars,
+    describe_origin,
+    format_ratio,
+    options,
+    report,
+    row_with_verdict,
+)
 from pairs import LOAD_CORE
 from program import MIN_ARRIVED, Skipped, WorkMissing
 from server import SERVER_CORE
@@ -244,32 +256,22 @@ async def receivers(bench: Bench) -> AsyncIterator[Row]:
 
 
 async def audience(bench: Bench) -> AsyncIterator[Row]:
-    """Measure forwarding, memory and idle time with hundreds of receivers.
-
-    Only one server runs at a time, because even an idle server with that many receivers can use most of the core.
-    """
+    """Measure forwarding, memory and idle time with hundreds of receivers, which one core of a rival cannot serve."""
     few, size = bench.extent.receivers[0], bench.extent.audience
-    bursts, floors, memory, idle = {}, {}, {}, {}
-    for name in (OURS, *bench.rivals):
-        with bench.unless_rival_fails(name, f"{name} with {size} receivers"):
-            async with AsyncExitStack() as stack:
-                side = bench.start_server(stack, name)
-                await side.connect_receivers(few)
-                await take_turns(bench, {name: side}, few)
-                small = side.memory()
-                await side.connect_receivers(size)
-                await asyncio.sleep(SETTLE_SECONDS)
-                idle[name] = 100 * await side.idle(bench.extent.idle)  # before the bursts, which can leave a backlog
-                measured, floors[name] = await take_turns(bench, {name: side}, size)
-                memory[name] = (side.memory() - small) / (size - few) / KIB
-                bursts |= measured
-    for row in cost_rows(size, bursts, floors[OURS]):
+    async with AsyncExitStack() as stack:
+        side = bench.start_palaver(stack)
+        await side.connect_receivers(few)
+        await side.burst(bench.extent.burst, bench.extent.warm_up, few, VIDEO_BITRATE)
+        small = side.memory()
+        await side.connect_receivers(size)
+        await asyncio.sleep(SETTLE_SECONDS)
+        idle = 100 * await side.idle(bench.extent.idle)  # before the bursts, which can leave a backlog
+        bursts, floors = await take_turns(bench, {OURS: side}, size)
+        memory = (side.memory() - small) / (size - few) / KIB
+    for row in cost_rows(size, bursts, floors):
         yield row
-    for row in (
-        *rival_rows("memory per receiver", memory, "{:,.0f} KiB", (150, 90)),
-        *rival_rows(f"share of a core for {size} idle receivers", idle, "{:.1f} %", (3, 1)),
-    ):
-        yield row
+    yield row_with_verdict("… memory per receiver", memory, ",.0f", 150, 90, " KiB")
+    yield row_with_verdict("… share of a core while nobody sends", idle, ".1f", 3, 1, " %")
 
 
 async def take_turns(
@@ -323,17 +325,6 @@ def cost_rows(size: int, bursts: Mapping[str, list[BurstResult]], floors: list[f
             yield beside(name, [burst.cost for burst in theirs], describe_loss(theirs), RIVALS[name].bars)
 
 
-def rival_rows(what: str, figures: Mapping[str, float], form: str, bars: tuple[float, float]) -> list[Row]:
-    """Return a row for each rival in `figures`, or one row without a baseline. The bars apply to Palaver's own figure."""
-    ours = figures[OURS]
-    row = Row(what, form.format(ours), check=check_bars(ours, bars))
-    return [
-        row._replace(baseline=f"{name}: {form.format(theirs)}", ratio=format_ratio(ours / theirs) if theirs else "")
-        for name, theirs in figures.items()
-        if name != OURS
-    ] or [row]
-
-
 def describe_loss(bursts: list[BurstResult]) -> str:
     arrived = arrived_share(bursts)
     return f", {arrived:.0%} arrived" if arrived < 0.99 else ""
@@ -385,7 +376,7 @@ async def meeting(bench: Bench) -> AsyncIterator[Row]:
         if found.arrived < 0.99 or found.cores > 0.95:
             break
         fits = people
-    yield row_with_verdict("largest of these meetings on one core", fits, "d", 15, 25)._replace(is_published=False)
+    yield row_with_verdict("largest of these meetings on one core", fits, "d", 15, 25)
 
 
 async def growth(bench: Bench) -> AsyncIterator[Row]:
@@ -456,17 +447,21 @@ async def switches(bench: Bench) -> AsyncIterator[Row]:
 
 
 async def killed(bench: Bench) -> AsyncIterator[Row]:
-    """Kill a node in each role that it can have for a room. The worst of several kills counts."""
+    """Kill the owner of a room, and its media node. The worst of several kills counts."""
     owners = [await kill_owner(bench.program) for _ in range(bench.extent.kills)]
     yield row_with_verdict("owner killed: frames lost", max(s.missed for s in owners), "d", 0, 0)
-    yield row_with_verdict("… longest freeze, s", max(s.freeze for s in owners), ".2f", 1, 0.5)
+    yield row_with_verdict("… longest freeze", max(s.freeze for s in owners), ".2f", 1, 0.5, " s")
+    freeze = max([await kill_media_node() for _ in range(bench.extent.kills)])
+    yield row_with_verdict("media node killed: longest freeze", freeze, ".2f", 2, 1, " s")
+
+
+async def killed_others(bench: Bench) -> AsyncIterator[Row]:
     for victim, kill, bar, goal in (
-        ("media node", kill_media_node, 2, 1),
         ("home of a sender", kill_home, 1, 0.5),
         ("one of two media servers", kill_media_server, 2, 1),
     ):
-        silence = max([await kill() for _ in range(bench.extent.kills)])
-        yield row_with_verdict(f"{victim} killed: longest freeze, s", silence, ".2f", bar, goal)
+        freeze = max([await kill() for _ in range(bench.extent.kills)])
+        yield row_with_verdict(f"{victim} killed: longest freeze", freeze, ".2f", bar, goal, " s")
 
 
 PARTS: Final[dict[str, Callable[[Bench], AsyncIterator[Row]]]] = {
@@ -478,7 +473,9 @@ PARTS: Final[dict[str, Callable[[Bench], AsyncIterator[Row]]]] = {
     "narrow": narrow,
     "switches": switches,
     "killed": killed,
+    "killed-others": killed_others,
 }
+PUBLISHED: Final = ["receivers", "audience", "killed"]
 
 
 async def measure(bench: Bench, parts: list[str]) -> list[Row]:
@@ -493,7 +490,7 @@ async def measure(bench: Bench, parts: list[str]) -> list[Row]:
 
 def main() -> int:
     parser = options("Compare the native media engine with other servers.")
-    parser.add_argument("--only", choices=PARTS, help="measure one part of the table")
+    add_part_options(parser, PARTS, PUBLISHED)
     parser.add_argument("--alone", action="store_true", help="measure no other servers")
     parser.add_argument("--callers", type=Path, default=CALLERS, help="path of the program that runs the callers")
     chosen = parser.parse_args()
@@ -502,11 +499,11 @@ def main() -> int:
     bench = Bench(chosen.callers, QUICK if chosen.quick else BenchSize(), rivals)
     raise_file_limit(4 * max(bench.extent.audience, *bench.extent.audiences))
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        rows = runner.run(measure(bench, [chosen.only] if chosen.only else list(PARTS)))
+        rows = runner.run(measure(bench, chosen.parts))
     if chosen.alone:
         print(f"Left out: {', '.join(RIVALS)}.")
     section = Section("media", describe_origin("bench-media"), rows, str(bench.skipped))
-    return report(section, chosen, is_complete=not (chosen.only or chosen.alone))
+    return report(section, chosen, is_complete=chosen.parts == PUBLISHED and not chosen.alone)
 
 
 if __name__ == "__main__":

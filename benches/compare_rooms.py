@@ -1,9 +1,9 @@
 """Benchmarks of rooms that span nodes: the effect of a failed node on clients, and the cost of a second node.
 
-    make bench-rooms                     # some minutes; prints the table
-    make bench-rooms ARGS="--write"      # and puts it into docs/benchmarks/
-    make bench-rooms ARGS="--only relay" # one row
-    make bench-rooms ARGS="--only workers --write"   # the table of replicas between workers, in a minute
+    make bench-rooms                        # the pauses after a failure; prints the table
+    make bench-rooms ARGS=--write           # and puts it into docs/benchmarks/
+    make bench-rooms ARGS=--all             # also the cost of replicas, of workers and of large rooms
+    make bench-rooms ARGS="--only workers"  # one of these parts
 
 Real processes communicate over loopback: the nodes share core 0, and all clients are on core 1.
 """
@@ -13,10 +13,9 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import subprocess
 import sys
 import time
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import ExitStack
 from functools import partial
 from itertools import islice
@@ -26,7 +25,17 @@ from typing import Any, Final, NamedTuple, TypeVar
 import uvloop
 from loaded_node import LoadedNode, print_progress
 from msgspec.structs import replace
-from page import ROOT, Row, Section, check_bars, describe_origin, format_ratio, options, report, row_with_verdict
+from page import (
+    Row,
+    Section,
+    add_part_options,
+    check_bars,
+    describe_origin,
+    format_ratio,
+    options,
+    report,
+    row_with_verdict,
+)
 from pairs import LOAD_CORE, MIN_QUIET_PAIRS, TIMING, Effort, MeasuredServer, Outcome, measure
 from pairs import QUICK as QUICK_EFFORT
 from room_nodes import LoadedCluster, RedirectServer
@@ -172,26 +181,24 @@ WORKS = {
 }
 
 
-def compare_costs(works: Iterable[Workload], amount: WorkAmount) -> Iterator[Row]:
+def compare_cost(work: Workload, amount: WorkAmount) -> Iterator[Row]:
     timing = replace(TIMING, measure=amount.burst_seconds)
     with ExitStack() as stack:
         alone, nodes = LoadedNode(stack), LoadedCluster(stack, 2)
         door = RedirectServer(stack, nodes)
         pids = [node.pid for node in nodes.all]
-        for work in works:
-            two = MeasuredServer(LoadTestRun(door.plan(work.scenario, timing, work.home), ServerProcess(*pids)), *pids)
-            one = MeasuredServer(
-                LoadTestRun(alone.plan(work.scenario, timing, amount.effort.join_tokens), ServerProcess(alone.pid)),
-                alone.pid,
-            )
-            found = Outcome(measure(two, one, amount.effort))
-            two.close()
-            one.close()
-            yield cost_row(work.what, "one node", found, work.bar, work.goal)
+        two = MeasuredServer(LoadTestRun(door.plan(work.scenario, timing, work.home), ServerProcess(*pids)), *pids)
+        one = MeasuredServer(
+            LoadTestRun(alone.plan(work.scenario, timing, amount.effort.join_tokens), ServerProcess(alone.pid)),
+            alone.pid,
+        )
+        found = Outcome(measure(two, one, amount.effort))
+        two.close()
+        one.close()
+        yield cost_row(work.what, "one node", found, work.bar, work.goal)
 
 
 def cost_row(what: str, baseline: str, outcome: Outcome, bar: float, goal: float) -> Row:
-    """Return a row without the time of its baseline, because compare_gateway publishes the costs of a single process."""
     ratio, check = format_ratio(outcome.ratio, outcome.spread), check_bars(outcome.ratio, (bar, goal))
     return Row(what, f"{outcome.ours:,.0f} µs", baseline, ratio, check)
 
@@ -223,20 +230,13 @@ def measure_large_room(amount: WorkAmount) -> Iterator[Row]:
     yield Row("… bytes to all clients", f"{large:,.0f}", f"room of {few}: {small:,.0f}", ratio, check)
 
 
-def measure_link_floor(amount: WorkAmount) -> Iterator[Row]:
-    """Measure the cost of sending an event to another process, the lower limit of the cost of replication."""
-    command = [sys.executable, ROOT / "benches" / "link_floor.py"]
-    found = subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
-    yield Row("encrypted transfer of 2 KB between processes", f"{found} µs")
-
-
 PARTS: dict[str, Callable[[WorkAmount], Iterator[Row]]] = {
     "killed": measure_killed_node,
-    "compared": partial(compare_costs, WORKS.values()),
+    **{name: partial(compare_cost, work) for name, work in WORKS.items()},
     "large": measure_large_room,
-    "least": measure_link_floor,
+    "workers": measure_workers,
 }
-ROWS = {name: partial(compare_costs, [work]) for name, work in WORKS.items()}
+PUBLISHED: Final = ["killed"]
 
 
 def run(work: Coroutine[Any, Any, T]) -> T:
@@ -246,26 +246,17 @@ def run(work: Coroutine[Any, Any, T]) -> T:
 
 def main() -> int:
     parser = options("Measure rooms that span nodes.")
-    parser.add_argument("--only", choices=[*PARTS, *ROWS, "workers"], help="measure one part")
+    add_part_options(parser, PARTS, PUBLISHED)
     chosen = parser.parse_args()
     os.sched_setaffinity(0, {LOAD_CORE})
     amount = QUICK if chosen.quick else WorkAmount()
     raise_file_limit(2 * amount.seats + 100)
-
-    def report_table(name: str, parts: Iterable[Callable[[WorkAmount], Iterator[Row]]]) -> int:
-        rows = []
-        for part in parts:
-            for row in part(amount):
-                print_progress(" | ".join(row.cells))
-                rows.append(row)
-        section = Section(name, describe_origin("bench-rooms"), rows)
-        return report(section, chosen, is_complete=chosen.only in (None, name))
-
-    if chosen.only == "workers":
-        return report_table("workers", [measure_workers])
-    if chosen.only:
-        return report_table("rooms", [(PARTS | ROWS)[chosen.only]])
-    return max(report_table("rooms", PARTS.values()), report_table("workers", [measure_workers]))
+    rows = []
+    for part in chosen.parts:
+        for row in PARTS[part](amount):
+            print_progress(" | ".join(row.cells))
+            rows.append(row)
+    return report(Section("rooms", describe_origin("bench-rooms"), rows), chosen, is_complete=chosen.parts == PUBLISHED)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,6 @@
 """Benchmark of the first `make run` in a fresh clone: its duration, and the message rate of the node that it starts.
 
     make bench-start                                  # some minutes; prints the table
-    make bench-start ARGS="--write"                   # and puts it into docs/benchmarks.md
     make bench-start ARGS="HEAD 596ca38 --starts 3"   # commits by turns
 
 The clone has no compiled files. Packages and crates come from the caches of pip and cargo, or from their registries.
@@ -27,7 +26,7 @@ from typing import NamedTuple
 from compare_gateway import RELAY
 from loaded_node import CONFIG, print_progress
 from msgspec.structs import replace
-from page import ROOT, Row, Section, commit, describe_origin, options, report
+from page import ROOT, Row, commit, options, print_results
 from pairs import TIMING, MeasuredServer
 from server import SERVER_CORE
 
@@ -115,7 +114,7 @@ def row(name: str, starts: list[StartResult]) -> Row:
 
 
 def main() -> int:
-    parser = options("Measure the first make run in a fresh clone, and the speed of its node.")
+    parser = options("Measure the first make run in a fresh clone, and the speed of its node.", has_table=False)
     parser.add_argument(
         "commits", nargs="*", default=["HEAD"], help="commits of this repository to measure; the default is HEAD"
     )
@@ -129,7 +128,7 @@ def main() -> int:
             print_progress(" | ".join(row(name, found[-1:]).cells))
     is_head = chosen.commits == ["HEAD"]
     rows = [row("first `make run`" if is_head else name, found) for name, found in starts.items()]
-    return report(Section("start", describe_origin("bench-start"), rows), chosen, is_complete=is_head)
+    return print_results(rows, chosen)
 
 
 if __name__ == "__main__":

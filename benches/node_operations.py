@@ -2,7 +2,6 @@
 
     make bench-node                                     # prints the table
     make bench-node EARLIER=../old/.venv/bin/python     # adds `gossip_to` of an earlier release
-    make bench-node ARGS=--write                        # and puts it into docs/benchmarks/
 
 The two sides of a ratio take turns. A figure is the CPU time of the calling thread, as the median of the rounds.
 """
@@ -18,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from page import Row, Section, check_bars, describe_origin, format_ratio, options, report
+from page import Row, check_bars, format_ratio, options, print_results
 from program import WorkMissing
 
 from palaver.core import KeyManager, NodeRecord, ProductionNode, Status
@@ -143,7 +142,7 @@ def measure_in_process(python: Path, size: int) -> float:
 
 
 def main() -> int:
-    parser = options(__doc__)
+    parser = options(__doc__, has_table=False)
     parser.add_argument(
         "--earlier", type=Path, metavar="PYTHON", help="Python of an earlier release, which takes turns"
     )
@@ -157,10 +156,8 @@ def main() -> int:
     if chosen.earlier:
         sides = [partial(measure_in_process, python, medium) for python in (Path(sys.executable), chosen.earlier)]
         what = f"`gossip_to`, equal views, {medium:,} members"
-        rows.append(
-            compare(what, "earlier release", sides, min(rounds, 3), EQUAL_VIEW_BARS)._replace(is_published=False)
-        )
-    return report(Section("node", describe_origin("bench-node"), rows), chosen)
+        rows.append(compare(what, "earlier release", sides, min(rounds, 3), EQUAL_VIEW_BARS))
+    return print_results(rows, chosen)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
 """Benchmark of nodes at and beyond their capacity, with default settings, TLS and the browser client.
 
-    make bench-overload                                           # all runs; prints the tables
+    make bench-overload                                           # the runs of the manual; prints the tables
     make bench-overload ARGS="loss:freeze,sfu rush:2"             # two runs
-    make bench-overload ARGS="--write"                            # and puts the rows into docs/benchmarks/
+    make bench-overload ARGS="--write"                            # and puts its tables into docs/benchmarks/
     make bench-overload ARGS="--earlier ../old/.venv/bin/python"  # measures the nodes and clients of another release
 
 A run is a case, optionally with a colon and variants that are separated by commas.
@@ -14,21 +14,20 @@ A run is a case, optionally with a colon and variants that are separated by comm
 | media | running calls need twice the CPU time that their media thread gets | |
 | stall | the event loop or the disk of one of two nodes stalls for 5 s | loop, fsync |
 
-A CPU quota makes the nodes small, which needs root, or a delegated cgroup of version 2. The people need Node.js. `--write`
-replaces only the rows that were measured, and leaves out rows with nodes or clients of an earlier release. A table names the
-commit of its latest row, so measure all rows of a table at one commit.
+A CPU quota makes the nodes small, which needs root, or a delegated cgroup of version 2. The people need Node.js.
 
-If a run fails, or the generator or the machine was its limit, its row is not written, and the exit status is 1.
+A row is in doubt if the generator or the machine was its limit, and a note below its table says so. `--write` writes a table
+only if all of its runs have succeeded, with the current release.
 """
 
 from __future__ import annotations
 
 import argparse
-import re
 import shutil
 import signal
 import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -40,7 +39,17 @@ import overload_rush
 from cpu_quota import MIN_CORES
 from loaded_node import print_progress
 from overload_lab import CLIENTS, Installation, Result, Setup
-from page import BAR_MISSED, ROOT, Check, Section, describe_origin, find_page, has_missed_bar, options, terminal_table
+from page import (
+    BAR_MISSED,
+    ROOT,
+    Section,
+    describe_origin,
+    find_page,
+    has_missed_bar,
+    options,
+    terminal_table,
+    update_derived_pages,
+)
 from program import Skipped
 
 from palaver.bench.load_test import raise_file_limit
@@ -63,14 +72,12 @@ CASES: Final = {
     "media": Case(overload_media.measure_full_thread, (), overload_media.MEDIA_HEAD),
     "stall": Case(overload_media.measure_stall, overload_media.STALL_VARIANTS, overload_media.STALL_HEAD),
 }
-ALL_RUNS: Final = (*(f"loss:{variant}" for variant in overload_loss.VARIANTS), "rush", "media", "stall")
+PUBLISHED_RUNS: Final = {"loss": ("loss:kill", "loss:freeze", "loss:livekit", "loss:sfu"), "rush": ("rush",)}
+"""Runs of the manual's tables by case, which are the default."""
 EARLIER_RUNS: Final = tuple(CASES)
 """Runs that are the default for an earlier release."""
-QUICK_RUNS: Final = (
-    *("loss:freeze,old-client,nats", "loss:workers", "loss:restart,sfu", "loss:livekit"),
-    *("rush:1,2", "media", "stall"),
-)
-"""Runs that are the default with `--quick`, which use the code of every variant once."""
+QUICK_RUNS: Final = ("loss:freeze,nats", "loss:workers", "loss:livekit", "rush:2", "stall:loop")
+"""Runs that are the default with `--quick`. test_overload_benchmark.py has `loss:sfu`, `media` and `stall:fsync`."""
 
 
 class Run(NamedTuple):
@@ -96,45 +103,30 @@ def parse_run(text: str) -> Run:
     return Run(case, variants)
 
 
-def merged_rows(page: str, name: str, head: Sequence[str], measured: Result) -> list[Result]:
-    """Return the rows of a section of the page, with the measured row in place of its predecessor."""
-    section = page.partition(f"<!-- {name} -->")[2].partition(f"<!-- /{name} -->")[0]
-    lines = [[cell.strip() for cell in line.split("|")[1:-1]] for line in re.findall(r"^\| .*", section, re.MULTILINE)]
-    rows = {}
-    for cells in lines[1:]:
-        by_column = dict(zip(lines[0], cells, strict=True))  # the page omits empty columns
-        rows[cells[0]] = Result([by_column.get(column, "") for column in head], Check())
-    rows[measured.cells[0]] = measured
-    return list(rows.values())
-
-
 def rush_chart(rows: Sequence[Result]) -> str:
     """Return the chart of served against offered load."""
     measured = [(float(row.cells[0]), float(row.cells[2])) for row in rows if row.cells[0] in overload_rush.BARS]
-    lines = {"ideal": [(0, 0), (1, 1), (4, 1)], "Palaver": [(0, 0), *measured]}
+    lines = {
+        "Palaver": [(0, 0), *measured],
+        "ideal": [(0, 0), (1, 1), (4, 1)],
+    }  # Palaver has the first colour in all charts
     x = Axis(overload_rush.HEAD[0], range(5))
     y = zero_axis(overload_rush.HEAD[2], [served for points in lines.values() for _, served in points])
     series = [PlotSeries(name, sorted(points)) for name, points in lines.items()]
     return line_plot("Calls that a node sets up in a rush", x, y, series)
 
 
-def mark_release(result: Result, run: Run, earlier_version: str | None) -> Result:
-    """Return the row of a run, marked if its clients or its nodes (`earlier_version`) are of an earlier release."""
-    if earlier_version is None:
-        return result._replace(has_earlier_release="old-client" in run.variants)
-    label, *figures = result.cells
-    return result._replace(cells=(f"{label}; release {earlier_version}", *figures), has_earlier_release=True)
+def describe_doubts(rows: Sequence[Result]) -> list[str]:
+    return [f"The row *{row.cells[0]}* is in doubt: {'; '.join(row.doubts)}." for row in rows if row.doubts]
 
 
-def write(case: str, row: Result, page: Path | None = None) -> None:
-    """Put a row into the section of its case, unless the row is in doubt or of an earlier release."""
-    if not row.is_published:
-        return
-    name, head = f"overload-{case}", CASES[case].head
+def write(case: str, rows: Sequence[Result], page: Path | None = None) -> None:
+    """Replace the table of a case, and the chart of the rush."""
+    name, notes = f"overload-{case}", describe_doubts(rows)
     page = page or find_page(name)
-    rows = merged_rows(page.read_text(), name, head, row)
-    notes = f"![calls that are set up against offered calls]({CHART})" if case == "rush" else ""
-    Section(name, describe_origin("bench-overload"), rows, notes, head, page).write()
+    if case == "rush":
+        notes.append(f"![calls that are set up against offered calls]({CHART})")
+    Section(name, describe_origin("bench-overload"), rows, "\n\n".join(notes), CASES[case].head, page).write()
     if case == "rush":
         page.with_name(CHART).write_text(rush_chart(rows))
 
@@ -148,8 +140,10 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="setting of the nodes")
     parser.add_argument("--callers", type=Path, default=ROOT / "target/release/palaver-callers", help="media clients")
     chosen = parser.parse_args()
-    if chosen.write and (chosen.quick or chosen.set or chosen.cores):
-        parser.error("the manual describes the defaults, so --write excludes --quick, --set and --cores")
+    if chosen.write and (chosen.quick or chosen.set or chosen.cores or chosen.people or chosen.earlier):
+        parser.error(
+            "the manual describes the defaults, so --write excludes --quick, --set, --cores, --people and --earlier"
+        )
     if chosen.cores is not None and chosen.cores < MIN_CORES:
         parser.error(f"the kernel grants no quota below --cores {MIN_CORES:g}")
     if shutil.which("node") is None:
@@ -165,25 +159,28 @@ def main() -> int:
     setup = Setup(installation, chosen.callers.resolve(), chosen.quick, chosen.cores, chosen.people, chosen.set)
     results: dict[str, list[Result]] = {}
     skipped = Skipped()
-    default_runs = QUICK_RUNS if chosen.quick else EARLIER_RUNS if chosen.earlier else ALL_RUNS
-    for run in chosen.runs or map(parse_run, default_runs):
+    default_runs = QUICK_RUNS if chosen.quick else EARLIER_RUNS if chosen.earlier else chain(*PUBLISHED_RUNS.values())
+    runs = chosen.runs or [*map(parse_run, default_runs)]
+    for run in runs:
         print_progress(str(run))
         with skipped.unless_possible(str(run)):
-            for result in CASES[run.case].measure(setup, run.variants):
-                row = mark_release(result, run, installation.version if chosen.earlier else None)
+            for row in CASES[run.case].measure(setup, run.variants):
                 results.setdefault(run.case, []).append(row)
                 print_progress("  " + " | ".join([*row.cells, *row.doubts]))
-                if chosen.write:
-                    write(run.case, row)
+    if chosen.earlier:
+        print(f"Release {installation.version}:\n")
     for case, rows in results.items():
-        print(f"{terminal_table(rows, CASES[case].head)}\n")
-        for row in rows:
-            if row.doubts and not chosen.quick:
-                print(f"Not valid, and not for the manual: {row.cells[0]} ({'; '.join(row.doubts)}).\n")
+        print(terminal_table(rows, CASES[case].head), *([] if chosen.quick else describe_doubts(rows)), "", sep="\n")
+        succeeded = tuple(str(run) for run in runs if run.case == case and str(run) not in skipped)
+        if chosen.write and succeeded == PUBLISHED_RUNS.get(case):
+            write(case, rows)
+            update_derived_pages()
+        elif chosen.write:
+            needed = " ".join(PUBLISHED_RUNS.get(case, ()))
+            reason = f"its table needs the runs {needed}" if needed else "the manual has no table of it"
+            print(f"The case {case} is not written, because {reason}.", file=sys.stderr)
     if skipped:
         print(skipped)
-    has_doubts = not chosen.quick and any(row.doubts for rows in results.values() for row in rows)
-    if skipped or has_doubts:
         return 1
     return BAR_MISSED if chosen.check_bars and any(map(has_missed_bar, results.values())) else 0
 

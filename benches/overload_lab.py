@@ -91,12 +91,7 @@ class Result(NamedTuple):
     check: Check
     doubts: Sequence[str] = ()
     """Reasons why the figures show a limit of the generator or the machine, and not of the nodes."""
-    has_earlier_release: bool = False
-    """Whether the nodes or the clients are of an earlier release, whose figures only the terminal shows."""
-
-    @property
-    def is_published(self) -> bool:
-        return not (self.doubts or self.has_earlier_release)
+    is_published: bool = True
 
 
 def temporary_folder(stack: ExitStack) -> Path:

@@ -38,7 +38,8 @@ HEAD: Final = (
     "capacity, people/s",
     "set up ÷ capacity",
     "median setup",
-    "running calls",
+    "disconnected, seats lost",
+    "longest wait for chat",
     "no call fails after",
     "recovery",
 )
@@ -134,16 +135,13 @@ class RushedNode:
             doubts.append(f"the generator offered only {offered / (end - start) / rate:.0%} of the calls")
         served = set_up_between(calls, (start + end) / 2, end)
         share = len(served) / ((end - start) / 2) / capacity
-        running = (
-            f"{presence.disconnected} of {presence.people} disconnected, {presence.seats_lost} seats lost,"
-            f" chat within {presence.chat_wait}"
-        )
         cells = (
             factor + suffix,
             f"{capacity * CALL_SIZE:.1f}",
             f"{share:.2f}",
             f"{median(setup_seconds(call, end) for call in served):.1f} s" if served else "",
-            running,
+            f"{presence.disconnected}, {presence.seats_lost}",
+            presence.chat_wait,
             *(self._format_delay(delay) if is_rush else "" for delay in (last_failure, recovery)),
         )
         has_recovered = recovery is not None and recovery <= RECOVERY_BAR_SECONDS

@@ -9,11 +9,12 @@ from __future__ import annotations
 import argparse
 import os
 import platform
+import re
 import resource
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import cache
@@ -24,11 +25,16 @@ from typing import Final, NamedTuple, Protocol
 from palaver import version
 
 ROOT = Path(__file__).parent.parent
-BENCHMARK_PAGES: Final = (ROOT / "docs" / "benchmarks.md", *sorted((ROOT / "docs" / "benchmarks").glob("*.md")))
+BENCHMARK_PAGES: Final = (
+    ROOT / "docs/benchmarks.md",
+    *sorted(ROOT.glob("docs/benchmarks/*.md")),
+    ROOT / "docs/load-testing.md",
+)
 HEAD: Final = ("", "Palaver", "baseline", "ratio")
 BAR_MISSED: Final = 3
 """Exit status of a benchmark that ran to its end with `--check-bars` and missed a bar."""
 MISSED: Final = "missed"
+NO_TABLE: Final = "the manual has no table of this benchmark, which only prints its figures"
 
 
 @cache
@@ -43,18 +49,15 @@ def source() -> str:
 
 
 def machine() -> str:
-    """Return the processor, the number of cores and the kernel of this machine.
+    """Return the processor and the number of cores of this machine.
 
-    Virtual machines often hide the model name of their processor, so the text also has its family and model number.
+    Virtual machines often hide the full name of their processor, so the text also has its model number.
     """
     lines = (line.partition(":") for line in Path("/proc/cpuinfo").read_text().splitlines())
     about = {name.strip(): value.strip() for name, _, value in lines}
-    kind = f" (family {about['cpu family']}, model {about['model']})" if "cpu family" in about else ""
-    system = os.uname()
-    return (
-        f"{about.get('model name', platform.machine())}{kind}, {os.cpu_count()} cores,"
-        f" {system.sysname} {system.release.partition('-')[0]}"
-    )
+    name = re.sub(r"\(R\)|\(TM\)| Processor| CPU", "", about.get("model name", platform.machine())).replace("@", "at")
+    model = f" (model {about['model']})" if "model" in about else ""
+    return f"{name}{model}, {os.cpu_count()} cores"
 
 
 def has_debug_build() -> bool:
@@ -82,9 +85,9 @@ def busy_seconds() -> float:
 
 
 def describe_origin(target: str) -> str:
-    """Describe the origin of figures: target, date, commit, machine and its load."""
+    """Describe the origin of figures: target, date, commit and machine."""
     date = f"{datetime.now(UTC):%Y-%m-%d}"
-    return f"`make {target}`, {date}, {source()}, {machine()}, load average {os.getloadavg()[2]:.1f}."
+    return f"`make {target}`, {date}, {source()}, {machine()}."
 
 
 class Check(NamedTuple):
@@ -217,10 +220,12 @@ class Section(NamedTuple):
         page.write_text(f"{before}{begin}{text}{end}{after}")
 
 
-def options(about: str) -> argparse.ArgumentParser:
-    """Return the parser of the options that `report` needs."""
+def options(about: str, *, has_table: bool = True) -> argparse.ArgumentParser:
+    """Return the parser of the options that `report` needs. A benchmark without a table in the manual uses `print_results`."""
     parser = argparse.ArgumentParser(description=about, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--write", action="store_true", help="write the figures to the manual")
+    parser.add_argument(
+        "--write", action="store_true", help="write the figures to the manual" if has_table else NO_TABLE
+    )
     parser.add_argument(
         "--check-bars",
         action="store_true",
@@ -228,6 +233,24 @@ def options(about: str) -> argparse.ArgumentParser:
     )
     parser.add_argument("--quick", action="store_true", help="check that everything runs, with almost no measurements")
     return parser
+
+
+def add_part_options(parser: argparse.ArgumentParser, parts: Collection[str], published: Sequence[str]) -> None:
+    """Add `--only` and `--all`, which set the list `parts`. Its default is `published`, the parts that the manual shows."""
+    group = parser.add_mutually_exclusive_group()
+    about = f"measure these parts instead of the manual's ({', '.join(published)})"
+    group.add_argument("--only", dest="parts", nargs="+", choices=parts, default=[*published], help=about)
+    group.add_argument("--all", dest="parts", action="store_const", const=[*parts], help="measure all parts")
+
+
+def print_results(
+    rows: Sequence[TableRow], chosen: argparse.Namespace, head: Sequence[str] = HEAD, notes: str = ""
+) -> int:
+    """Print the results of a benchmark that has no table in the manual, and return the exit status."""
+    print(f"{terminal_table(rows, head)}\n\n{notes}".strip(), flush=True)
+    if chosen.write:
+        print(f"--write has changed nothing: {NO_TABLE}.", file=sys.stderr)
+    return BAR_MISSED if chosen.check_bars and has_missed_bar(rows) else 0
 
 
 def report(section: Section, chosen: argparse.Namespace, *, is_complete: bool = True) -> int:
@@ -240,7 +263,7 @@ def report(section: Section, chosen: argparse.Namespace, *, is_complete: bool = 
         section.write()
         update_derived_pages()
     elif chosen.write:
-        print("The manual is unchanged, because --write needs a complete run.", file=sys.stderr)
+        print("The manual is unchanged, because --write needs a complete run of the manual's parts.", file=sys.stderr)
     return BAR_MISSED if chosen.check_bars and has_missed_bar(section.rows) else 0
 
 

@@ -1,7 +1,7 @@
-"""Benchmark of participants who are mostly silent: the cost of a thousand for one node, and for a cluster whose rooms span nodes.
+"""Benchmark of participants who are mostly silent: their cost for one node, and for a cluster whose rooms span nodes.
 
     make bench-people                    # some minutes; prints the table
-    make bench-people ARGS="--write"     # and writes docs/benchmarks/ and docs/load-testing.md
+    make bench-people ARGS="--write"     # and writes docs/load-testing.md
 
 The workloads are presets of `palaver bench`, with TLS. Real processes communicate over loopback: nodes share core 0,
 clients are on core 1.
@@ -45,21 +45,11 @@ def measure_cluster(stack: ExitStack, name: str, scenario: Scenario, is_strict: 
 
 
 WORKLOADS = (
-    ("1,000 people at one node", 1_000, "people-1k", measure_one_node),
-    ("15,000 people at one node", 15_000, "people-15k", measure_one_node),
-    (f"15,000 people at a cluster of {CLUSTER_SIZE} nodes", 15_000, "people-15k", measure_cluster),
+    ("1,000 people at one node", "people-1k", measure_one_node),
+    ("15,000 people at one node", "people-15k", measure_one_node),
+    (f"15,000 people at a cluster of {CLUSTER_SIZE} nodes", "people-15k", measure_cluster),
 )
-QUICK_WORKLOADS = (
-    WORKLOADS[0],
-    (f"1,000 people at a cluster of {CLUSTER_SIZE} nodes", 1_000, "people-1k", measure_cluster),
-)
-
-
-def row(what: str, people: int, figures: LoadTestResults) -> Row:
-    server = figures.server
-    assert server is not None and server.cpu_share is not None, "the nodes are on this machine"
-    memory = (server.memory_after - server.memory_before) / people / 1024
-    return Row(what, f"{server.cpu_share:.3f} cores, {memory:.1f} KiB per person")
+QUICK_WORKLOADS = (WORKLOADS[0], (f"1,000 people at a cluster of {CLUSTER_SIZE} nodes", "people-1k", measure_cluster))
 
 
 def main() -> int:
@@ -67,12 +57,14 @@ def main() -> int:
     os.sched_setaffinity(0, {LOAD_CORE})
     raise_file_limit(17_000)
     rows = []
-    for what, people, name, measured in QUICK_WORKLOADS if chosen.quick else WORKLOADS:
+    for what, name, measure in QUICK_WORKLOADS if chosen.quick else WORKLOADS:
         scenario = load_preset(name)
         if chosen.quick:
             scenario = with_options(scenario, name, warm_up=0.5, seconds=2)
         with ExitStack() as stack:
-            rows.append(row(what, people, measured(stack, name, scenario, is_strict=not chosen.quick)))
+            server = measure(stack, name, scenario, is_strict=not chosen.quick).server
+        assert server is not None and server.cpu_share is not None, "the nodes are on this machine"
+        rows.append(Row(what, f"{server.cpu_share:.3f} cores"))
         print_progress(" | ".join(rows[-1].cells))
     return report(Section("people", describe_origin("bench-people"), rows), chosen)
 

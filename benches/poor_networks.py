@@ -79,7 +79,7 @@ class Scenario(NamedTuple):
     """Fields of `good` that change in the direction towards the viewer."""
     figures: Sequence[Figure]
     videos: Sequence[Video] = (CAMERA,)
-    seconds: float = 25
+    seconds: float = 20
     recovery_seconds: float = 0
     """Longest wait for the best layers after the impairment."""
     has_download: bool = False
@@ -159,6 +159,8 @@ SCENARIOS: Final = {
         videos=(SLIDES, SMALL_CAMERA, SMALL_CAMERA),
     ),
 }
+PUBLISHED_SCENARIOS: Final = ["drop", "burst15", "download"]
+PUBLISHED_COLUMNS: Final = ["palaver", "livekit"]
 
 
 class Call(NamedTuple):
@@ -360,8 +362,8 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument(
         "--parallel",
         type=int,
-        default=2 * len(os.sched_getaffinity(0)),
-        help="calls at once (default: 2 for each core)",
+        default=3 * len(os.sched_getaffinity(0)) // 2,
+        help="calls at once (default: 3 for two cores)",
     )
     group.add_argument(
         "--results", type=Path, metavar="FILE", help="save each call's figures, and skip the calls that the file has"
@@ -369,11 +371,11 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 
 def report_calls(scenarios: Sequence[str], columns: Sequence[str], scale: float, chosen: argparse.Namespace) -> int:
-    """Measure and report these rows and columns, and return the exit status. No columns mean all that are available."""
+    """Measure and report these rows and columns, and return the exit status. No columns mean those of the manual."""
     program = shutil.which("livekit-server")
     if program is None and "livekit" in columns:
         sys.exit("bench-networks: `livekit-server` is not on the PATH")
-    available = [name for name, column in COLUMNS.items() if program or not column.is_at_livekit]
+    available = [name for name in PUBLISHED_COLUMNS if program or not COLUMNS[name].is_at_livekit]
     runs = 1 if chosen.quick else chosen.runs
     calls = [
         Call(scenario, column, run)
@@ -401,6 +403,6 @@ def report_calls(scenarios: Sequence[str], columns: Sequence[str], scale: float,
     head = ("", *(column.title for column in COLUMNS.values()))
     section = Section("poor-networks", describe_origin("bench-networks"), rows, " ".join(notes), head)
     has_failed = len(results) < len(calls)
-    is_whole_table = len(scenarios) == len(SCENARIOS) and set(columns or available) == set(available)
+    is_whole_table = scenarios == PUBLISHED_SCENARIOS and set(columns or available) == set(available)
     status = report(section, chosen, is_complete=is_whole_table and not has_failed)
     return 1 if has_failed else status

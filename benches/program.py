@@ -1,6 +1,6 @@
 """The time limit of every `make bench` target, the rivals that a benchmark leaves out, and the failure for missing work.
 
-python benches/program.py bench-core COMMAND…   # announces how long the target takes, and ends it if it takes too long
+python benches/program.py bench-core OPTION…   # announces how long the target takes, and ends it if it takes too long
 """
 
 from __future__ import annotations
@@ -17,10 +17,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from durations import DURATIONS, Duration
+from targets import BENCHMARKS, ROOT
 
 from palaver.errors import PalaverError
 
+INTERRUPTED: Final = 128 + signal.SIGINT
+"""Exit status after Ctrl-C or SIGTERM."""
 STOP_SECONDS: Final = 30.0
 """Time that a program has to stop its servers and to write what it has measured."""
 TOOLS: Final = {"go": "Go 1.26 or newer", "node": "Node.js", "cc": "a C compiler"}
@@ -44,14 +46,21 @@ def require_arrival(what: str, arrived: float, expected: float, *, is_strict: bo
         raise WorkMissing(f"only {arrived:,.0f} of {expected:,.0f} {what} arrived")
 
 
-def run_target(target: str, command: Sequence[str], duration: Duration) -> int:
+def run_target(target: str, options: Sequence[str]) -> int:
+    """Run the benchmark of a target with further options, and return its exit code."""
+    benchmark = BENCHMARKS[target]
+    command = [sys.executable, *benchmark.command.split(), *options]
+    return run_with_limit(target, command, benchmark.minutes, benchmark.limit_minutes)
+
+
+def run_with_limit(target: str, command: Sequence[str], usual_minutes: float, limit_minutes: float) -> int:
     """Run a benchmark and return its exit code, or 1 if the time limit ended it.
 
     The limit, Ctrl-C and SIGTERM interrupt all processes of the benchmark, as Ctrl-C does in a terminal. The processes that are
     left after `STOP_SECONDS` are killed.
     """
     print(
-        f"make {target} takes about {duration.usual:g} minutes, and ends after {duration.limit:g} at the latest",
+        f"make {target} takes about {usual_minutes:g} minutes, and ends after {limit_minutes:g} at the latest",
         file=sys.stderr,
         flush=True,
     )
@@ -61,14 +70,14 @@ def run_target(target: str, command: Sequence[str], duration: Duration) -> int:
     ):  # a shell may have had them ignored, and the benchmark would inherit that
         signal.signal(number, signal.default_int_handler)
     began = time.monotonic()
-    with subprocess.Popen(command, process_group=0) as process:
+    with subprocess.Popen(command, cwd=ROOT, process_group=0) as process:
         try:
-            code = process.wait(duration.limit * 60)
+            code = process.wait(limit_minutes * 60)
         except (subprocess.TimeoutExpired, KeyboardInterrupt) as reason:
             _stop(process)
-            code = 130 if isinstance(reason, KeyboardInterrupt) else 1
+            code = INTERRUPTED if isinstance(reason, KeyboardInterrupt) else 1
             if code == 1:
-                print(f"make {target} was ended after {duration.limit:g} minutes", file=sys.stderr)
+                print(f"make {target} was ended after {limit_minutes:g} minutes", file=sys.stderr)
     print(f"make {target} took {(time.monotonic() - began) / 60:.1f} minutes", file=sys.stderr)
     return code
 
@@ -166,4 +175,4 @@ def fetch_package(name: str, folder: Path) -> Path:
 
 
 if __name__ == "__main__":
-    sys.exit(run_target(sys.argv[1], sys.argv[2:], DURATIONS[sys.argv[1]]))
+    sys.exit(run_target(sys.argv[1], sys.argv[2:]))

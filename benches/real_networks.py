@@ -1,9 +1,9 @@
 """Benchmark of video and audio over networks with a long delay, packet loss or low bandwidth, and over changing networks.
 
-    make bench-networks                                    # prints both tables
-    make bench-networks ARGS="--write"                     # and puts them into docs/benchmarks/
-    make bench-networks ARGS="--only poor --write"         # one table
-    make bench-networks ARGS="--only drop,palaver --runs 1"  # one call of one row and column
+    make bench-networks                                      # prints the rows of the manual
+    make bench-networks ARGS=--write                         # and puts them into docs/benchmarks/
+    make bench-networks ARGS="--only poor,events"            # all rows of both tables, in half an hour
+    make bench-networks ARGS="--only drop,door --runs 1"     # one call of one row and column
 
 The table `poor` compares clients and servers on lossy and congested links; poor_networks.py describes it. For the table `events`,
 Chromium runs the meeting page on two hosts of their own (network namespaces), as the sender and as the viewer. The viewer's
@@ -59,7 +59,7 @@ SETTLE_SECONDS: Final = 10.0
 QUICK_SCALE: Final = 0.1
 """Factor for the durations of the measurements in a call with `--quick`."""
 
-RUNS: Final = 5
+RUNS: Final = 3
 """Number of calls of which a pause of the audio is the median."""
 LOSS_SECONDS: Final = 600.0
 
@@ -292,6 +292,7 @@ OTHER_ROWS: Final[dict[str, Callable[[Path], Awaitable[list[Row]]]]] = {
     "needless": needless_moves,
 }
 ROWS: Final = (*CALL_ROWS, *OTHER_ROWS)
+PUBLISHED_ROWS: Final = ["network", "silent"]
 TABLES: Final = {"poor": tuple(poor_networks.SCENARIOS), "events": ROWS}
 
 
@@ -319,7 +320,7 @@ def report_events(names: Sequence[str], chosen: argparse.Namespace) -> int:
             print_progress(" | ".join(row.cells))
             rows.append(row)
     section = Section("networks", describe_origin("bench-networks"), rows)
-    return report(section, chosen, is_complete=len(names) == len(ROWS))
+    return report(section, chosen, is_complete=names == PUBLISHED_ROWS)
 
 
 def main() -> int:
@@ -337,7 +338,7 @@ def main() -> int:
     if missing := missing_requirement():
         sys.exit(f"bench-networks: {missing}")
     columns = [name for name in poor_networks.COLUMNS if name in chosen.only]
-    rows = set(chosen.only) - set(columns) or {*poor_networks.SCENARIOS, *(() if columns else ROWS)}
+    rows = set(chosen.only) - set(columns) or {*poor_networks.PUBLISHED_SCENARIOS, *(() if columns else PUBLISHED_ROWS)}
     status = 0
     if scenarios := [name for name in poor_networks.SCENARIOS if name in rows]:
         status = poor_networks.report_calls(scenarios, columns, QUICK_SCALE if chosen.quick else 1.0, chosen)

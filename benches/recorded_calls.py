@@ -27,7 +27,7 @@ import uvloop
 from aiortc import MediaStreamTrack
 from loaded_node import LoadedNode, print_progress
 from media_doors import LOOPBACK, NATIVE
-from page import ROOT, Check, Section, describe_origin, options, report
+from page import Check, Section, describe_origin, options, report
 from pairs import LOAD_CORE
 
 from harness.waiting import wait_until
@@ -184,9 +184,8 @@ async def measure(seconds: float) -> list[CostRow]:
 def main() -> int:
     chosen = options("Measure the CPU time and memory of a recorded call.").parse_args()
     os.sched_setaffinity(0, {LOAD_CORE})
-    rows = uvloop.run(measure(1 if chosen.quick else 20))
-    page = ROOT / "docs/load-testing.md"
-    return report(Section("recording", describe_origin("bench-recording"), rows, head=HEAD, page=page), chosen)
+    rows = uvloop.run(measure(1 if chosen.quick else 10))
+    return report(Section("recording", describe_origin("bench-recording"), rows, head=HEAD), chosen)
 
 
 if __name__ == "__main__":

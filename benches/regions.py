@@ -1,7 +1,6 @@
 """Benchmark of rooms whose media use nodes in several regions: traffic between nodes, a killed node, and delay.
 
     make bench-regions                       # some minutes; prints the table
-    make bench-regions ARGS="--write"        # and puts it into docs/benchmarks/
     make bench-regions ARGS="--only delay"   # one part
     make bench-regions ARGS="--earlier"      # with a node of the last release in each cluster
 
@@ -26,7 +25,7 @@ from loaded_node import print_progress
 from media_callers import Callers
 from media_doors import PalaverSignaling
 from media_floor import AUDIO_PACKETS_PER_SECOND, FRAMES, packets_per_frame
-from page import ROOT, Row, Section, describe_origin, format_ratio, options, report
+from page import ROOT, Row, format_ratio, options, print_results
 from playwright.async_api import Browser
 from program import WorkMissing, require_arrival
 
@@ -431,7 +430,7 @@ def measure(part: str, callers: Path, earlier: Path | None, is_quick: bool) -> R
 
 
 def main() -> int:
-    parser = options("Measure rooms whose media use nodes in several regions.")
+    parser = options("Measure rooms whose media use nodes in several regions.", has_table=False)
     parser.add_argument("--only", choices=PARTS, help="measure one part of the table")
     parser.add_argument(
         "--earlier", action="store_true", help="add a node of the last release, which the first run builds"
@@ -440,8 +439,6 @@ def main() -> int:
         "--callers", type=Path, default=ROOT / "target/release/palaver-callers", help="program of the media clients"
     )
     chosen = parser.parse_args()
-    if chosen.write and (chosen.only or chosen.earlier):
-        parser.error("--write needs the whole table of the current release, without --only and --earlier")
     if missing := missing_requirement():
         sys.exit(f"bench-regions: {missing}")
     earlier = earlier_python(chosen_release()) if chosen.earlier else None
@@ -450,7 +447,7 @@ def main() -> int:
         for row in measure(part, chosen.callers, earlier, chosen.quick):
             print_progress(" | ".join(row.cells))
             rows.append(row)
-    return report(Section("regions", describe_origin("bench-regions"), rows), chosen)
+    return print_results(rows, chosen)
 
 
 if __name__ == "__main__":

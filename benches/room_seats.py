@@ -79,8 +79,11 @@ class RoomClient:
         self._is_in = True
 
     async def ask(self) -> float:
-        """Send a request that changes nothing, and return the time of its reply."""
-        await self._request("heartbeat", {"t": 0})
+        """Send a request that changes nothing, and return the time of its reply.
+
+        The request must need the room's owner. A heartbeat does not, because the client's own node can answer it.
+        """
+        await self._request("roomInfo", {})
         return time.monotonic()
 
     async def announce_id(self, id: str) -> None:

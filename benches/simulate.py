@@ -1,13 +1,10 @@
-"""Runs of the simulated gossip scenarios with many seeds, as a table with bars and as a part of docs/internals/gossip.md.
+"""Runs of the simulated gossip scenarios with many seeds, as a table with bars.
 
-make sim                      # all scenarios
+make sim                      # all scenarios, in several hours
 make sim ARGS="--seeds 2 crash-100 idle"
-make sim ARGS="--report --older --write"
+make sim ARGS=--report        # only the results so far
 
-make sim ARGS=--vouch         # after a change that should not affect the results
-
-Each result is stored in benches/simulated, so an interrupted program continues where it stopped. The module simulated_runs
-describes which results remain valid after a change.
+Each result is stored in target/simulated, so an interrupted program continues where it stopped.
 """
 
 from __future__ import annotations
@@ -20,10 +17,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from page import ROOT, Check, Section, check_condition, options, report
-from simulated_runs import Run, Scenario, sources
+from page import ROOT, Check, check_condition, options, print_results
+from simulated_runs import Run, Scenario
 
-PAGE = ROOT / "docs/internals/gossip.md"
 ORDER = [
     "crash-100", "crash-1000", "crash-4500", "crash-most", "lone-survivor", "crash-loop", "rumour", "rumour-lossy",
     "blocked", "stopped", "one-way", "lossy-members", "flip-flop", "semi-detached", "chaos", "partition", "mass-restart",
@@ -31,6 +27,7 @@ ORDER = [
 ]  # fmt: skip
 QUICK_SCENARIO = "crash-100"
 HEAD = ["scenario", "measured", "Palaver", "memberlist's rules", "plain SWIM"]
+NOTES = "Times are simulated seconds. With fewer than 100 seeds, p99 is the largest value."
 MEASURE_LABELS = {
     "unreachable_99": "time until 99 % know",
     "out_for_good": "time until faulty members stay excluded",
@@ -45,13 +42,6 @@ MEASURE_LABELS = {
 Runs = dict[str, dict[str, list[Run]]]
 """Stored results by scenario and protocol (`ours` or that of a rival), ordered by seed."""
 
-PLOTS = (
-    ("gossip-crash.svg", "one crash: share of healthy members that know", "spread", ("crash-100", "crash-1000", "crash-4500")),
-    ("gossip-join.svg", "how many members a node sees, on average", "sizes", ("bootstrap", "mass-restart", "partition")),
-)  # fmt: skip
-"""File, title, name of the curve, and scenarios of each plot."""
-CURVES = {name: curve for _, _, curve, names in PLOTS for name in names}
-
 
 class ScenarioRow(NamedTuple):
     """Row of the table, with the columns of `HEAD`."""
@@ -61,21 +51,21 @@ class ScenarioRow(NamedTuple):
     is_published: bool = True
 
 
-def missing(scenarios: list[Scenario], seeds: int, made_of: str | None) -> Iterator[tuple[Scenario, str, int]]:
+def missing(scenarios: list[Scenario], seeds: int) -> Iterator[tuple[Scenario, str, int]]:
     """Generate the runs that have no result yet, seed by seed, so that all scenarios have equally many at any time."""
     for seed in range(1, seeds + 1):
         for scenario in scenarios:
             for whose in scenario.all:
-                if not scenario.stored_run(whose, seed, made_of):
+                if not scenario.stored_run(whose, seed):
                     yield scenario, whose, seed
 
 
-def collect(scenarios: list[Scenario], seeds: int, made_of: str | None) -> Runs:
+def collect(scenarios: list[Scenario], seeds: int) -> Runs:
     """Return the stored results."""
     runs: Runs = {}
     for scenario in scenarios:
         for whose in scenario.all:
-            found = (scenario.stored_run(whose, seed, made_of) for seed in range(1, seeds + 1))
+            found = (scenario.stored_run(whose, seed) for seed in range(1, seeds + 1))
             runs.setdefault(scenario.name, {})[whose] = [run for run in found if run]
     return runs
 
@@ -112,7 +102,7 @@ def rows(scenario: Scenario, runs: dict[str, list[Run]]) -> list[ScenarioRow]:
     ours = runs["ours"]
     title = f"{scenario.title} (`{scenario.name}`, {len(ours)} seeds)"
     if not ours:
-        return [ScenarioRow([title, "not run", "", "", ""], Check(), is_published=False)]
+        return [ScenarioRow([title, "not run", "", "", ""], Check())]
     lines = []
     for bar in [*scenario.bars, *scenario.compared]:
         measure, of = bar["measure"], bar["of"]
@@ -136,85 +126,33 @@ def rows(scenario: Scenario, runs: dict[str, list[Run]]) -> list[ScenarioRow]:
     return lines
 
 
-def plot(runs: Runs) -> None:
-    """Draw the curves of the first seed over time."""
-    import matplotlib as mpl
-
-    mpl.use("svg")
-    mpl.rcParams["svg.hashsalt"] = "palaver"
-    from matplotlib import pyplot
-
-    for file, title, _, names in PLOTS:
-        picture, axes = pyplot.subplots(figsize=(8, 4))
-        for name in names:
-            for whose, some in runs.get(name, {}).items():
-                for run in some[:1]:
-                    across, up = zip(*run["curve"], strict=True) if run["curve"] else ((), ())
-                    axes.plot(across, up, label=f"{name} {whose}", drawstyle="steps-post")
-        if axes.lines:
-            axes.set(xlabel="seconds", ylabel="share", title=title)
-            if file == "gossip-join.svg":
-                axes.set_xscale("log")
-            axes.legend(fontsize=8)
-            axes.grid(alpha=0.3)
-            picture.savefig(PAGE.parent / file, metadata={"Date": None})
-        pyplot.close(picture)
-
-
-def section(lines: list[ScenarioRow], runs: Runs) -> Section:
-    """Return the generated part of docs/internals/gossip.md."""
-    every = [run for some in runs.values() for kept in some.values() for run in kept]
-    commits = ", ".join(dict.fromkeys(run["commit"] for run in sorted(every, key=lambda run: run["date"])))
-    dates = " to ".join(sorted({run["date"] for run in every}))
-    hours = sum(run["wall_seconds"] for run in every) / 3600
-    origin = (
-        f"`make sim`, {dates}, commit {commits}, {hours:.1f} hours on one core. Times are simulated seconds. "
-        "With fewer than 100 seeds, p99 is the largest value."
-    )
-    pictures = [f"![{title}]({file})" for file, title, *_ in PLOTS if (PAGE.parent / file).exists()]
-    return Section("simulated", origin, lines, "\n".join(pictures), HEAD, PAGE)
-
-
 def main() -> int:
-    parser = options(__doc__)
+    parser = options(__doc__, has_table=False)
     parser.add_argument("scenarios", nargs="*", help="names of files in rust/lab/sim/scenarios; the default is all")
     parser.add_argument("--seeds", type=int, default=20, help="number of seeds per scenario")
     parser.add_argument(
         "--jobs", type=int, default=1, help="number of parallel runs; a run with 4,500 members needs up to 8 GB"
     )
-    parser.add_argument(
-        "--vouch", action="store_true", help="accept results of older sources if a repeated run gives the same result"
-    )
-    parser.add_argument("--older", action="store_true", help="include results of older sources")
     parser.add_argument("--report", action="store_true", help="only show stored results")
     arguments = parser.parse_args()
     if not arguments.quick:
-        return simulate([Scenario(name, CURVES.get(name)) for name in arguments.scenarios or ORDER], arguments)
+        return simulate([Scenario(name) for name in arguments.scenarios or ORDER], arguments)
     # One seed, in the debug build of the tests, and without stored results.
     arguments.scenarios, arguments.seeds = arguments.scenarios or [QUICK_SCENARIO], 1
     with TemporaryDirectory() as results:
         simulator = ROOT / "target/debug/palaver-sim"
-        return simulate(
-            [Scenario(name, CURVES.get(name), Path(results), simulator) for name in arguments.scenarios], arguments
-        )
+        return simulate([Scenario(name, Path(results), simulator) for name in arguments.scenarios], arguments)
 
 
 def simulate(scenarios: list[Scenario], arguments: argparse.Namespace) -> int:
     """Run the seeds that have no result yet, report all results, and return the exit status."""
-    counts = None if arguments.older else sources()
     with ThreadPoolExecutor(arguments.jobs) as pool:
-        if arguments.vouch:
-            kinds = [(scenario, whose) for scenario in scenarios for whose in scenario.all]
-            found = pool.map(lambda kind: kind[0].revalidate(kind[1], arguments.seeds), kinds)
-            print(*filter(None, found), sep="\n", flush=True)
         if not arguments.report:
-            wanted = missing(scenarios, arguments.seeds, counts)
+            wanted = missing(scenarios, arguments.seeds)
             list(pool.map(lambda one: one[0].run_seed(*one[1:]), wanted))
-    runs = collect(scenarios, arguments.seeds, counts)
+    runs = collect(scenarios, arguments.seeds)
     lines = [row for scenario in scenarios for row in rows(scenario, runs[scenario.name])]
-    if arguments.write and not arguments.scenarios:
-        plot(runs)
-    return report(section(lines, runs), arguments, is_complete=not arguments.scenarios)
+    return print_results(lines, arguments, HEAD, NOTES)
 
 
 if __name__ == "__main__":

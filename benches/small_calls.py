@@ -1,8 +1,8 @@
 """Cost of many small calls at one node: audio calls of two on one to four media threads, and video calls of four with TLS.
 
-    make bench-small-calls                      # prints the table
-    make bench-small-calls ARGS=--write         # and puts it into docs/benchmarks/
-    make bench-small-calls ARGS="--only audio"  # a part of it
+    make bench-small-calls               # the video calls; prints the table
+    make bench-small-calls ARGS=--write  # and puts it into docs/load-testing.md
+    make bench-small-calls ARGS=--all    # also the audio calls
 
 Real peer connections communicate over loopback: all threads of the nodes on one core, and the callers on the other.
 """
@@ -27,7 +27,7 @@ from media_bookkeeping import media_thread_seconds
 from media_callers import Callers, PacketCounts
 from media_doors import LOOPBACK, NATIVE, PalaverSignaling
 from media_floor import AUDIO_PACKETS_PER_SECOND, FRAMES, AudioCallsFloor, packets_per_frame
-from page import Row, Section, check_bars, describe_origin, format_ratio, options, report
+from page import Row, Section, add_part_options, check_bars, describe_origin, format_ratio, options, report
 from pairs import LOAD_CORE
 from program import require_arrival
 
@@ -168,7 +168,6 @@ async def video_calls(stack: AsyncExitStack, program: Path, size: BenchSize) -> 
     node, people = CallingNode(stack, program, 1), 4 * size.video_calls
     empty = node.process.memory() or 0
     await node.add_calls(size.video_calls, 4, "layers", "audio")
-    yield Row("memory of a node without calls", f"{empty / KIB**2:.0f} MiB")
     for name, (layer, bitrate) in LAYERS.items():
         await node.show_layer(layer)
         sample = await node.sample(size.rounds * size.seconds)
@@ -183,6 +182,7 @@ async def video_calls(stack: AsyncExitStack, program: Path, size: BenchSize) -> 
 
 
 PARTS: Final = {"audio": audio_calls, "video": video_calls}
+PUBLISHED: Final = ["video"]
 
 
 async def measure(program: Path, size: BenchSize, parts: list[str]) -> list[Row]:
@@ -197,16 +197,15 @@ async def measure(program: Path, size: BenchSize, parts: list[str]) -> list[Row]
 
 def main() -> int:
     parser = options("Measure the cost of many small calls.")
-    parser.add_argument("--only", choices=PARTS, help="measure one part of the table")
+    add_part_options(parser, PARTS, PUBLISHED)
     parser.add_argument("--callers", type=Path, default=CALLERS, help="path of the program that runs the callers")
     chosen = parser.parse_args()
     size = QUICK if chosen.quick else BenchSize()
     os.sched_setaffinity(0, {LOAD_CORE})
     raise_file_limit(20 * size.audio_calls)
-    rows = uvloop.run(measure(chosen.callers, size, [chosen.only] if chosen.only else [*PARTS]))
-    return report(
-        Section("small-calls", describe_origin("bench-small-calls"), rows), chosen, is_complete=not chosen.only
-    )
+    rows = uvloop.run(measure(chosen.callers, size, chosen.parts))
+    section = Section("small-calls", describe_origin("bench-small-calls"), rows)
+    return report(section, chosen, is_complete=chosen.parts == PUBLISHED)
 
 
 if __name__ == "__main__":

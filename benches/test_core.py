@@ -105,6 +105,18 @@ def test_palaver_merges_bytes(benchmark, incoming: Members) -> None:
     assert not benchmark(table.merge_bytes, data, now=NOW).news
 
 
+@pytest.mark.benchmark(group="merge of 10,000 unchanged")
+def test_palaver_merges_packets_of_eight(benchmark, incoming: Members) -> None:
+    table, rows, packets = MembershipTable("self"), list(incoming.items()), []
+    for first in range(0, MEMBERS, 8):
+        sender = MembershipTable("other")
+        sender.merge(dict(rows[first : first + 8]), now=NOW)
+        packets.append(sender.snapshot_bytes())
+        table.merge_bytes(packets[-1], now=NOW)
+    assert incoming.keys() <= table.members().keys()
+    assert not benchmark(lambda: [packet for packet in packets if table.merge_bytes(packet, now=NOW).news])
+
+
 def caches(cache: NaiveCache | MessageCache) -> tuple[NaiveCache | MessageCache, list[bytes]]:
     ids = [n.to_bytes(16, "big") for n in range(65_536)]
     for msg_id in ids:

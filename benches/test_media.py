@@ -36,7 +36,7 @@ async def test_each_media_benchmark_part_reports_its_rows(part: str) -> None:
     assert not bench.skipped
     assert [row.what.split()[0] for row in rows] == {
         "receivers": ["CPU", "CPU"],
-        "audience": ["CPU", "memory", "share"],
+        "audience": ["CPU", "…", "…"],
         "cores": ["packets"],
         "meeting": ["meeting", "largest"],
         "growth": ["CPU", "CPU"],

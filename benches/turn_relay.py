@@ -1,6 +1,6 @@
 """Benchmark of the processor time for a packet that a node's TURN server relays, compared with coturn.
 
-make bench-turn                  # a minute and a half; prints the table
+make bench-turn                  # a minute; prints the table
 make bench-turn ARGS="--write"   # and puts it into docs/benchmarks/
 
 A UDP socket that returns every packet takes the place of the media engine, which would cost more than either server.
@@ -36,6 +36,7 @@ from harness.waiting import TIMEOUT_SECONDS
 from palaver.native import TlsServerConfig, TlsStream, TurnServer
 
 SECRET: Final = "secret of the TURN benchmark"
+HEAD: Final = ("CPU per packet", "Palaver", "coturn", "ratio")
 CHANNEL: Final = 0x4000
 BUFFER_BYTES: Final = 1 << 16
 MAX_LOSS: Final = 0.001
@@ -224,9 +225,9 @@ def compare(certificate: Certificate, traffic: Traffic, has_tls: bool, rounds: i
     ours, theirs = (median(times) * 1e6 for times in zip(*pairs, strict=True))
     ratios = [our_time / their_time for our_time, their_time in pairs]
     return Row(
-        f"CPU to relay a packet: {traffic.name}, {'TLS' if has_tls else 'UDP'}",
+        f"{traffic.name}, {'TLS' if has_tls else 'UDP'}",
         f"{ours:.1f} µs",
-        f"coturn: {theirs:.1f} µs",
+        f"{theirs:.1f} µs",
         format_ratio(median(ratios), (min(ratios), max(ratios))),
         check_condition("≤ 1", median(ratios) <= 1),
     )
@@ -234,14 +235,14 @@ def compare(certificate: Certificate, traffic: Traffic, has_tls: bool, rounds: i
 
 def main() -> int:
     chosen = options("Compare the processor time of a relayed packet with that at coturn.").parse_args()
-    rounds, seconds = (1, 0.2) if chosen.quick else (5, 1.2)
+    rounds, seconds = (1, 0.2) if chosen.quick else (5, 0.8)
     os.sched_setaffinity(0, os.sched_getaffinity(0) - {SERVER_CORE} or {SERVER_CORE})
     with ExitStack() as stack:
         certificate = issue_certificate(stack)
         rows = [
             compare(certificate, traffic, has_tls, rounds, seconds) for has_tls in (False, True) for traffic in TRAFFIC
         ]
-    return report(Section("turn", describe_origin("bench-turn"), rows), chosen)
+    return report(Section("turn", describe_origin("bench-turn"), rows, head=HEAD), chosen)
 
 
 if __name__ == "__main__":

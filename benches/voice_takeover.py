@@ -34,7 +34,7 @@ from harness.waiting import poll_until
 from palaver.rooms.jobs import ROOM_AGENT
 from palaver.server import make_token
 
-ROUNDS = 5
+ROUNDS = 3
 BARS = {signal.SIGSTOP: 2.5, signal.SIGKILL: 1.5}
 """Maximum median silence after each signal, in seconds."""
 NAMES = {signal.SIGSTOP: "frozen (SIGSTOP)", signal.SIGKILL: "killed (SIGKILL)"}

@@ -29,8 +29,6 @@ class Measurement(NamedTuple):
     ratio: str
 
 
-RELAY = Headline("CPU to relay an offer, without TLS", "gateway", "CPU per relayed offer")
-TLS_RELAY = Headline("CPU to relay an offer, with TLS", "gateway", "CPU per relayed offer, with TLS")
 PACKET = Headline("CPU to forward a packet to one of 10 receivers", "media", "CPU per packet, 10 receivers")
 BROADCAST = Headline("CPU to deliver a broadcast of 1 KiB", "broadcasts", "CPU per delivery of 1 KiB")
 KILLED = Headline("pause after a kill", "rooms", "owner and home killed: pause of requests, p99")
@@ -46,9 +44,6 @@ COMPARED: Final = (
     LEAVE,
     Headline("CPU to set up one LiveKit client in a call of four", "servers", "CPU per person to set up calls of four"),
     Headline("CPU to forward a packet in calls of four", "servers", "CPU per packet in calls of four"),
-    TLS_RELAY,
-    RELAY,
-    Headline("CPU per receiver of an event in a room of 1,000", "gateway", "CPU per receiver of a fan-out to 1,000"),
     PACKET,
     Headline("memory per session in rooms of four", "servers", "memory per session, rooms of 4"),
     BROADCAST,

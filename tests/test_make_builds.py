@@ -46,7 +46,7 @@ class Clone:
             "rust/media/Cargo.toml",
             "tests/locks/tools.txt",
         )
-        for name in (*copied, "tools/install.py", "benches/durations.py"):
+        for name in (*copied, "tools/install.py", "benches/targets.py"):
             self._write(name, (ROOT / name).read_text())
         for name in ("rust/sfu/src/lib.rs", "python/palaver/core/__init__.py", "python/palaver/media/__init__.py"):
             self._write(name, "")

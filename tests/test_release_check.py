@@ -16,12 +16,12 @@ from harness.program_import import ROOT, import_program
 
 release_check, dist = import_program("release_check"), import_program("dist")
 HELPER_PROGRAMS = {
+    "all_tables.py",
     "broadcast_distance.py",
     "broadcast_members.py",
-    "durations.py",
     "impaired_viewer.py",
-    "link_floor.py",
     "program.py",
+    "targets.py",
 }
 """Programs in benches/ that only make or a benchmark starts."""
 
@@ -53,8 +53,9 @@ def test_a_benchmark_that_misses_a_part_fails_although_it_ends_normally(
         release_check.run_benchmark("example")
 
 
-def test_the_check_runs_every_benchmark_program() -> None:
+def test_the_check_runs_every_benchmark_program_that_compiles_no_clone() -> None:
     programs = {path.name for path in ROOT.glob("benches/*.py") if '__name__ == "__main__"' in path.read_text()}
+    programs.remove("first_start.py")
     assert programs - HELPER_PROGRAMS <= {Path(arguments[0]).name for arguments in release_check.BENCHMARKS.values()}
 
 

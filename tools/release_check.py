@@ -14,6 +14,7 @@ import argparse
 import os
 import platform
 import re
+import runpy
 import shutil
 import subprocess
 import sys
@@ -32,33 +33,12 @@ PACKAGES: Final = OUTPUT / "dist"
 LAST_RELEASE: Final = "94d276f2"
 """Commit of release 0.5.0, from which the upgrade tests start."""
 
-CALLERS: Final = ("--callers", "target/debug/palaver-callers")
 BENCHMARKS: Final = {
-    "bench": ("benches/headline.py", "--quick", "--baselines", *CALLERS, "--folder", str(OUTPUT / "bench")),
-    "bench-agents": ("benches/voice_takeover.py", "--quick"),
-    "bench-broadcasts": ("benches/broadcasts.py", "--quick"),
-    "bench-calls": ("benches/call_setup.py", "--quick"),
-    "bench-claims": ("benches/new_rooms.py", "--quick"),
-    "bench-cluster": ("benches/compare_cluster.py", "--quick"),
-    "bench-core": ("benches/compare_core.py", "--quick"),
-    "bench-gateway": ("benches/compare_gateway.py", "--quick"),
-    "bench-livekit": ("benches/livekit_joins.py", "--quick"),
-    "bench-machines": ("benches/compare_machines.py", "--quick"),
-    "bench-node": ("benches/node_operations.py", "--quick"),
-    "bench-media": ("benches/compare_media.py", "--quick", "--alone", *CALLERS),
-    "bench-networks": ("benches/real_networks.py", "--quick"),
-    "bench-overload": ("benches/overload.py", "--quick", *CALLERS),
-    "bench-people": ("benches/people.py", "--quick"),
-    "bench-recording": ("benches/recorded_calls.py", "--quick"),
-    "bench-regions": ("benches/regions.py", "--quick", *CALLERS),
-    "bench-rooms": ("benches/compare_rooms.py", "--quick"),
-    "bench-servers": ("benches/compare_servers.py", "--quick"),
-    "bench-signaling": ("-m", "pytest", "benches", "--ignore=benches/test_media.py", "--benchmark-disable"),
-    "bench-small-calls": ("benches/small_calls.py", "--quick", *CALLERS),
-    "bench-start": ("benches/first_start.py", "--quick"),
-    "bench-turn": ("benches/turn_relay.py", "--quick"),
-    "bench-turn-setup": ("benches/turn_setup.py", "--quick"),
-    "bench-web": ("benches/web_servers.py", "--quick"),
+    **{
+        target: (*benchmark.command.split(), *benchmark.quick.split())
+        for target, benchmark in runpy.run_path(str(ROOT / "benches/targets.py"))["BENCHMARKS"].items()
+        if benchmark.quick
+    },
     "rolling-restart": ("benches/rolling_restart.py", "--quick"),
     "sim": ("benches/simulate.py", "--quick"),
     "flood": ("benches/flood.py", "--seconds", "1", "--rate", "1000"),

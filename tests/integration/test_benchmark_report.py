@@ -82,7 +82,8 @@ def test_benchmark_report_has_the_rates_of_the_readme_first_and_every_figure_in_
 
 @pytest.mark.release
 def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None:
-    output = subprocess.check_output([sys.executable, ROOT / "benches" / "broadcasts.py", "--quick"], text=True)
+    command = [sys.executable, ROOT / "benches" / "broadcasts.py", "--quick", "--all"]
+    output = subprocess.check_output(command, text=True)
     for size in ("100 B", "1 KiB", "64 KiB"):
         rows = re.findall(rf"CPU per delivery of {size} +\| [\d,.]+ µs +\| (\w+)[^|]+ µs +\| \d", output)
         assert rows == ["Zenoh", "pyzmq", "plain"], output
@@ -245,9 +246,8 @@ def test_a_benchmark_that_takes_too_long_is_interrupted_and_keeps_its_output() -
     run = f"""
 import sys
 sys.path.insert(0, {str(PROGRAM.parent)!r})
-from durations import Duration
-from program import run_target
-sys.exit(run_target("bench-example", [sys.executable, "-c", {waits!r}], Duration(0.01, 0.02)))
+from program import run_with_limit
+sys.exit(run_with_limit("bench-example", [sys.executable, "-c", {waits!r}], 0.01, 0.02))
 """
     done = subprocess.run([sys.executable, "-c", run], capture_output=True, text=True)
     assert done.returncode == 1

@@ -1,4 +1,4 @@
-"""`make bench-overload` measures each of its cases, and writes only valid rows to the manual."""
+"""`make bench-overload` measures each of its cases, and marks doubtful rows in the manual."""
 
 from __future__ import annotations
 
@@ -35,28 +35,24 @@ def test_quick_run_reports_a_row_for_each_case():
     assert stall[1].endswith(" of 16")
 
 
-def test_write_keeps_other_rows_and_leaves_out_those_of_earlier_releases_or_limited_by_the_generator(
-    tmp_path, monkeypatch
-):
+def test_write_replaces_the_whole_table_and_names_rows_that_the_generator_has_limited(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(PROGRAM.parent)
     overload = import_program("overload", "benches")
     monkeypatch.setattr("page.has_debug_build", lambda: False)
     page = tmp_path / "benchmarks.md"
     page.write_text("<!-- overload-rush -->\n<!-- /overload-rush -->\n")
 
-    def write(label, served, *doubts, variants=(), earlier=None):
-        row = overload.Result((label, "10.0", served, "", "fine", "", ""), overload.Check(), doubts)
-        overload.write("rush", overload.mark_release(row, overload.Run("rush", variants), earlier), page)
+    def row(label, served, *doubts):
+        return overload.Result((label, "10.0", served, *[""] * 5), None, doubts)
 
-    write("2", "0.00", earlier="0.4.0")
-    write("2, clients of 0.4.0", "0.00", variants=["old-client"])
-    write("4", "0.10")
-    write("2", "0.90")
-    write("4", "0.60")
-    write("2", "0.30", "the generator lagged by 2.0 s")
+    overload.write("rush", [row("1", "0.10")], page)
+    overload.write("rush", [row("2", "0.90"), row("4", "0.60", "the generator lagged by 2.0 s")], page)
 
-    rows = [line.strip("| ").split(" | ") for line in page.read_text().splitlines() if line.endswith("fine |")]
-    assert [(row[0], row[2]) for row in rows] == [("4", "0.60"), ("2", "0.90")]
+    assert [line for line in page.read_text().splitlines() if "10.0" in line or "doubt" in line] == [
+        "| 2 | 10.0 | 0.90 |",
+        "| 4 | 10.0 | 0.60 |",
+        "The row *4* is in doubt: the generator lagged by 2.0 s.",
+    ]
     chart = ElementTree.parse(tmp_path / "overload.svg")
     lines = [line.get("points").split() for line in chart.iter("{http://www.w3.org/2000/svg}polyline")]
-    assert [len(points) for points in lines] == [3, 3]  # ideal and measured, each from the origin
+    assert [len(points) for points in lines] == [3, 3]  # measured and ideal, each from the origin

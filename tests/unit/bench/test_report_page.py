@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import signal
+import sys
 from contextlib import nullcontext
 from pathlib import Path
 from xml.etree import ElementTree
@@ -114,8 +116,7 @@ def test_manual_contains_no_benchmark_thresholds_or_verdicts(path: Path) -> None
 
 def test_every_section_that_a_benchmark_writes_is_on_a_page_of_the_manual() -> None:
     programs = "".join(path.read_text("utf-8") for path in (page.ROOT / "benches").glob("*.py"))
-    with_own_page = {"recording", "serf", "simulated"}
-    names = set(re.findall(r'Section\(\s*"([\w-]+)"', programs)) - with_own_page
+    names = set(re.findall(r'Section\(\s*"([\w-]+)"', programs))
     assert {page.find_page(name) for name in names} == set(page.BENCHMARK_PAGES)
 
 
@@ -143,7 +144,27 @@ def test_every_headline_figure_is_on_the_benchmark_page_and_its_chart_is_up_to_d
 
 
 def test_make_bench_page_runs_every_benchmark_that_the_manual_reports() -> None:
-    (targets,) = re.findall(r"^PAGE_BENCHES := (.+)$", (page.ROOT / "Makefile").read_text(), re.MULTILINE)
     manual = "".join(path.read_text("utf-8") for path in page.BENCHMARK_PAGES)
-    commands = re.findall(r"-->\n`make bench-(\w+)`", manual)
-    assert len(commands) > 10 and set(commands) <= set(targets.split())
+    assert set(re.findall(r"-->\n`make (bench[\w-]*)", manual)) == set(import_program("targets", "benches").PUBLISHED)
+
+
+def test_make_bench_page_continues_after_a_failure_and_names_the_benchmarks_to_repeat(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.syspath_prepend(page.ROOT / "benches")
+    all_tables = import_program("all_tables", "benches")
+    monkeypatch.setattr(all_tables, "IDLE_SECONDS", 0.001)
+    for target, code in (("first", "exit(2)"), ("second", "exit(0)")):
+        benchmark = all_tables.PUBLISHED["bench"]._replace(command="-c", write=code)
+        monkeypatch.setitem(all_tables.PUBLISHED, target, benchmark)
+        monkeypatch.setitem(sys.modules["program"].BENCHMARKS, target, benchmark)
+    monkeypatch.setattr(signal, "signal", lambda *_: None)  # keeps the handlers of pytest
+    assert all_tables.measure(["first", "second"]) == 1
+    output = capsys.readouterr().out
+    assert re.findall(r"^\| (\w+) \| (FAILED|done)", output, re.MULTILINE) == [("first", "FAILED"), ("second", "done")]
+    assert 'make bench-page ARGS="first"' in output
+
+
+def test_benchmark_without_a_table_says_that_it_writes_nothing(capsys: pytest.CaptureFixture[str]) -> None:
+    assert page.print_results(ROWS, page.options("", has_table=False).parse_args(["--write"])) == 0
+    assert "the manual has no table" in capsys.readouterr().err

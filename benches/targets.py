@@ -1,0 +1,103 @@
+"""Table of the benchmarks that make and the release check run, with their expected durations and that of their build.
+
+    python benches/targets.py bench   # announces `make bench` with its build
+
+Make runs this program before anything is installed, so it needs only the standard library.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+ROOT: Final = Path(__file__).resolve().parent.parent
+
+
+class Benchmark(NamedTuple):
+    """Program behind a target of make."""
+
+    command: str
+    """Arguments of Python, separated by spaces."""
+    minutes: float
+    """Duration on an idle machine with two cores, after Palaver and the rivals have been built."""
+    write: str | None = None
+    """Options with which `make bench-page` writes the benchmark's tables, or None if the manual has none."""
+    quick: str | None = "--quick"
+    """Options of a short run in the release check, which has the debug build of the tests. None leaves the benchmark out."""
+
+    @property
+    def limit_minutes(self) -> float:
+        """Time after which a run counts as hanging. A first run also builds its rivals, and a busy machine is slower."""
+        return 10 + 3 * self.minutes
+
+
+_WITH_CALLERS: Final = "--quick --callers target/debug/palaver-callers"
+BENCHMARKS: Final = {
+    "bench": Benchmark(
+        "benches/headline.py", 6, "--write", f"{_WITH_CALLERS} --baselines --folder target/release-check/bench"
+    ),
+    "bench-servers": Benchmark("benches/compare_servers.py", 5, "--write"),
+    "bench-machines": Benchmark("benches/compare_machines.py", 9, "--write"),
+    "bench-web": Benchmark("benches/web_servers.py", 1, "--write"),
+    "bench-rooms": Benchmark("benches/compare_rooms.py", 1, "--write", "--quick --all"),
+    "bench-overload": Benchmark("benches/overload.py", 7, "--write", _WITH_CALLERS),
+    "bench-broadcasts": Benchmark("benches/broadcasts.py", 2, "--write", "--quick --all"),
+    "bench-media": Benchmark("benches/compare_media.py", 3, "--write", f"{_WITH_CALLERS} --all --alone"),
+    "bench-small-calls": Benchmark("benches/small_calls.py", 1, "--write", f"{_WITH_CALLERS} --all"),
+    "bench-recording": Benchmark("benches/recorded_calls.py", 1, "--write"),
+    "bench-people": Benchmark("benches/people.py", 2, "--write"),
+    "bench-turn": Benchmark("benches/turn_relay.py", 1, "--write"),
+    "bench-networks": Benchmark("benches/real_networks.py", 5, "--write"),
+    "bench-agents": Benchmark("benches/voice_takeover.py", 2, "--write"),
+    "bench-cluster": Benchmark("benches/compare_cluster.py", 2, "--write"),
+    "bench-core": Benchmark("benches/compare_core.py", 1, "--write"),
+    "bench-calls": Benchmark("benches/call_setup.py", 2),
+    "bench-gateway": Benchmark("benches/compare_gateway.py", 12),
+    "bench-node": Benchmark("benches/node_operations.py", 1),
+    "bench-regions": Benchmark("benches/regions.py", 3, quick=_WITH_CALLERS),
+    "bench-signaling": Benchmark(
+        "-m pytest benches --ignore=benches/test_core.py --ignore=benches/test_media.py"
+        " --benchmark-columns=min,median,mean,ops --benchmark-disable-gc",
+        3,
+        quick="--benchmark-disable",
+    ),
+    "bench-start": Benchmark("benches/first_start.py", 5, quick=None),  # every run compiles a new clone
+}
+"""Benchmarks by target, in the order of `make bench-page`."""
+PUBLISHED: Final = {target: benchmark for target, benchmark in BENCHMARKS.items() if benchmark.write}
+FIRST_BUILD_MINUTES: Final = 8
+"""Duration of the release build on two cores."""
+LATER_BUILD_MINUTES: Final = 3
+"""Longest duration of the release build on two cores when str0m and AWS-LC are compiled already."""
+
+
+def build_minutes(root: Path) -> float:
+    """Return the expected duration of the release build in the source tree `root`, which is 0 if cargo has little to do."""
+    folder = root / "target/release"
+    if not any(folder.glob("examples/lib_engine.*")):
+        return FIRST_BUILD_MINUTES
+    if not any(folder.glob("lib_native.*")):
+        return LATER_BUILD_MINUTES
+    changed = max(source.stat().st_mtime for source in (root / "Cargo.lock", *(root / "rust").rglob("*.rs")))
+    newest = max(file.stat().st_mtime for file in (*folder.iterdir(), *folder.glob("examples/*")) if file.is_file())
+    return LATER_BUILD_MINUTES if changed > newest else 0
+
+
+def announcement(targets: Sequence[str], building: float) -> str:
+    """Return a sentence with the duration of these targets of make and of their build, or "" if no build is needed."""
+    if not building:
+        return ""
+    minutes = {target: benchmark.minutes for target, benchmark in BENCHMARKS.items()}
+    minutes["bench-page"] = sum(minutes[target] for target in PUBLISHED)
+    command = " ".join(["make", *targets])
+    if measuring := sum(minutes.get(target, 0) for target in targets):
+        parts = f"{building:g} for an optimized build, {measuring:g} for the measurements"
+        return f"{command} takes about {building + measuring:g} minutes on two cores: {parts}"
+    return f"{command} begins with an optimized build, which takes about {building:g} minutes on two cores"
+
+
+if __name__ == "__main__":
+    if text := announcement(sys.argv[1:], build_minutes(ROOT)):
+        print(text, file=sys.stderr)
