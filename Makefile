@@ -185,7 +185,7 @@ rolling-restart: $(VENV)/.release ## restart three nodes under the full load of 
 # benches/targets.py has the program of each benchmark.
 MEASURE = @$(BIN)/python benches/program.py $@ $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
-bench: $(VENV)/.release ## measure the rates of the README beside rivals, in a few minutes once built; writes a table and a chart to target/bench
+bench: $(VENV)/.release ## measure the rates of the README beside Centrifugo, in about seven minutes once built; writes a table and a chart to target/bench
 	$(MEASURE)
 
 bench-page: $(VENV)/.release ## measure all tables of the manual at one commit, in under an hour (needs root, ip, nft, go, node, chromium; ARGS=bench-rooms repeats one)
@@ -203,7 +203,7 @@ bench-servers: $(VENV)/.release ## compare a node with Centrifugo and LiveKit's 
 bench-web: $(VENV)/.release ## compare Palaver in uvicorn with python-socketio (needs redis-server); ARGS=--write writes docs/benchmarks/
 	$(MEASURE)
 
-bench-machines: $(VENV)/.release ## compare workers and a cluster with separate nodes and Centrifugo (needs go, redis-server, and root or eight cores; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
+bench-machines: $(VENV)/.release ## as bench, and compare workers and a cluster with separate nodes (needs go, redis-server, and root or eight cores; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
 	$(MEASURE)
 
 bench-media: $(VENV)/.release ## compare the native media engine with pion and Janus; ARGS=--write writes docs/benchmarks/

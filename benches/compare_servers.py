@@ -3,7 +3,7 @@
     make bench-servers                                      # prints the table
     make bench-servers ARGS=--write                         # and puts it into docs/benchmarks/
     make bench-servers ARGS="--only rooms-of-4 --short"     # one part, with fewer rounds
-    make bench-servers EARLIER=../old/.venv/bin/python      # adds an earlier release, and the parts `loop` and `floor`
+    make bench-servers EARLIER=../old/.venv/bin/python      # adds an earlier release, and the parts that the manual omits
 
 Centrifugo is built from its Go module unless it is on the PATH. LiveKit's server is measured only if `livekit-server` is on the
 PATH. The program exits with 1 if a server refuses a request, or if a message, event or track does not arrive.
@@ -31,7 +31,7 @@ from page import Section, describe_origin, options, report
 from pairs import LOAD_CORE
 from program import WorkMissing, reason_of
 from rival_servers import isolated_network
-from server_figures import EARLIER, PALAVER, Figure, describe_losses
+from server_figures import EARLIER, PALAVER, Figure
 from server_turns import (
     CALLERS_PER_SECOND,
     CROWD_PAUSE_MS,
@@ -47,6 +47,7 @@ from palaver.bench.load_test import raise_file_limit
 
 FLOOR: Final = "kernel floor"
 CROWD: Final = 8
+JOINS_IN_FLIGHT: Final = 64
 MICROS, MILLIS, SECONDS = "{:,.1f} µs", "{:,.1f} ms", "{:.2f} s"
 
 
@@ -106,7 +107,7 @@ class Comparison:
                 with turns.started():
                     warm_up_rooms(turns)
                     for _ in range(effort.bursts):
-                        turns.run(join=("join", group, load.size))
+                        turns.run(join=("join", group, load.size, JOINS_IN_FLIGHT))
                     for _ in range(effort.bursts):
                         turns.run(message=("send", effort.burst_ms, load.messages_per_second))
                     for _ in range(effort.bursts):
@@ -119,11 +120,14 @@ class Comparison:
             for name, growth in turns.values("join", lambda step: step.memory / step.units / KIB).items()
         }
         rooms = f"rooms of {load.size}"
+        published = partial(Figure, is_published=load is LARGE_ROOMS)
+        # The manual has all figures of rooms of four from `make bench`, which also measures leaves and memory.
+        unpublished = partial(Figure, is_published=False)
         return [
-            Figure(f"CPU per join, {rooms}", MICROS, turns.cpu_micros("join"), load.join_bars),
-            Figure(f"CPU per message, {rooms}", MICROS, turns.cpu_micros("message"), load.message_bars),
-            Figure(f"CPU per leave, {rooms}", MICROS, turns.cpu_micros("leave"), load.leave_bars),
-            Figure(f"memory per session, {rooms}", "{:.1f} KiB", memory, earlier_bars=(1.05, 1)),
+            published(f"CPU per join, {rooms}", MICROS, turns.cpu_micros("join"), load.join_bars),
+            published(f"CPU per message, {rooms}", MICROS, turns.cpu_micros("message"), load.message_bars),
+            unpublished(f"CPU per leave, {rooms}", MICROS, turns.cpu_micros("leave"), load.leave_bars),
+            unpublished(f"memory per session, {rooms}", "{:.1f} KiB", memory, earlier_bars=(1.05, 1)),
         ]
 
     def calls(self) -> list[Figure]:
@@ -208,8 +212,8 @@ PARTS: Final[dict[str, Callable[[Comparison], Sequence[Figure]]]] = {
     "loop": Comparison.loop,
     "floor": Comparison.floor,
 }
-PUBLISHED_PARTS: Final = ("rooms-of-4", "rooms-of-50", "calls", "crowd")
-"""Parts with a rival. The manual has the figures of the others in the sections of their own benchmarks."""
+PUBLISHED_PARTS: Final = ("rooms-of-50", "calls", "crowd")
+"""Parts that run by default. The manual has the figures of the others from other benchmarks."""
 
 
 def main() -> int:
@@ -235,9 +239,7 @@ def main() -> int:
             print_progress(comparison.servers.notes[-1])
     rows = [row for figure in figures for row in figure.rows()]
     origin = " ".join([describe_origin("bench-servers"), *comparison.servers.versions])
-    notes = "\n\n".join(
-        filter(None, [describe_losses(figures), *comparison.servers.notes, str(comparison.servers.skipped)])
-    )
+    notes = "\n\n".join(filter(None, [*comparison.servers.notes, str(comparison.servers.skipped)]))
     is_complete = not (chosen.only or chosen.short or has_failed)
     status = report(Section("servers", origin, rows, notes), chosen, is_complete=is_complete)
     return 1 if has_failed else status

@@ -38,6 +38,8 @@ class Machine(NamedTuple):
     server_cpus: Sequence[int]
     """Processor for each of the `SERVER_CORES` cores. Imitated cores are all on the same processor."""
     client_cpus: Collection[int]
+    has_quotas: bool = True
+    """Whether this process may set CPU quotas. Without them, a small machine has only the deployments of one core."""
 
     @classmethod
     def of(cls, cores: Sequence[Sequence[int]]) -> Self:
@@ -52,7 +54,17 @@ class Machine(NamedTuple):
 
     def core_share(self, cores: int) -> float:
         """Return the share of a real core that each core of a deployment gets. Three cores get the same share as four."""
-        return 1 if self.has_real_cores else QUOTA_CORES / (1 if cores == 1 else SERVER_CORES)
+        return 1 if self.has_real_cores or not self.has_quotas else QUOTA_CORES / (1 if cores == 1 else SERVER_CORES)
+
+
+def quota_obstacle() -> str:
+    """Return why this process cannot set CPU quotas, or "" if it can."""
+    with Server(("sleep", "infinity")) as child:
+        try:
+            with CpuQuota(child.pid, QUOTA_CORES, is_whole_process=True):
+                return ""
+        except OSError as error:
+            return str(error)
 
 
 def physical_cores() -> list[list[int]]:

@@ -1,4 +1,4 @@
-"""The servers that `rates` and `compare_servers` measure, each with its clients: nodes, Centrifugo and LiveKit's server.
+"""The servers of `compare_machines` and `compare_servers`, each with its clients: nodes, Centrifugo and LiveKit's server.
 
 A server runs on `SERVER_CORE`, and its clients on `LOAD_CORE`. The clients are the Go programs in peers/servers/clients.
 """
@@ -48,7 +48,6 @@ CALL_FLAGS: Final = (
     "--set=media.port=0",
 )
 """Flags of a node for the clients `calls`, which also needs `media.addresses`."""
-WITHOUT_ADMIN_API: Final = "--set=http.admin_token="
 CENTRIFUGO_CHANNELS: Final = {
     "presence": True,
     "allow_presence_for_subscriber": True,
@@ -71,8 +70,6 @@ class Step(NamedTuple):
     """CPU time of all threads of the server, until `SETTLE_SECONDS` after the step."""
     main_thread_cpu: list[float]
     """Part of `cpu` that the first thread of each process used, which is the event loop of a node."""
-    server_loads: list[float]
-    """Number of cores that each process of the server used during the step."""
     client_load: float
     """Share of their cores that the clients used."""
     foreign_load: float
@@ -116,23 +113,21 @@ class Side:
             other_processes_ticks(known),
             self.main_thread_seconds(),
         )
-        server_before, clients_before, began = self._process_seconds(), clients.cpu_seconds() or 0, time.monotonic()
+        server_before, clients_before, began = _cpu_seconds(self._server), clients.cpu_seconds() or 0, time.monotonic()
         with suppress(BrokenPipeError):  # the clients have failed since the last command
             print(command, *arguments, file=self._clients.stdin, flush=True)
         if not (reply := self._clients.stdout.readline()):
             self._errors.seek(0)
             raise WorkMissing(self._errors.read() or f"the clients ended with {self._clients.wait()}")
         seconds = time.monotonic() - began
-        server_loads = [used / seconds for used in map(sub, self._process_seconds(), server_before)]
         client_load = (_cpu_seconds(clients) - clients_before) / seconds / self._client_cores
         foreign_load = foreign_share(known, foreign_ticks, began)
         time.sleep(SETTLE_SECONDS)
         return Step(
             reply=json.loads(reply),
             seconds=seconds,
-            cpu=_cpu_seconds(self._server) - sum(server_before),
+            cpu=_cpu_seconds(self._server) - server_before,
             main_thread_cpu=[*map(sub, self.main_thread_seconds(), main_threads)],
-            server_loads=server_loads,
             client_load=client_load,
             foreign_load=foreign_load,
             memory=(self._server.memory() or 0) - memory,
@@ -141,9 +136,6 @@ class Side:
     def main_thread_seconds(self) -> list[float]:
         """Return the CPU time so far of the first thread of each of the server's processes."""
         return [thread_times(pid).running for pid in self._server.pids]
-
-    def _process_seconds(self) -> list[float]:
-        return [_cpu_seconds(ServerProcess(pid)) for pid in self._server.pids]
 
     def _stop_clients(self) -> None:
         self._clients.kill()
@@ -195,8 +187,7 @@ def isolated_network() -> Iterator[str | None]:
 
 
 def node_with_rooms(palaver: Path, clients: Path, stack: ExitStack) -> Side:
-    # Without the admin API, as by default: its journal of events is work that Centrifugo does not do.
-    node = LoadedNode(stack, WITHOUT_ADMIN_API, tls=True, program=palaver)
+    node = LoadedNode(stack, tls=True, program=palaver)
     return Side(stack, node.pid, clients, "palaver", node.url)
 
 

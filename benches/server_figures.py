@@ -1,18 +1,16 @@
-"""Figures of compare_servers: the measurements of each server, and the rows and conclusions that follow from them."""
+"""Figures of compare_servers: the measurements of each server, and the rows that follow from them."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from statistics import geometric_mean, median
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from page import Row, check_bars, format_ratio
 from pairs import quartiles
 
 PALAVER, EARLIER = "Palaver", "earlier release"
 """Names of the servers that are nodes."""
-TIE: Final = 0.05
-"""Relative difference up to which neither server counts as better."""
 
 
 class Figure(NamedTuple):
@@ -55,20 +53,3 @@ class Figure(NamedTuple):
                 spread = quartiles(ratios) if len(ratios) > 1 else None
                 row = row._replace(ratio=format_ratio(ratio, spread), check=check_bars(ratio, bars))
             yield row
-
-    def is_better_at(self, rival: str) -> bool:
-        """Return whether a rival is ahead of Palaver by more than `TIE`."""
-        return rival in self.values and geometric_mean(self.ratios(rival) or [1]) > 1 + TIE
-
-
-def describe_losses(figures: Sequence[Figure]) -> str:
-    """Return a list in Markdown that names for each rival the figures in which it is better than Palaver."""
-    figures = [figure for figure in figures if figure.is_published]
-    rivals = dict.fromkeys(name for figure in figures for name in figure.values if name not in (PALAVER, EARLIER))
-    lines = []
-    for rival in rivals:
-        lost = "; ".join(figure.what for figure in figures if figure.is_better_at(rival))
-        lines.append(
-            f"- **{rival} is more than {100 * TIE:.0f} % better** in {f'these rows: {lost}' if lost else 'no row'}."
-        )
-    return "\n".join(lines)

@@ -80,7 +80,7 @@ class Turns:
 
 
 def warm_up_rooms(turns: Turns) -> None:
-    turns.run(warm_up=("join", 8, 4))
+    turns.run(warm_up=("join", 8, 4, 8))
     turns.run(warm_up=("send", 100, 2_000))
     turns.run(warm_up=("leave", 8, LEAVES_PER_SECOND))
 
@@ -88,8 +88,8 @@ def warm_up_rooms(turns: Turns) -> None:
 class Contenders:
     """Nodes with the rivals that this machine has or can build. `nodes` has the command `palaver` of each node, by name."""
 
-    def __init__(self, nodes: Mapping[str, Path], *, has_rivals: bool = True) -> None:
-        self._nodes, self._has_rivals = nodes, has_rivals
+    def __init__(self, nodes: Mapping[str, Path]) -> None:
+        self._nodes = nodes
         self.skipped = Skipped()
         self.versions: list[str] = []
         self.notes: list[str] = []
@@ -114,20 +114,19 @@ class Contenders:
     def _room_servers(self) -> dict[str, Starter]:
         clients = build_clients("rooms")
         servers = {name: partial(node_with_rooms, palaver, clients) for name, palaver in self._nodes.items()}
-        if self._has_rivals:
-            with self.skipped.unless_possible(CENTRIFUGO):
-                centrifugo = find_centrifugo()
-                self.versions.append(f"{CENTRIFUGO} {module_version(centrifugo)}.")
-                servers[CENTRIFUGO] = partial(centrifugo_with_rooms, centrifugo, clients)
+        with self.skipped.unless_possible(CENTRIFUGO):
+            centrifugo = find_centrifugo()
+            self.versions.append(f"{CENTRIFUGO} {module_version(centrifugo)}.")
+            servers[CENTRIFUGO] = partial(centrifugo_with_rooms, centrifugo, clients)
         return {**servers}
 
     @cached_property
     def _call_servers(self) -> dict[str, Callable[[str, ExitStack], Side]]:
         clients = build_clients("calls")
         servers = {name: partial(node_with_calls, palaver, clients) for name, palaver in self._nodes.items()}
-        if self._has_rivals and (livekit := shutil.which("livekit-server")):
+        if livekit := shutil.which("livekit-server"):
             self.versions.append(f"{LIVEKIT} {module_version(Path(livekit).absolute())}.")
             servers[LIVEKIT] = partial(livekit_with_calls, Path(livekit), clients)
-        elif self._has_rivals:
+        else:
             self.notes.append("Left out: LiveKit's server, because `livekit-server` is not on the PATH.")
         return {**servers}

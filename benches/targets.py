@@ -36,10 +36,12 @@ class Benchmark(NamedTuple):
 _WITH_CALLERS: Final = "--quick --callers target/debug/palaver-callers"
 BENCHMARKS: Final = {
     "bench": Benchmark(
-        "benches/headline.py", 6, "--write", f"{_WITH_CALLERS} --baselines --folder target/release-check/bench"
+        "benches/headline.py", 7, quick=f"{_WITH_CALLERS} --alone --baselines --folder target/release-check/bench"
     ),
-    "bench-servers": Benchmark("benches/compare_servers.py", 5, "--write"),
-    "bench-machines": Benchmark("benches/compare_machines.py", 9, "--write"),
+    "bench-machines": Benchmark(
+        "benches/headline.py --scaling", 11, "--write", "--quick --folder target/release-check/bench-machines"
+    ),
+    "bench-servers": Benchmark("benches/compare_servers.py", 2, "--write"),
     "bench-web": Benchmark("benches/web_servers.py", 1, "--write"),
     "bench-rooms": Benchmark("benches/compare_rooms.py", 1, "--write", "--quick --all"),
     "bench-overload": Benchmark("benches/overload.py", 7, "--write", _WITH_CALLERS),

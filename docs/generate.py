@@ -110,8 +110,8 @@ GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("protocol.md", "tables"): tables,
     ("load-testing.md", "table"): capacity.table,
     ("load-testing.md", "video"): capacity.video_table,
-    ("benchmarks.md", "headlines"): headlines.table,
     ("../README.md", "figures"): headlines.readme_figures,
+    ("../README.md", "comparisons"): headlines.readme_comparisons,
     ("settings.md", "live"): live_settings,
     ("settings.md", "settings"): all_settings,
     ("building-on.md", "packages"): packages,
@@ -136,7 +136,6 @@ def main() -> None:
         before, _, after = parts(page, name)
         whole = f"{before}<!-- {name} -->\n{text()}\n<!-- /{name} -->{after}"
         (DOCS / page).write_text(whole)
-    headlines.CHART.write_text(headlines.chart(), "utf-8")
     for path, diagram in diagrams.DIAGRAMS.items():
         path.write_text(diagrams.draw(diagram), "utf-8")
 

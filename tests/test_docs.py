@@ -243,7 +243,7 @@ def test_every_documented_test_file_exists(page: Path) -> None:
     ("page", "name"),
     [
         ("../README.md", "figures"),
-        ("benchmarks.md", "headlines"),
+        ("../README.md", "comparisons"),
         ("settings.md", "live"),
         ("settings.md", "settings"),
         ("building-on.md", "packages"),

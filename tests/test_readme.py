@@ -34,17 +34,39 @@ def test_readme_deploys_a_node_with_the_tested_commands_of_the_page_for_one_serv
     assert len(commands.splitlines()) <= 6
 
 
-def test_readme_has_the_rates_of_the_benchmarks_page_and_each_beside_a_rival() -> None:
+def test_readme_has_the_rates_of_the_benchmarks_page_and_each_beside_centrifugo() -> None:
     page = (ROOT / "docs/benchmarks.md").read_text("utf-8")
-    rows = re.findall(r"^(\| [^|]+ \| [\d,]+(?: †)? \| \w+: [\d,]+(?: †)? \| [\d.]+) \|$", README, re.MULTILINE)
+    rows = re.findall(r"^\| (?:messages|joins), [^|]+(?: \| (?:[\d,]+(?: ‡)?|none)){2} \| [\d.]*", README, re.MULTILINE)
     assert len(rows) == 6
-    assert [row for row in rows if f"\n{row} (" not in page] == []
+    assert [row for row in rows if row not in page] == []
 
 
-def test_readme_names_as_losses_only_figures_in_which_palaver_is_behind() -> None:
+def test_readme_finds_the_rows_of_all_its_comparisons_and_failures() -> None:
     headlines = import_program("headlines", "docs")
-    for loss in (headlines.LEAVE, headlines.CONNECT):
-        assert float(next(headlines.measurements(loss)).ratio) > 1, loss.title
+    assert [quantity.title for quantity in headlines.QUANTITIES if not quantity.ratios()] == []
+    for subject in ("Video calls", "Broadcasts", "Failures", "Calls recover"):
+        assert subject in headlines.readme_comparisons()
+
+
+def test_readme_names_a_loss_for_a_lower_rate_or_a_higher_cost(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    headlines = import_program("headlines", "docs")
+    (tmp_path / "benchmarks.md").write_text(
+        "<!-- work -->\n"
+        "|  | Palaver | baseline | ratio |\n"
+        "| joins, one core | 4 | Other: 1 | 4.00 |\n"
+        "|  |  | Rival: 2 | 2.00 (1.90 to 2.10) |\n"
+        "| joins, four cores | 1 | Rival: 2 | 0.50 |\n"
+        "| joins, three nodes | 1 | Rival: none |  |\n"
+        "<!-- /work -->"
+    )
+    monkeypatch.setattr(headlines, "DOCS", tmp_path)
+
+    def loss(label: str, unit: str) -> str:
+        return headlines.Quantity("joins", "work", label, "Rival", unit).describe_loss()
+
+    assert loss("joins", headlines.RATE) == "joins (down to 0.50 times Rival's rate)"
+    assert loss("one core", headlines.CPU) == "joins (2.00 times Rival's CPU time)"
+    assert loss("one core", headlines.RATE) == loss("four cores", headlines.CPU) == ""
 
 
 def prose(page: Path) -> str:

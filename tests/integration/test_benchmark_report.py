@@ -61,13 +61,16 @@ def test_benchmark_report_has_the_rates_of_the_readme_first_and_every_figure_in_
     with terminal(tmp_path / "state") as shell:
         output = shell.run(f"""GOFLAGS="{go_flags}" {make_bench} {WITHOUT_BUILDS} ARGS='{arguments}'""")
     rates, _, text = (tmp_path / "report.md").read_text("utf-8").partition("## Costs beside plain baselines")
-    row = re.compile(r"^\| ([^|]+) \| [\d,.]*[1-9][\d,.]*(?: †)? \|", re.MULTILINE)
-    assert row.findall(rates) == row.findall((ROOT / "README.md").read_text("utf-8")) != [], output
+    row = re.compile(r"^\| ((?:messages|joins), [^|]+) \| (?:[1-9][\d,]*(?: ‡)?|none) \|", re.MULTILINE)
+    expected = row.findall((ROOT / "README.md").read_text("utf-8"))
+    if "a CPU quota needs root" in rates:
+        expected = [label for label in expected if "one core" in label]
+    assert row.findall(rates) == expected != [], output
     assert "(load.svg)" in rates
     assert "Palaver" in ElementTree.parse(tmp_path / "load.svg").getroot().itertext()
     if not option:
         return
-    assert output.index("broadcasts of 1 KiB to four") < output.index("part 1 of 7"), "the rates are printed first"
+    assert output.index("| joins, one core") < output.index("part 1 of 7"), "the rates are printed first"
     rows = [line.strip("| ").split(" | ") for line in text.splitlines() if line.startswith("| ")][1:]
     assert [row[0].split()[0] for row in rows] == list(FIGURES), output
     for row in rows:
@@ -133,7 +136,7 @@ def test_server_benchmark_measures_every_part_beside_centrifugo_and_an_earlier_r
 
 @pytest.mark.release
 @pytest.mark.skipif(GO is None, reason="needs Go")
-@pytest.mark.parametrize("command", [("send", 10_000, 0), ("talk", 10_000)], ids=lambda command: command[0])
+@pytest.mark.parametrize("command", [("send", 10_000, 100), ("talk", 10_000, 1)], ids=lambda command: command[0])
 def test_server_benchmark_fails_if_a_node_refuses_messages(
     command: tuple[str, *tuple[int, ...]], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -146,7 +149,7 @@ def test_server_benchmark_fails_if_a_node_refuses_messages(
         limits = ("--set=limits.requests_per_second=5", "--set=limits.request_burst=5")
         node = LoadedNode(stack, *limits, tls=True, log=tmp_path / "log")
         side = Side(stack, node.pid, build_clients("rooms"), "palaver", node.url)
-        assert side.run("join", 1, 2).units == 2
+        assert side.run("join", 1, 2, 1).units == 2
         with pytest.raises(WorkMissing, match="rate_limited"):
             side.run(*command)
 
@@ -155,45 +158,50 @@ def test_server_benchmark_fails_if_a_node_refuses_messages(
 @needs_hosts()
 @pytest.mark.skipif(GO is None, reason="needs Go")
 @pytest.mark.timeout(1800)  # the first run compiles Centrifugo and LiveKit's SDK
-def test_machine_benchmark_compares_every_deployment_with_its_baselines_and_an_earlier_release() -> None:
-    arguments = ("--quick", "--earlier", sys.executable)
-    output = subprocess.check_output([sys.executable, ROOT / "benches" / "compare_machines.py", *arguments], text=True)
+def test_machine_benchmark_compares_every_deployment_with_its_baselines_and_an_earlier_release(tmp_path: Path) -> None:
+    parts = ("--only", "burst", "workers", "cluster", "calls")
+    arguments = ("--scaling", "--quick", "--earlier", sys.executable, "--folder", tmp_path, *parts)
+    output = subprocess.check_output([sys.executable, ROOT / "benches" / "headline.py", *arguments], text=True)
 
     def baselines(what: str) -> list[str]:
-        return re.findall(rf"^\| {what} \|[^|]+\| ([\w ,]+): [^|]+\| \d", output, re.MULTILINE)
+        return re.findall(rf"^\| {what} \|[^|]+\| ([\w ,]+): ", output, re.MULTILINE)
 
-    redis = ["three Centrifugos with Redis"] if shutil.which("redis-server") else []
-    workers = ["one node", "four separate nodes", "Centrifugo on four cores", "four workers, earlier release"]
-    cluster = ["one node", "three separate nodes", *redis, "cluster of three, earlier release"]
     for rate in ("joins", "messages"):
-        assert baselines(f"{rate} per second, four workers") == workers, output
-        assert baselines(f"{rate} per second, cluster of three") == cluster, output
-    assert baselines("CPU per join, one node") == ["one node without the admin API", "one node, earlier release"]
+        for ours in ("four workers", "three nodes"):
+            assert baselines(f"{rate}, {ours}") == ["separate nodes", f"{ours}, earlier release"], output
+    redis = ["Centrifugo"] if shutil.which("redis-server") else []
+    assert baselines("leaves, three nodes") == [*redis, "three nodes, earlier release"]
+    assert baselines("memory per session, one node") == ["Centrifugo", "one node, earlier release"]
+    assert baselines("CPU per join, one node") == ["one node, earlier release"]
     assert baselines("set-ups [^|]+, four workers") == ["one node", "four workers, earlier release"]
-    assert baselines("messages per second, one node in a burst") == ["its peak"]
 
 
 @pytest.mark.parametrize(
-    ("server_loads", "client_load", "foreign_load", "doubt"),
+    ("rival_delay_ms", "client_load", "cells", "note"),
     [
-        ([0.1, 0.2], 0.5, 0.05, ""),
-        ([0.1, 0.2], 0.95, 0.05, "the clients used 95 % of their cores"),
-        ([0.1, 0.1], 0.5, 0.05, "the busiest process used only 50 % of its cores"),
-        ([0.1, 0.2], 0.5, 0.3, "other processes used 30 % of a core"),
+        (99, 0.5, ("2,000", "500", "4.00"), ""),
+        (100, 0.5, ("2,000", "none", ""), ""),
+        (99, 0.95, ("2,000 ‡", "500", "4.00"), "‡ Possibly limited by the clients."),
     ],
 )
-def test_machine_benchmark_doubts_a_rate_that_the_deployment_has_not_limited(
-    server_loads: list[float], client_load: float, foreign_load: float, doubt: str, monkeypatch: pytest.MonkeyPatch
+def test_published_rate_is_the_highest_within_the_bound_and_is_marked_if_the_clients_were_busy(
+    rival_delay_ms: int, client_load: float, cells: tuple[str, ...], note: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.syspath_prepend(PROGRAM.parent)
-    from machine_figures import Series, find_doubts
-    from rival_servers import Step
+    from load_curve import LoadPoint
+    from machine_figures import CENTRIFUGO_1, NODE, Results, find_doubts
 
-    step = Step({}, 1, 0, [], server_loads, client_load, foreign_load, 0)
-    assert find_doubts([step], capacities=[0.2, 0.2]) == doubt
-    series = Series("joins", "{}", {"workers": [1, 4, 9], "nodes": [4, 2, 3]}, {"workers": doubt})
-    (row,) = series.compare("workers", "nodes")
-    assert (row.figure, row.ratio.split()[0]) == ("4 ‡" if doubt else "4", "2.00")
+    def curve(*points: tuple[int, int], doubt: str = "") -> list[LoadPoint]:
+        return [LoadPoint([rate], [delay_ms], [1], doubt) for rate, delay_ms in points]
+
+    results = Results()
+    results.curves["messages"] = {
+        NODE: curve((1_000, 20), (2_001, 50), (1_900, 90), (3_000, 200), doubt=find_doubts(client_load, 0)),
+        CENTRIFUGO_1: curve((500, rival_delay_ms), (6_000, 900)),
+    }
+    ((row,), rate_note), ((at_any_delay,), _) = results.rates_table(), results.machines_table()
+    assert (row.cells, rate_note) == (("messages, one core", *cells), note)
+    assert at_any_delay.ratio == "0.50"
 
 
 @pytest.mark.parametrize(
@@ -216,7 +224,7 @@ def test_machine_benchmark_imitates_cores_unless_servers_and_clients_have_four_p
     from deployments import Machine
 
     machine = Machine.of(cores)
-    assert (*machine, machine.core_share(4)) == (server_cpus, client_cpus, core_share)
+    assert (machine.server_cpus, machine.client_cpus, machine.core_share(4)) == (server_cpus, client_cpus, core_share)
 
 
 @pytest.mark.release  # test_livekit_agents.py has the same takeovers

@@ -1,4 +1,4 @@
-"""Reports of benchmarks (`benches/page.py`), and the headline figures that are copied from them (`docs/headlines.py`)."""
+"""Reports of benchmarks (`benches/page.py`)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import signal
 import sys
 from contextlib import nullcontext
 from pathlib import Path
-from xml.etree import ElementTree
 
 import pytest
 
@@ -15,7 +14,6 @@ from harness.program_import import import_program
 from palaver.core import _native
 
 page = import_program("page", "benches")
-headlines = import_program("headlines", "docs")
 
 ROWS = [
     page.Row("CPU per packet", "8 µs", "pion: 32 µs", "0.25", page.check_bars(0.25, (0.3, 0.1))),
@@ -120,29 +118,6 @@ def test_every_section_that_a_benchmark_writes_is_on_a_page_of_the_manual() -> N
     assert {page.find_page(name) for name in names} == set(page.BENCHMARK_PAGES)
 
 
-def test_headline_figures_in_the_docs_follow_the_table_that_a_benchmark_writes(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    (tmp_path / "benchmarks").mkdir()
-    (tmp_path / "benchmarks/media.md").write_text(f"# Benchmarks\n{WRITTEN}", "utf-8")
-    monkeypatch.setattr(headlines, "DOCS", tmp_path)
-    compared = [headlines.Headline("packet", "media", "CPU per packet"), headlines.Headline("gone", "media", "skipped")]
-    monkeypatch.setattr(headlines, "COMPARED", compared)
-    assert headlines.table().splitlines()[2:] == [
-        "| [packet](benchmarks/media.md#media-node) | 8 µs | pion: 32 µs | 0.25 |",
-        "|  |  | floor: 2 µs | 4.00 |",
-    ]
-    texts = list(ElementTree.fromstring(headlines.chart()).itertext())
-    assert {"8 µs against floor: 2 µs", "4.00", "0.25"} <= set(texts)
-
-
-def test_every_headline_figure_is_on_the_benchmark_page_and_its_chart_is_up_to_date() -> None:
-    """To fix: `make docs`."""
-    for headline in headlines.COMPARED:
-        assert [row for row in headlines.measurements(headline) if row.ratio], headline
-    assert headlines.CHART.read_text("utf-8") == headlines.chart()
-
-
 def test_make_bench_page_runs_every_benchmark_that_the_manual_reports() -> None:
     manual = "".join(path.read_text("utf-8") for path in page.BENCHMARK_PAGES)
     assert set(re.findall(r"-->\n`make (bench[\w-]*)", manual)) == set(import_program("targets", "benches").PUBLISHED)
@@ -155,7 +130,7 @@ def test_make_bench_page_continues_after_a_failure_and_names_the_benchmarks_to_r
     all_tables = import_program("all_tables", "benches")
     monkeypatch.setattr(all_tables, "IDLE_SECONDS", 0.001)
     for target, code in (("first", "exit(2)"), ("second", "exit(0)")):
-        benchmark = all_tables.PUBLISHED["bench"]._replace(command="-c", write=code)
+        benchmark = all_tables.PUBLISHED["bench-web"]._replace(command="-c", write=code)
         monkeypatch.setitem(all_tables.PUBLISHED, target, benchmark)
         monkeypatch.setitem(sys.modules["program"].BENCHMARKS, target, benchmark)
     monkeypatch.setattr(signal, "signal", lambda *_: None)  # keeps the handlers of pytest

@@ -1,4 +1,4 @@
-"""Rows and conclusions of the comparison with other servers (`benches/server_figures.py`)."""
+"""Rows of the comparison with other servers (`benches/server_figures.py`)."""
 
 from __future__ import annotations
 
@@ -29,14 +29,3 @@ def test_figure_without_a_rival_is_published_alone(figures):
         ("time", "3 s", "", "", True),
         ("time", "3 s", "earlier release: 6 s", "0.50", False),
     ]
-
-
-def test_conclusion_names_higher_costs_but_no_ties(figures):
-    def figure(what, ours):
-        return figures.Figure(what, "{}", {"Palaver": [ours], "earlier release": [1], "Rival": [100]})
-
-    won = [figure("lower cost", 50), figure("tie", 104)]
-    assert figures.describe_losses([*won, figure("higher cost", 200)]) == (
-        "- **Rival is more than 5 % better** in these rows: higher cost."
-    )
-    assert figures.describe_losses(won) == "- **Rival is more than 5 % better** in no row."

@@ -4,14 +4,13 @@
 //
 // The rooms get the URLs in turn, which is how a load balancer's hash spreads many rooms. With -random, each person selects any URL.
 //
-//	join ROOMS SIZE          fills new rooms as fast as the server admits people;
-//	                         ROOMS further numbers, if given, name the rooms: 7 stands for room-7
-//	send MILLISECONDS RATE   sends RATE messages a second to the rooms, or with 0 as many as the server takes
-//	talk MILLISECONDS        keeps one message of each room in flight, and measures how many the server delivers
-//	offer MILLISECONDS RATE  sends RATE messages a second without waiting for replies, and measures how many the server delivers
-//	leave ROOMS RATE         empties the oldest rooms, with RATE people a second
+//	join ROOMS SIZE IN_FLIGHT    fills new rooms, while IN_FLIGHT people at a time wait for their admission;
+//	                             ROOMS further numbers, if given, name the rooms: 7 stands for room-7
+//	send MILLISECONDS RATE       sends RATE messages a second to the rooms
+//	talk MILLISECONDS IN_FLIGHT  keeps IN_FLIGHT messages unanswered, and measures how many the server delivers
+//	leave ROOMS RATE             empties the oldest rooms, with RATE people a second
 //
-// Each reply has the count of joins, messages or leaves.
+// Each reply has the count of joins, messages or leaves. The replies to join and talk also have the p99 of the delays.
 package main
 
 import (
@@ -38,16 +37,15 @@ import (
 )
 
 const (
-	concurrentJoins  = 64
-	messagesInFlight = 512
+	// lanes is the number of groups of rooms that share the messages in flight evenly. A common window would fill with the messages
+	// of the slowest process and leave the others idle. With three or four processes, all rooms of a lane are at the same one.
+	lanes = 12
 	// firstMessageID is above the ids of the requests that a join needs.
 	firstMessageID = 3
 	textLength     = 160
 	// marker begins the text of every message. The time at which the message was due follows, in microseconds since `started`.
 	marker     = "@@"
 	timeDigits = 12
-	// rampUp is the time for which `talk` runs before it measures, so that the server's queues and deferred work are in a steady state.
-	rampUp = 250 * time.Millisecond
 )
 
 // protocol has the requests of a server, and the texts by which its replies and events are recognized without parsing them.
@@ -98,11 +96,12 @@ var (
 
 	rooms                   []*room
 	roomCount, messageCount int
-	inFlight                = make(chan struct{}, messagesInFlight)
 	deliveries, replies     atomic.Int64
 	closings                atomic.Int64
-	// latencies counts the deliveries by their delay in milliseconds. The last entry includes all longer delays.
+	// latencies counts the deliveries or joins by their delay in milliseconds. The last entry includes all longer delays.
 	latencies [10_000]atomic.Int64
+	// answered has a signal for each reply to a message of `talk`, by lane.
+	answered [lanes]chan struct{}
 )
 
 type room struct {
@@ -110,8 +109,7 @@ type room struct {
 	// url is the server to which the room's people connect.
 	url    string
 	people []*person
-	// answered signals a reply to any of the room's messages.
-	answered chan struct{}
+	lane   int
 }
 
 type person struct {
@@ -171,18 +169,36 @@ func (p *person) read(listed chan<- string) {
 func countDelivery(text []byte) {
 	due, err := strconv.Atoi(string(text[:timeDigits]))
 	commands.Check(err)
-	delay := time.Since(started) - time.Duration(due)*time.Microsecond
-	latencies[min(max(0, int(delay.Milliseconds())), len(latencies)-1)].Add(1)
+	countDelay(time.Since(started) - time.Duration(due)*time.Microsecond)
 	deliveries.Add(1)
+}
+
+func countDelay(delay time.Duration) {
+	latencies[min(max(0, int(delay.Milliseconds())), len(latencies)-1)].Add(1)
+}
+
+func forgetDelays() {
+	for index := range latencies {
+		latencies[index].Store(0)
+	}
+}
+
+// p99Milliseconds returns the p99 of the counted delays, rounded up.
+func p99Milliseconds() int {
+	var total int64
+	for index := range latencies {
+		total += latencies[index].Load()
+	}
+	p99 := len(latencies) - 1
+	for slower := latencies[p99].Load(); p99 > 0 && slower <= total/100; slower += latencies[p99].Load() {
+		p99--
+	}
+	return p99 + 1
 }
 
 func (r *room) countReply() {
 	select {
-	case <-inFlight:
-	default: // only `send` has this window
-	}
-	select {
-	case r.answered <- struct{}{}:
+	case answered[r.lane] <- struct{}{}:
 	default: // only `talk` waits for the signal
 	}
 	replies.Add(1)
@@ -213,7 +229,7 @@ func token(room, name string) string {
 }
 
 func (r *room) addPerson() {
-	url := r.url
+	began, url := time.Now(), r.url
 	if *isRandom {
 		url = urls[rand.IntN(len(urls))]
 	}
@@ -231,26 +247,28 @@ func (r *room) addPerson() {
 	case <-time.After(commands.Timeout):
 		commands.Fail("the join of %s got no reply", newcomer.name)
 	}
+	countDelay(time.Since(began))
 	r.people = append(r.people, newcomer)
 }
 
 func join(arguments []int) commands.Reply {
-	count, size := arguments[0], arguments[1]
+	count, size, inFlight := arguments[0], arguments[1], arguments[2]
+	forgetDelays()
 	// A room gets one person at a time and then queues again, so that consecutive joins are in different rooms.
 	queue := make(chan *room, count)
 	for index := range count {
 		roomCount++
 		number := roomCount
-		if numbers := arguments[2:]; len(numbers) > 0 {
+		if numbers := arguments[3:]; len(numbers) > 0 {
 			number = numbers[index]
 		}
 		url := urls[roomCount%len(urls)]
-		rooms = append(rooms, &room{name: fmt.Sprint("room-", number), url: url, answered: make(chan struct{}, 1)})
+		rooms = append(rooms, &room{name: fmt.Sprint("room-", number), url: url, lane: roomCount % lanes})
 		queue <- rooms[len(rooms)-1]
 	}
 	var unfilled sync.WaitGroup
 	unfilled.Add(count)
-	for range concurrentJoins {
+	for range inFlight {
 		go func() {
 			for room := range queue {
 				if room.addPerson(); len(room.people) < size {
@@ -268,7 +286,7 @@ func join(arguments []int) commands.Reply {
 			commands.Await("join events", size-1-index+server.echoes, person.joins.Load)
 		}
 	}
-	return commands.Reply{"count": count * size}
+	return commands.Reply{"count": count * size, "p99Milliseconds": p99Milliseconds()}
 }
 
 // send writes a message that is due at a given time. The buffer is returned for the next call.
@@ -295,9 +313,7 @@ type burst struct {
 func newBurst(duration time.Duration) *burst {
 	deliveries.Store(0)
 	replies.Store(0)
-	for index := range latencies {
-		latencies[index].Store(0)
-	}
+	forgetDelays()
 	watchdog := time.AfterFunc(duration+2*commands.Timeout, func() { commands.Fail("messages got no reply") })
 	return &burst{began: time.Now(), watchdog: watchdog}
 }
@@ -321,66 +337,46 @@ func send(arguments []int) commands.Reply {
 	duration, rate := time.Duration(arguments[0])*time.Millisecond, arguments[1]
 	b := newBurst(duration)
 	for time.Since(b.began) < duration {
-		if rate > 0 {
-			commands.Pace(b.began, b.count, rate)
-		}
-		inFlight <- struct{}{}
-		b.send(time.Now())
+		b.send(commands.Pace(b.began, b.count, rate))
 	}
 	b.finish()
 	return commands.Reply{"count": b.count}
 }
 
-// talk replies with the rate at which messages were delivered after `rampUp`. All rooms must have the same size.
-// Each room has its own window, because a common one would fill with the messages of the slowest process and leave the others idle.
+// talk replies with the rate and the p99 of all its messages. All rooms must have the same size.
+// The time runs until the last delivery: a batching server delivers in waves, of which a fixed interval would catch a random number.
 func talk(arguments []int) commands.Reply {
-	duration := time.Duration(arguments[0]) * time.Millisecond
-	b := newBurst(rampUp + duration)
+	duration, window := time.Duration(arguments[0])*time.Millisecond, max(1, arguments[1]/lanes)
+	b := newBurst(duration)
 	var talking sync.WaitGroup
 	var isOver atomic.Bool
 	var sent atomic.Int64
+	roomsByLane := map[int][]*room{}
 	for _, room := range rooms {
-		select {
-		case <-room.answered: // left from another command
-		default:
-		}
+		roomsByLane[room.lane] = append(roomsByLane[room.lane], room)
+	}
+	for lane, rooms := range roomsByLane {
+		answered[lane] = make(chan struct{}, window)
 		talking.Go(func() {
 			var buffer []byte
-			for turn := 0; !isOver.Load(); turn++ {
-				buffer = room.people[turn%len(room.people)].send(buffer, messageCount+int(sent.Add(1))-1, time.Now())
-				<-room.answered
+			for index := 0; !isOver.Load(); index++ {
+				if index >= window {
+					<-answered[lane]
+				}
+				people := rooms[index%len(rooms)].people
+				buffer = people[index/len(rooms)%len(people)].send(buffer, messageCount+int(sent.Add(1))-1, time.Now())
 			}
 		})
 	}
-	time.Sleep(rampUp)
-	began, before := time.Now(), deliveries.Load()
 	time.Sleep(duration)
-	served := float64(deliveries.Load()-before) / float64(rooms[0].receivers()) / time.Since(began).Seconds()
 	isOver.Store(true)
 	talking.Wait()
 	b.count = int(sent.Load())
 	b.expected = b.count * rooms[0].receivers()
 	messageCount += b.count
 	b.finish()
-	return commands.Reply{"count": b.count, "served": served}
-}
-
-// offer replies with the rates at which messages were written and delivered until the time was over, and with the p99 of their delays.
-// A delay counts from the time at which the message was due, so clients that fall behind cannot hide it.
-func offer(arguments []int) commands.Reply {
-	duration, rate := time.Duration(arguments[0])*time.Millisecond, arguments[1]
-	b := newBurst(duration)
-	for time.Since(b.began) < duration {
-		b.send(commands.Pace(b.began, b.count, rate))
-	}
-	offered := float64(b.count) / time.Since(b.began).Seconds()
-	served := offered * float64(deliveries.Load()) / float64(b.expected)
-	b.finish()
-	p99 := len(latencies) - 1
-	for slower := latencies[p99].Load(); p99 > 0 && slower <= int64(b.expected/100); slower += latencies[p99].Load() {
-		p99--
-	}
-	return commands.Reply{"count": b.count, "offered": offered, "served": served, "p99Milliseconds": p99 + 1}
+	served := float64(b.count) / time.Since(b.began).Seconds()
+	return commands.Reply{"count": b.count, "served": served, "p99Milliseconds": p99Milliseconds()}
 }
 
 func leave(arguments []int) commands.Reply {
@@ -408,5 +404,5 @@ func main() {
 	flag.Parse()
 	server, urls, key, secret = protocols[flag.Arg(0)], strings.Split(flag.Arg(1), ","), flag.Arg(2), flag.Arg(3)
 	debug.SetGCPercent(400) // the clients have one core, and memory to spare
-	commands.Serve(map[string]func([]int) commands.Reply{"join": join, "send": send, "talk": talk, "offer": offer, "leave": leave})
+	commands.Serve(map[string]func([]int) commands.Reply{"join": join, "send": send, "talk": talk, "leave": leave})
 }
