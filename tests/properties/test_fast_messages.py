@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
-from typing import Any, Final
+from collections.abc import Callable
+from itertools import product
+from typing import Any, Final, get_args
 
 import msgspec
 import pytest
@@ -13,9 +15,13 @@ from hypothesis import strategies as st
 from harness.plane import Client, Stage, make_plane
 from harness.relay_scenario import NullTracer, RelayScenario, count_native_messages
 from harness.settings import node_settings
+from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessageResult
+from palaver.protocol.types import ChatMode, Role
 from palaver.rooms.replica import event_records
 from palaver.rooms.turns import SHARE_SECONDS, TurnScheduler
+from palaver.signaling.admission import require_publishing
+from palaver.signaling.handlers import conversation
 
 LIMITS: Final = {"requests_per_second": 10, "request_burst": 12, "told_burst_bytes": 40_000, "errors_per_window": 1000}
 MODERATOR: Final = 0
@@ -241,6 +247,35 @@ def test_ordinary_room_message_takes_the_fast_path_from_a_clients_first_one(
     assert count_native_messages(scenario.room.log) == 1
     received = [[event["data"] for event in client.take("message")] for client in scenario.clients]
     assert received == [[] if number == sender else [data] for number in range(3)]
+
+
+def test_both_paths_apply_the_general_rights_for_every_role_grant_and_chat_mode() -> None:
+    def outcome(check: Callable[[], bool]) -> bool | str:
+        try:
+            return check()
+        except ProtocolError as error:
+            return str(error)
+
+    def general_rights() -> bool:
+        require_publishing(sender.grants, room.role_in_chat(sender), "data")
+        return not room.is_chat_closed_to(sender)
+
+    scenario = MessageScenario(True, MIXED)
+    room, sender = scenario.room, scenario.room.participants[scenario.peers[1]]
+    usual = sender.grants
+    changes = [{name: not value} for name, value in msgspec.structs.asdict(usual).items() if isinstance(value, bool)]
+    for sender.role, room.chat_rules.mode, change in product(get_args(Role), get_args(ChatMode), [{}, *changes]):
+        sender.grants = msgspec.structs.replace(usual, **change)
+        assert outcome(lambda: conversation._check_sender(room, sender)) == outcome(general_rights)
+
+
+def test_new_rule_about_senders_also_holds_on_the_fast_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    scenario = MessageScenario(True, MIXED)
+    monkeypatch.setattr(conversation, "_check_sender", lambda room, sender: sender.identity != "user1")
+    for sender in (1, 2):
+        scenario.apply_step(send(sender, sender))
+    assert [event["data"] for event in scenario.clients[MODERATOR].take("message")] == [2]
+    assert count_native_messages(scenario.room.log) == 1
 
 
 def test_room_messages_on_the_fast_path_wait_when_their_room_has_used_its_share_of_a_turn() -> None:

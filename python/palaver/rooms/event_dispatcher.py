@@ -263,12 +263,12 @@ class EventDispatcher:
 
         These serve an audience and the clients of data channels, and charge the sender for the writes to a large room.
         """
-        sessions = self._sessions
-        if self.data_clients or len(self.participants) > len(sessions) or len(sessions) >= EVENTS_PER_REQUEST:
+        count = len(self._sessions)
+        if self.data_clients or len(self.participants) > count or count >= EVENTS_PER_REQUEST:
             return None
-        if len(sessions) >= MIN_BROADCAST_RECIPIENTS:
+        if count >= MIN_BROADCAST_RECIPIENTS:
             self._context.has_broadcast = True
-        return [*sessions.values()]
+        return [*self._sessions.values()]
 
     def discard_pending(self) -> None:
         """Drop the queued events without sending them, because no participant has a connection. The log keeps the events."""

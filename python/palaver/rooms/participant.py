@@ -485,10 +485,10 @@ class ReplyCache:
 
     def replies(self, kind: type[T]) -> dict[str, T]:
         """Return the cached replies of one result type, by the key that identifies their request."""
-        return self._kinds.get(kind, {})
+        return self._kinds.get(kind) or {}
 
     def add(self, request: str, reply: Struct) -> None:
-        cached = self._kinds.setdefault(type(reply), {})
+        cached = self._kinds.get(type(reply)) or self._kinds.setdefault(type(reply), {})
         cached[request] = reply
         if len(cached) > MAX_REPLIES:
             del cached[next(iter(cached))]

@@ -60,13 +60,13 @@ class ConversationHandler:
 
     def send(self, message: Message, params: SendMessage) -> SendMessageResult:
         room, sender = message.room_and_participant
-        require_publishing(sender.grants, room.role_in_chat(sender), "data")
+        may_address_all = _check_sender(room, sender)
         if params.id is not None and (cached := sender.reply_cache.replies(SendMessageResult).get(params.id)):
             return cached
         check_retention(params, is_for_all=params.to is None)
         size = check_data(params.data, message.codec is MSGPACK)
         to = None if params.to is None else _recipients(room, params.to)
-        if room.is_chat_closed_to(sender) and (
+        if not may_address_all and (
             to is None or not all(room.participants[peer].is_exempt_from_closed_chat for peer in to)
         ):
             raise ProtocolError("forbidden", "the chat is closed: you can only write to moderators", need="roomAdmin")
@@ -100,10 +100,12 @@ class ConversationHandler:
         must_wait = turns.is_budget_spent or room.id in turns.queues
         if must_wait and (room.id != turns.served_room or room.id in turns.operations):
             return None
-        grants, reported_topics = sender.grants, self.settings.events.messages
-        if sender.role == "observer" or sender.is_listed_for_chat or grants.hidden or not grants.can_publish_data:
+        try:
+            if not _check_sender(room, sender) or sender.role == "observer" or sender.is_listed_for_chat:
+                return None  # the chat is closed, or the event needs a viewer's name
+        except ProtocolError:  # `send` reports the refusal
             return None
-        if room.chat_rules.mode == "moderators" or topic in reported_topics or "*" in reported_topics:
+        if self.settings.events.messages and self._is_reported(topic):
             return None
         if session.previous_ticket or session.has_foreign_seq:  # `confirm_ticket` is due
             return None
@@ -125,12 +127,14 @@ class ConversationHandler:
         self.administration.delete_messages(room, params, actor)
         return EMPTY
 
+    def _is_reported(self, topic: str) -> bool:
+        return topic in self.settings.events.messages or "*" in self.settings.events.messages
+
     def _observe(
         self, room: Room, sender: Participant, event: events.Message, size: int, to: frozenset[str] | None
     ) -> None:
-        settings = self.settings.events
-        if event.topic in settings.messages or "*" in settings.messages:
-            data = event.data if size <= settings.message_bytes else None
+        if self._is_reported(event.topic):
+            data = event.data if size <= self.settings.events.message_bytes else None
             details = WebhookMessage(event.id, event.topic, data, size, sorted(to or ()))
             room.observe("message_sent", sender, by=sender.peer, details=details)
 
@@ -149,6 +153,14 @@ class ConversationHandler:
     def update_room(self, message: Message, params: UpdateRoom) -> RoomVersionResult:
         room, actor = caller_as_moderator(message)
         return apply_idempotently(message, params, lambda: self.administration.update_room(room, params, actor))
+
+
+def _check_sender(room: Room, sender: Participant) -> bool:
+    """Apply the rules about who may send, for both paths. Return False if only moderators may receive, or raise ProtocolError."""
+    # The conditions save the usual sender four calls, which would slow down the fast path. A test compares them with the calls.
+    if sender.role == "observer" or sender.grants.hidden or not sender.grants.can_publish_data:
+        require_publishing(sender.grants, room.role_in_chat(sender), "data")
+    return room.chat_rules.mode != "moderators" or not room.is_chat_closed_to(sender)
 
 
 def _charge_audience_budget(room: Room, sender: Participant, size: int) -> None:
