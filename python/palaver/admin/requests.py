@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import inspect
 import logging
 import secrets
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -19,6 +18,7 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.protocol.codec import JSON, MAX_NESTING, json_nests_deeper, normalize_text, split_path
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.rooms.rights import Claims
+from palaver.tasks import TaskSet
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -148,7 +148,7 @@ class RequestExecutor:
         self._operations = {operation.id: operation for operation in operations}
         self._notify_participants = notify_participants
         self._when_replicated = confirm
-        self._running_tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
 
     def execute(self, data: bytes, reply: SendResponse) -> None:
         """Execute a request and send the reply. Never raises. Lists above MAX_RESPONSE_BYTES are shortened and get a cursor."""
@@ -159,20 +159,16 @@ class RequestExecutor:
             reply(*error_response(ProtocolError("method_not_found", "this node does not support the operation")))
             return
         if inspect.iscoroutinefunction(operation.handler):
-            self._spawn(operation, self._run_async(operation, request, reply))
+            self._tasks.start(self._run_async(operation, request, reply), operation.id)
             return
         for attempt in _with_halving_limit(operation, request):
             response = self._run(operation, attempt)
             if not isinstance(response, AdminResponse):
-                return self._spawn(operation, self._reply_when_stored(operation, request, response, reply))
+                self._tasks.start(self._reply_when_stored(operation, request, response, reply), operation.id)
+                return
             if _fits_link(response):
                 return self._reply(operation, request, response, reply, is_change=operation.method != "GET")
         reply(*TOO_LARGE)
-
-    def _spawn(self, operation: Operation, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work, name=operation.id)
-        self._running_tasks.add(task)
-        task.add_done_callback(self._running_tasks.discard)
 
     async def _reply_when_stored(
         self, operation: Operation, request: AdminRequest, result: Awaitable[Any], reply: SendResponse

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, Literal
@@ -26,6 +26,7 @@ from palaver.client.reconnector import repeat_while_busy
 from palaver.client.recording import Kind, Recorder
 from palaver.errors import PalaverError
 from palaver.rtc.patterns import TestPicture, TestTone
+from palaver.tasks import TaskSet
 
 Mode = Literal["media", "p2p"]
 CALL_KINDS: Final[dict[Mode, Literal["node", "p2p"]]] = {"media": "node", "p2p": "p2p"}
@@ -74,7 +75,7 @@ class Bot:
         """Ids of the producers that the bot receives."""
         self._missing: set[str] = set()
         """Ids of the producers that do not fit within the node's limits."""
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet(self._on_task_error)
         self._stopped = asyncio.Event()
         self._has_left = False
         self._failure: BaseException | None = None
@@ -101,7 +102,7 @@ class Bot:
             self._report_event("joined", room=room.id, peer=room.you.id, identity=room.you.identity, peers=peers)
             event_task = asyncio.create_task(self._handle_events(), name="bot: events")
             event_task.add_done_callback(lambda task: self._stopped.set())
-            self._spawn(self._report_progress(), "bot: progress")
+            self._tasks.start(self._report_progress(), "bot: progress")
             if self._mode == "p2p":
                 await self._start_peer_calls()
             else:
@@ -124,7 +125,7 @@ class Bot:
 
     async def _start_media_call(self) -> None:
         for producer in list(self.client.room.producers):
-            self._spawn(self._receive_producer(producer), f"bot: watching {producer}")
+            self._tasks.start(self._receive_producer(producer), f"bot: watching {producer}")
         publications = await asyncio.gather(*(self.client.publish(track) for track in self._tracks))
         self._report_event("sending", kinds=[publication.kind for publication in publications])
 
@@ -161,7 +162,7 @@ class Bot:
             )
         self._report_event("sending", kinds=[track.kind for track in self._tracks])
         for peer in list(self.client.room.peers):
-            self._spawn(self._call_peer(peer), f"bot: calling {peer}")
+            self._tasks.start(self._call_peer(peer), f"bot: calling {peer}")
 
     async def _call_peer(self, peer: str) -> None:
         if peer not in self.client.media.calls.open:  # the peer may have called meanwhile
@@ -173,7 +174,9 @@ class Bot:
 
     def _receive_call(self, call: PeerCall) -> None:
         def receive_track(track: MediaStreamTrack) -> None:
-            self._spawn(self._read_track(track, call.peer, DEFAULT_SOURCES[track.kind]), f"bot: watching {call.peer}")
+            self._tasks.start(
+                self._read_track(track, call.peer, DEFAULT_SOURCES[track.kind]), f"bot: watching {call.peer}"
+            )
 
         for track in call.tracks:
             receive_track(track)
@@ -187,9 +190,9 @@ class Bot:
             if event.name == "peerLeft" and self._recorder is not None:
                 self._recorder.close_files_of(event["peer"])
             if event.name == "producerAdded" and self._mode == "media":
-                self._spawn(self._receive_producer(event["id"]), f"bot: watching {event['id']}")
+                self._tasks.start(self._receive_producer(event["id"]), f"bot: watching {event['id']}")
             elif event.name == "rejoined" and self._mode == "p2p":
-                self._spawn(self._start_peer_calls(), "bot: calling everybody again")
+                self._tasks.start(self._start_peer_calls(), "bot: calling everybody again")
             elif event.name == "tracksMissing":
                 self._report_missing(event["tracks"])
             elif event.name == "mediaBlocked":
@@ -248,17 +251,10 @@ class Bot:
         if not self._has_left:
             self._report(name, details)
 
-    def _spawn(self, work: Coroutine[Any, Any, None], name: str) -> None:
-        task = asyncio.create_task(work, name=name)
-        self._tasks.add(task)
-        task.add_done_callback(self._on_task_done)
-
-    def _on_task_done(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        error = None if task.cancelled() else task.exception()
+    def _on_task_error(self, name: str, error: BaseException) -> None:
         if isinstance(error, ClientError):
             self._report_event("problem", message=str(error))
-        elif error is not None:
+        else:
             self._failure = error
             self.stop()
 

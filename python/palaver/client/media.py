@@ -30,6 +30,7 @@ from palaver.client.quality_reports import report_quality
 from palaver.client.subscription import Subscription
 from palaver.client.transport import NodeTransport
 from palaver.rtc import MediaTimeline, SenderTrack
+from palaver.tasks import TaskSet
 
 RETRY_SECONDS = (1.0, 2.0, 4.0, 8.0, 15.0)
 """Backoff before a failed peer connection is replaced, in seconds, indexed by the number of earlier failures."""
@@ -85,7 +86,7 @@ class MediaController:
         self._assignments = asyncio.Lock()
         """Lock that applies `youSubscriptions` events in their order."""
         self._closed = self._is_watching_silence = self._is_reporting = False
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet(lambda name, error: _log.warning("%s failed", name, exc_info=error))
         self._blocked_watch = BlockedWatch(client, self._connections)
         self._remove_listeners = [
             client.on("reconnecting", lambda event: self._blocked_watch.set_online(False)),
@@ -369,7 +370,7 @@ class MediaController:
         """Take a subscription off its connection, and close its consumer at the node."""
         subscription.detach()
         if subscription.is_at_node and not self._closed:
-            task = self._start_task(self._close_at_node("closeConsumer", subscription.id), "closeConsumer")
+            task = self._tasks.start(self._close_at_node("closeConsumer", subscription.id), "closeConsumer")
             self._closing.add(task)
             task.add_done_callback(self._closing.discard)
         subscription.is_at_node, subscription.transport = False, None
@@ -401,7 +402,7 @@ class MediaController:
 
     def _on_producer_added(self, event: Event) -> None:
         if self._gathering is None or self._gathering.done():
-            self._gathering = self._start_task(asyncio.sleep(GATHER_SECONDS), "gathering of new producers")
+            self._gathering = self._tasks.start(asyncio.sleep(GATHER_SECONDS), "gathering of new producers")
 
     def _on_producer_closed(self, event: Event) -> None:
         for subscription in list(self.subscriptions.values()):
@@ -601,18 +602,7 @@ class MediaController:
         if self._closed:
             work.close()
         else:
-            self._start_task(work, name)
-
-    def _start_task(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
-        task = asyncio.create_task(work, name=name)
-        self._tasks.add(task)
-        task.add_done_callback(self._on_task_done)
-        return task
-
-    def _on_task_done(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled() and task.exception() is not None:
-            _log.warning("%s failed", task.get_name(), exc_info=task.exception())
+            self._tasks.start(work, name)
 
     async def close(self) -> None:
         """End all connections, publications, subscriptions and calls. The caller keeps the tracks passed to `publish`."""

@@ -18,6 +18,7 @@ from palaver.client.codec import new_id
 from palaver.client.errors import ClientError, PeerRefused, RequestRefused, RequestTimeout, SessionLost
 from palaver.client.events import Event
 from palaver.client.room import Peer, Room
+from palaver.tasks import TaskSet
 
 REQUEST_TOPIC: Final = "palaver.ask"
 ANSWER_TOPIC: Final = "palaver.answer"
@@ -44,7 +45,7 @@ class PeerRequests:
         self._send_request = send_request
         self.handlers: dict[str, MethodHandler] = {}
         """Handlers of this client by method name."""
-        self.answer_tasks: set[asyncio.Task[None]] = set()
+        self.answer_tasks = TaskSet()
         """Tasks that answer requests of other participants."""
         self._pending: dict[str, _PendingPeerRequest] = {}
 
@@ -115,9 +116,7 @@ class PeerRequests:
 
     def _start_answer(self, peer: Peer, request: dict[str, Any]) -> None:
         is_busy = len(self.answer_tasks) >= MAX_CONCURRENT_ANSWERS
-        task = asyncio.create_task(self._answer(peer, request, is_busy), name="answer")
-        self.answer_tasks.add(task)
-        task.add_done_callback(self.answer_tasks.discard)
+        self.answer_tasks.start(self._answer(peer, request, is_busy), "answer")
 
     async def _answer(self, peer: Peer, request: dict[str, Any], is_busy: bool) -> None:
         id, outcome = request.get("id"), await self._call_handler(peer, request, is_busy)

@@ -19,6 +19,7 @@ from msgspec import Struct
 
 from palaver.errors import PalaverError
 from palaver.rtc.timeline import AUDIO_RATE, Media
+from palaver.tasks import TaskSet
 
 Kind = Literal["audio", "video"]
 
@@ -186,7 +187,7 @@ class Recorder:
         self._on_open = opened
         self._track_groups: dict[str, list[_TrackGroup]] = {}
         """Each participant's tracks by peer id, in groups of one audio and one video track that share a file."""
-        self._closing: set[asyncio.Task[None]] = set()
+        self._closing = TaskSet()
         self._file_count = 0
 
     async def join(self, peer: str, kind: Kind) -> Recording | None:
@@ -238,9 +239,7 @@ class Recorder:
                     del group.files[kind]
                     group.live.discard(kind)
                     if not file.cancelled() and file.exception() is None:
-                        closing = asyncio.create_task(file.result().close(), name="finishing a recording")
-                        self._closing.add(closing)
-                        closing.add_done_callback(self._closing.discard)
+                        self._closing.start(file.result().close(), "finishing a recording")
 
     async def close(self) -> None:
         for peer in list(self._track_groups):

@@ -39,6 +39,7 @@ from palaver.core.join_status import JoinStatus, is_ip_address, restate_for_secr
 from palaver.core.types import EngineSetting
 from palaver.errors import SettingsError
 from palaver.storage.private_file import lock_directory
+from palaver.tasks import TaskSet
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -185,7 +186,7 @@ class AsyncCluster:
         self._own_request_ids = itertools.count(-1, -1)  # the driver's ids are not negative
         self._replies: dict[int, asyncio.Future[bytes]] = {}
         self._flushes: dict[int, asyncio.Future[Flushed]] = {}
-        self._handlers: set[asyncio.Task[None]] = set()
+        self._handlers = TaskSet()
 
     async def __aenter__(self) -> Self:
         """Start the member, and wait until it has joined and all members send to it. Raise what `ClusterDriver.start` raises."""
@@ -556,10 +557,7 @@ class AsyncCluster:
         elif len(self._handlers) >= MAX_HANDLERS:
             reason = "the member has too many requests"
         else:
-            task = asyncio.create_task(self._run_handler(self._on_request, request), name="request of a cluster member")
-            self._handlers.add(task)
-            task.add_done_callback(self._handlers.discard)
-            return task
+            return self._handlers.start(self._run_handler(self._on_request, request), "request of a cluster member")
         with suppress(ArgumentError, CapacityError, StoppedError):  # the request then ends at its timeout
             self._refuse(request, reason)
         return None

@@ -19,6 +19,7 @@ from palaver.protocol.codec import BINARY, MSGPACK, data_frame, payload_of, spli
 from palaver.protocol.methods.session import Empty, Heartbeat, Join, JoinResult, Leave, Resume
 from palaver.protocol.types import Params
 from palaver.signaling.ports import GOING_AWAY, SOCKET_LOST, Connection, FastPathHandler
+from palaver.tasks import TaskSet
 
 log = logging.getLogger(__name__)
 R = TypeVar("R")
@@ -107,12 +108,10 @@ class BackgroundTasks:
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
 
     def start(self, work: Coroutine[Any, Any, object]) -> asyncio.Task[None]:
-        task = asyncio.create_task(self._run(work), name=self._name)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        task = self._tasks.start(self._run(work), self._name)
         task.add_done_callback(lambda _: work.close())  # a task that is cancelled before its start never awaits `work`
         return task
 

@@ -10,11 +10,11 @@ import asyncio
 import logging
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from functools import partial
 from itertools import count
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
@@ -52,6 +52,7 @@ from palaver.signaling.ports import (
     SfuTransportId,
     TransportState,
 )
+from palaver.tasks import TaskSet
 
 log = logging.getLogger(__name__)
 
@@ -118,7 +119,7 @@ class EmbeddedMediaNode(ABC):
         one request may affect a thousand consumers."""
         self._to_route: dict[Consumer, None] = {}
         """Consumers whose source or media section may have changed in this turn. Their producers are in `_to_forward`."""
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
         self._turns = TurnShare(seconds=NEGOTIATION_SHARE_SECONDS)
         self._large_negotiations = WeakValueDictionary[str, asyncio.Semaphore]()
         self._forwarded = 0
@@ -284,7 +285,7 @@ class EmbeddedMediaNode(ABC):
         transport = self._transports.get(handle)
         if transport is None or not transport.buffer_candidates(candidates):
             return
-        self._spawn(self._trickle(transport), f"candidates of {handle.peer}/{handle.transport}")
+        self._tasks.start(self._trickle(transport), f"candidates of {handle.peer}/{handle.transport}")
 
     # producers and consumers
 
@@ -530,7 +531,7 @@ class EmbeddedMediaNode(ABC):
 
     def _close_later(self, connection: MediaConnection) -> None:
         self._forwarded += connection.forwarded
-        self._spawn(connection.close(), "closing a connection")
+        self._tasks.start(connection.close(), "closing a connection")
 
     def _reassign_sections(self, transport: Transport) -> None:
         """Match a transport's producers and consumers to its media sections again, and update the affected forwarding."""
@@ -642,11 +643,6 @@ class EmbeddedMediaNode(ABC):
 
     def _report_state(self, handle: SfuTransportId, state: TransportState) -> None:
         asyncio.get_running_loop().call_soon(self._events.transport_state, handle, state)
-
-    def _spawn(self, work: Coroutine[Any, Any, None], name: str) -> None:
-        task = asyncio.get_running_loop().create_task(work, name=name)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
 
 
 def _to_bad_sdp(error: SdpError) -> BadSdp:

@@ -10,6 +10,7 @@ from typing import Final, TypeVar
 from palaver.protocol.errors import NodeBusyError
 from palaver.signaling.app_methods import AppCallTimeout
 from palaver.signaling.media import BUSY_RETRY_MS
+from palaver.tasks import TaskSet
 
 T = TypeVar("T")
 
@@ -23,15 +24,15 @@ class AppCalls:
     """Running handlers of an application. Each has its own task, so its time limit holds even if it ignores the cancellation."""
 
     def __init__(self) -> None:
-        self._running: set[asyncio.Task[object]] = set()
+        self._running = TaskSet(
+            lambda name, error: None
+        )  # the caller gets the exception, unless it has stopped waiting
 
     async def run(self, handler: Callable[[], Awaitable[T]], seconds: float) -> T:
         """Return the result of a handler or raise its exception. Raise AppCallTimeout, or NodeBusyError if too many run."""
         if len(self._running) >= MAX_RUNNING_CALLS:
             raise NodeBusyError(BUSY_RETRY_MS)
-        task = asyncio.create_task(_without_exit(handler), name="application")
-        self._running.add(task)
-        task.add_done_callback(self._forget)
+        task = self._running.start(_without_exit(handler), "application")
         try:
             await asyncio.sleep(0)  # a handler that ends in its first step needs neither a wait nor a timer
             if not task.done():
@@ -51,11 +52,6 @@ class AppCalls:
             task.cancel()
         if self._running:
             await asyncio.wait(self._running, timeout=CLOSE_SECONDS)
-
-    def _forget(self, task: asyncio.Task[object]) -> None:
-        self._running.discard(task)
-        if not task.cancelled():
-            task.exception()  # otherwise asyncio reports the exception of a handler whose caller has stopped waiting
 
 
 def _traceback_of(coroutine: object) -> TracebackType | None:

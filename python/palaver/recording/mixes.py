@@ -45,7 +45,7 @@ from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.tasks import cancel_and_wait
+from palaver.tasks import TaskSet, cancel_and_wait
 
 log = logging.getLogger(__name__)
 
@@ -146,7 +146,7 @@ class MixManager:
         self._processor = PartProcessor(settings)
         self.uploads = self._processor.uploads
         self._recordings: dict[str, _Recording] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
         self._is_closed = False
         self.disk_use = retention.DiskUse()
         self.part_operation = Operation("GET", "/parts/{id}", "getRecordingPart", "", self._report, PartReport | None)
@@ -348,9 +348,7 @@ class MixManager:
         if recording.task is not None:
             recording.task.cancel()  # the room is back, so any work after its supposed end is void
         if not self._is_closed:
-            recording.task = asyncio.create_task(self._finish(recording, delay), name=f"mix {recording.mix.id}")
-            self._tasks.add(recording.task)
-            recording.task.add_done_callback(self._tasks.discard)
+            recording.task = self._tasks.start(self._finish(recording, delay), f"mix {recording.mix.id}")
 
     def folder_of(self, id: str) -> Path:
         return Path(self._settings.recording.folder, id).absolute()

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -34,7 +34,7 @@ from palaver.recording.part_folder import FOLDER_GONE
 from palaver.recording.recording_folder import LiveStream, RecordingFolder
 from palaver.recording.stream_recorder import StreamRecorder, packet_seconds
 from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer, reorder_buffer_of
-from palaver.tasks import cancel_and_wait
+from palaver.tasks import TaskSet, cancel_and_wait
 
 Report = Callable[[str, Mapping[str, Any]], None]
 """Function called with the name and details of each reported event; see `RoomRecorder`."""
@@ -132,7 +132,7 @@ class RoomRecorder:
         """Streams of the last scene that was stored."""
         self._omitted: set[str] = set()
         """Ids of the producers that have been reported as not fitting within the node's limits."""
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet(self._on_task_error)
         self._loop = asyncio.get_running_loop()
         self._end_reason: asyncio.Future[str] = self._loop.create_future()
 
@@ -161,7 +161,7 @@ class RoomRecorder:
             await asyncio.sleep(MAX_REPLACEMENT_SECONDS)
             hand_over()
 
-        self._spawn(request(), "recorder: replacement")
+        self._tasks.start(request(), "recorder: replacement")
 
     async def run(self, room: str, seconds: float | None = None) -> None:
         """Join and record until `seconds` have passed, the session has ended or `stop` is called.
@@ -181,11 +181,11 @@ class RoomRecorder:
             if self._folder.was_interrupted:
                 with contextlib.suppress(OSError):  # The files are playable without the repair.
                     self._repair = await start_repair([self._path])
-            self._spawn(self._follow_session(), "recorder: events")
-            self._spawn(self._flush_streams(), "recorder: flush")
-            self._spawn(self._save_index(), "recorder: progress")
-            self._spawn(self._watch_media(), "recorder: watch")
-            self._spawn(self._send_reports(), "recorder: reports")
+            self._tasks.start(self._follow_session(), "recorder: events")
+            self._tasks.start(self._flush_streams(), "recorder: flush")
+            self._tasks.start(self._save_index(), "recorder: progress")
+            self._tasks.start(self._watch_media(), "recorder: watch")
+            self._tasks.start(self._send_reports(), "recorder: reports")
             for producer in list(joined.producers):
                 self._start_recording(producer)
             self._update_scene()
@@ -216,7 +216,7 @@ class RoomRecorder:
             )
         else:
             track = LiveTrack(peer.identity, producer.source)
-            self._spawn(self._record(producer, track, self._stream_for(peer, producer)), f"recorder: {id}")
+            self._tasks.start(self._record(producer, track, self._stream_for(peer, producer)), f"recorder: {id}")
 
     async def _record(self, producer: Producer, track: LiveTrack, recorder: StreamRecorder) -> None:
         is_video = producer.kind == "video"
@@ -440,19 +440,12 @@ class RoomRecorder:
         if not work.cancelled() and (error := work.exception()) is not None:
             self._fail(error)
 
-    def _spawn(self, work: Coroutine[Any, Any, None], name: str) -> None:
-        task = asyncio.create_task(work, name=name)
-        self._tasks.add(task)
-        task.add_done_callback(self._on_task_done)
-
-    def _on_task_done(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        error = None if task.cancelled() else task.exception()
+    def _on_task_error(self, name: str, error: BaseException) -> None:
         if isinstance(error, RequestRefused):
             self._report_missing(f"a track cannot be recorded: {error}")
         elif isinstance(error, ConnectionLost) and error.code == CloseCode.REPLACED:
             self.stop("replaced", goes_on_elsewhere=True)
-        elif error is not None:
+        else:
             self._fail(error)
 
     def _fail(self, error: BaseException) -> None:

@@ -14,7 +14,7 @@ from typing import ClassVar, Final
 from palaver.errors import PalaverError
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import WebhookSettings
-from palaver.tasks import cancel_and_wait
+from palaver.tasks import TaskSet, cancel_and_wait
 from palaver.webhooks.schedule import DeliveryQueue
 
 log = logging.getLogger(__name__)
@@ -65,7 +65,7 @@ class EventSender(ABC):
         self._read_event = read_event
         self._settle = settle
         self._wake = asyncio.Event()
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet(lambda name, error: log.error("a webhook task failed", exc_info=error))
         self._paused_until = 0.0
 
     @property
@@ -107,9 +107,7 @@ class EventSender(ABC):
             number = self.queue.take_next(now)
             if number is None:
                 return
-            task = asyncio.create_task(self._deliver(number), name="webhook")
-            self._tasks.add(task)
-            task.add_done_callback(self._on_task_done)
+            self._tasks.start(self._deliver(number), "webhook").add_done_callback(lambda _: self._wake.set())
 
     async def _wait_until_due(self, now: float) -> None:
         due = self._paused_until if now < self._paused_until else self.queue.next_due()
@@ -117,12 +115,6 @@ class EventSender(ABC):
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._wake.wait()
-
-    def _on_task_done(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        self._wake.set()
-        if not task.cancelled() and task.exception() is not None:
-            log.error("a webhook task failed", exc_info=task.exception())
 
     async def _deliver(self, number: int) -> None:
         fields = {"to": self.receiver_name, "number": number}
