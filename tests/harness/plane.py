@@ -190,9 +190,10 @@ def make_plane(stage: Stage, **others: Any) -> SignalingPlane:
         "entropy": stage._chance.randbytes,
         "spawn": stage.spawned.append,
         "new_future": asyncio.Future,
-        "drain": stage.drains.append,
     }
-    return SignalingPlane(stage.settings, **(parts | others))
+    plane = SignalingPlane(stage.settings, **(parts | others))
+    plane.diagnostics.drain = stage.drains.append
+    return plane
 
 
 class Stage:

@@ -93,7 +93,7 @@ async def test_moving_a_participant_needs_a_token_from_the_application_if_the_no
 async def test_moving_a_participant_fails_if_the_destination_room_would_refuse_its_join() -> None:
     async with two_nodes(http=HTTP) as nodes, joined_client(nodes[0], "ada", "hall"):
         owner, other = owner_and_other(nodes, "hall")
-        peer, cluster = peer_of(owner, "hall", "ada"), other.node._parts.admin.nodes
+        peer, cluster = peer_of(owner, "hall", "ada"), other.node.other_nodes
         assert cluster is not None
         full, locked, banned, free = [name for name in map(str, range(99)) if cluster.would_own(name)][:4]
         await administer(other, "call", "POST", f"rooms/{full}/open", {"maxPeers": 1})

@@ -43,6 +43,10 @@ class AdminApi:
         )  # fmt: skip
         self._operations_by_id = {operation.id: operation for operation in self.operations}
 
+    def add_operations(self, *operations: Operation) -> None:
+        """Make further operations available to `execute`, without routes or entries in the OpenAPI document."""
+        self._operations_by_id |= {operation.id: operation for operation in operations}
+
     async def execute(self, request: AdminRequest, *, is_direct: bool = False) -> AdminResponse:
         """Execute a request here or at the node that owns its room. Never raises.
 

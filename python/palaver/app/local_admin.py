@@ -17,7 +17,7 @@ from palaver.node import SignalingNode
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.server import AsyncAdmin
 from palaver.signaling.app_types import encode_result
-from palaver.tasks import cancel_and_wait
+from palaver.tasks import TaskSet, cancel_and_wait
 
 T = TypeVar("T")
 CLIENT: Final = "application"
@@ -36,7 +36,7 @@ class LocalAdmin(AsyncAdmin):
         self._url = "the node in this process"
         self._node: SignalingNode | None = node
         self._loop = asyncio.get_running_loop()
-        self._running: set[asyncio.Task[AdminResponse]] = set()
+        self._running = TaskSet()
 
     async def _send(self, method: str, path: str, query: dict[str, str], body: bytes | None) -> tuple[int, bytes]:
         try:
@@ -62,14 +62,14 @@ class LocalAdmin(AsyncAdmin):
 
     async def _call(self, operation: str, room: str | None, body: object) -> Any:
         """Return the result of an operation in a room, or without a room the sum of all nodes' results. Raise ProtocolError."""
-        service = (await self._open_node()).admin_service
+        node = await self._open_node()
         request = AdminRequest(operation, {} if room is None else {"room": room}, {}, encode_result(body), CLIENT)
-        response = await self._on_loop(service.door_api.execute(request, is_direct=True))
+        response = await self._on_loop(node.admin_service.door_api.execute(request, is_direct=True))
         result = msgspec.json.decode(response.body)
         if response.status != 200:
             raise ProtocolError(message=result["error"]["message"], **result["error"]["data"])
-        if room is None:
-            replies = await self._on_loop(service.ask_others(request.encode()))
+        if room is None and node.other_nodes is not None:
+            replies = await self._on_loop(node.other_nodes.collect_replies(request.encode()))
             result += sum(decode_response(reply, int) or 0 for reply in replies)
         return result
 
@@ -90,9 +90,7 @@ class LocalAdmin(AsyncAdmin):
         """Run a request in its own task. As over HTTP, a caller that is cancelled does not leave an operation half done."""
         if len(self._running) >= MAX_RUNNING_REQUESTS:
             raise ProtocolError("rate_limited", "too many admin requests are in progress", after_ms=BUSY_RETRY_MS)
-        task = asyncio.create_task(api.execute(request), name=request.operation)
-        self._running.add(task)
-        task.add_done_callback(self._running.discard)
+        task = self._running.start(api.execute(request), request.operation)
         await asyncio.wait({task}, timeout=TIMEOUT_SECONDS)
         if not task.done():
             raise ProtocolError(

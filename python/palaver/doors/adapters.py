@@ -55,7 +55,7 @@ class ProtocolAdapters:
         plane: SignalingPlane,
         *,
         node: Callable[[], str],
-        ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]],
+        ask_node: Callable[[str, bytes], Awaitable[AdminResponse | None]] | None,
         administer: Callable[[AdminRequest], Awaitable[AdminResponse]],
         create_agent_token: Callable[..., str],
         engine_refusal: EngineRefusal = lambda clients: None,
@@ -66,7 +66,7 @@ class ProtocolAdapters:
 
         `node` returns the id of this node, or an empty string without a cluster. `ask_node` sends an admin request to another
         node. `administer` executes an admin operation at the node that owns the room. `create_agent_token` returns a token for
-        an identity, a room and further grants, or raises LookupError. `ask_owner` is only needed in a cluster.
+        an identity, a room and further grants, or raises LookupError. `ask_node` and `ask_owner` are only needed in a cluster.
         `open_recording(id, name, room)` opens a file of a room's recording, or raises ProtocolError.
         """
         self.entrances: list[Entrance] = [_recordings_entrance(administer, open_recording)] if open_recording else []
@@ -110,8 +110,8 @@ class ProtocolAdapters:
             gateway=gateway,
             plane=plane,
             node=node,
-            ask_node=ask_node,
-            ask_owner=ask_owner or _no_other_owner,
+            ask_node=ask_node or _no_other_node,
+            ask_owner=ask_owner or _no_other_node,
             stream_keys=stream_keys,
         )
         self.operations += media_sessions.operations
@@ -171,7 +171,7 @@ def _recordings_entrance(
     )
 
 
-async def _no_other_owner(room: str, request: bytes) -> None:
+async def _no_other_node(target: str, request: bytes) -> None:
     return None
 
 

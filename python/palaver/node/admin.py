@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from palaver.admin import (
     AdminApi,
-    AdminResponse,
     AgentsApi,
     BansApi,
     ClusterApi,
@@ -22,10 +21,8 @@ from palaver.admin import (
 )
 from palaver.admin.room_state import RoomStateApi
 from palaver.cluster import ClusterMember
-from palaver.node.admin_nodes import LinkedClusterAdminClient
 from palaver.node.cluster_admin import GossipClusterAdmin, MajoritySource, NatsClusterAdmin, StatusSource
 from palaver.node.report import node_report, node_view
-from palaver.recording.finished_recordings import FinishedRecordings
 from palaver.sharing.owner_requests import RequestHandler
 
 if TYPE_CHECKING:
@@ -40,31 +37,16 @@ class NodeAdminService(NamedTuple):
     handle_request: RequestHandler
     """Handler of requests from the admin APIs of other nodes."""
     events: EventsApi
-    nodes: LinkedClusterAdminClient | None
     door_api: AdminApi
     """Room operations for `node.room`, and for other server APIs such as LiveKit's RoomService. Always enabled."""
-    recordings: FinishedRecordings
-
-    async def ask_node(self, node: str, request: bytes) -> AdminResponse | None:
-        """Return the reply of another node to a request, or None without a reply."""
-        return None if self.nodes is None else await self.nodes.ask_node(node, request)
-
-    async def ask_others(self, request: bytes) -> list[AdminResponse | None]:
-        """Return the reply of each other node to a request, or None for a node that does not reply."""
-        return [] if self.nodes is None else [response for _, response in await self.nodes.ask_others(request)]
-
-    async def ask_owner(self, room: str, request: bytes) -> AdminResponse | None:
-        """Return the reply of a room's owner, or None if no other node owns the room. Raise ProtocolError unavailable."""
-        return None if self.nodes is None else await self.nodes.ask_owner(room, request)
 
 
 def create_admin(node: NodeParts) -> NodeAdminService:
     plane, cluster, rooms, webhooks = node.plane, node.cluster, node.rooms, node.webhooks
     sessions, administration = plane.sessions, plane.administration
     node_api = NodeApi(lambda: node_report(node), lambda: node_view(node))
-    participants: ParticipantsApi = ParticipantsApi(plane.moves, lambda request: door_api.execute(request))
-    finished = FinishedRecordings(node.recorders.mixes, plane.invitations.is_revoked)
-    nodes = LinkedClusterAdminClient(rooms, cluster, sessions) if rooms and cluster else None
+    nodes, door_api, finished = node.other_nodes, node.door_api, node.finished_recordings
+    participants = ParticipantsApi(plane.moves, door_api.execute)
     room_api = RoomsApi(sessions, administration, nodes)
     # Only other nodes, other protocols and the application may call these operations.
     internal_operations = (
@@ -93,16 +75,11 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         node_queries = (node_api.list_operation, refusals.list_operation, *events.internal_operations)
         operations = (*room_api.operations, *feature_operations, *node_queries, *internal_operations)
         handle_request = RequestExecutor(operations, room_api.notify_participants, nodes.confirm).execute
-    door_operations = (
-        *room_api.operations,
-        *participants.operations,
-        *recordings.operations,
-        *agents.operations,
-        *internal_operations,
+    door_api.add_operations(
+        *room_api.operations, *participants.operations, *recordings.operations, *agents.operations, *internal_operations
     )
-    door_api: AdminApi = AdminApi(door_operations, room_api.notify_participants, nodes)
     if webhooks is None:
-        return NodeAdminService(None, handle_request, events, nodes, door_api, finished)
+        return NodeAdminService(None, handle_request, events, door_api)
     machine = node.machine_drain
     drain = DrainApi(
         machine or node.drain, lambda: len(sessions.sessions), machine.wait_for_workers if machine else None
@@ -124,4 +101,4 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     elif cluster is not None:
         table += ClusterApi(NatsClusterAdmin(cluster, statuses, majority)).operations
     api = AdminApi(table, room_api.notify_participants, nodes)
-    return NodeAdminService(api, handle_request, events, nodes, door_api, finished)
+    return NodeAdminService(api, handle_request, events, door_api)

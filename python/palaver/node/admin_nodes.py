@@ -100,6 +100,9 @@ class LinkedClusterAdminClient:
         responses = await asyncio.gather(*(self._ask(linked.get(node), request) for node in others))
         return [(self._ref(node), response) for node, response in zip(others, responses, strict=True)]
 
+    async def collect_replies(self, request: bytes) -> list[AdminResponse | None]:
+        return [response for _, response in await self.ask_others(request)]
+
     async def _ask(self, member: NodeIncarnation | None, request: bytes) -> AdminResponse | None:
         if member is None:  # unreachable or refused
             return None

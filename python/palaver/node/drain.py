@@ -24,7 +24,7 @@ class NodeDrain:
         sessions: SessionManager,
         gateway: ClientGateway,
         rooms: RoomRouterDriver | None,
-        spawn: Callable[[Coroutine[Any, Any, object]], None],
+        spawn: Callable[[Coroutine[Any, Any, object]], object],
     ) -> None:
         self.is_on = False
         """Whether the node refuses new clients because of a drain. Remains true after the drain until `undrain`."""

@@ -7,8 +7,8 @@ import logging
 import signal
 import socket
 import time
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack, nullcontext
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import AsyncExitStack, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Final
 
 from palaver.admin import AdminApi
@@ -20,9 +20,9 @@ from palaver.node.load_sampler import LoadSampler
 from palaver.node.reload import ReloadContext
 from palaver.node.shared_port import SharedPort
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
-from palaver.node.wiring import NodeComponents
+from palaver.node.wiring import NodeComponents, log_failure
 from palaver.settings import Settings, Worker
-from palaver.tasks import cancel_and_wait
+from palaver.tasks import await_shielded, cancel_and_wait
 from palaver.webhooks.callbacks import ApplicationCallbacks
 
 if TYPE_CHECKING:
@@ -34,6 +34,10 @@ CATCH_UP_SECONDS: Final = 0.25
 """Interval at which a worker looks for changes in the shared file, in seconds. Its links bring them sooner."""
 QUICK_CLOSE_SECONDS: Final = 0.2
 """Timeout for closing handshakes after a drain or a second stop signal, in seconds."""
+ERROR_LOG_SECONDS: Final = 60.0
+"""Interval at which a lasting error of a part is logged, in seconds."""
+
+Step = Callable[[], Awaitable[object] | None]
 
 
 class SignalingNode:
@@ -41,6 +45,8 @@ class SignalingNode:
 
     Call `await start()`, then `await run_until_stopped()`, then `await close()`. SIGTERM, SIGINT and `stop` start a drain, and a
     second signal ends it immediately. SIGHUP reloads the settings. Raises StartError if the node cannot be created.
+
+    An error of a part during `start` closes the node. Any later error is logged, and the other parts go on.
     """
 
     def __init__(
@@ -67,7 +73,7 @@ class SignalingNode:
         self.name = parts.name
         self.plane, self.admin_service = parts.plane, parts.admin
         self.gateway, self.side_port = parts.gateway, parts.side_port
-        self.cluster, self.rooms = parts.cluster, parts.rooms
+        self.cluster, self.rooms, self.other_nodes = parts.cluster, parts.rooms, parts.other_nodes
         self.webhooks, self.spans = parts.webhooks, parts.spans
         self.health, self.recorders = parts.health, parts.recorders
         self.reloader, self.lag, self.load = parts.reloader, parts.lag, parts.load
@@ -82,10 +88,13 @@ class SignalingNode:
         self._drain = parts.drain
         self._http_address: tuple[str, int] | None = None
         self._drain_seconds: float | None = None
-        self._background_tasks: list[asyncio.Task[None]] = []
         self._closes_quickly = False
         self._awaits_delivery = True
-        self._has_ended_rooms = False
+        self._continued_rooms = frozenset[str]()
+        self._next_log_at: dict[tuple[str, type], float] = {}
+        self._is_closed = False
+        self._transition = asyncio.Lock()
+        """Lock that `start` and `close` hold, so that `close` waits for both."""
         self._stop, self._stop_at_once = asyncio.Event(), asyncio.Event()
 
     @property
@@ -122,19 +131,21 @@ class SignalingNode:
     async def start(self, listeners: Sequence[socket.socket] = ()) -> None:
         """Read the key sets, bind all ports and start serving. `listeners` replace the gateway's own listening sockets.
 
-        Raises StartError, or SettingsError for an invalid key set file. In both cases everything is stopped again.
+        Raises StartError, or SettingsError for an invalid key set file. In both cases the node is closed for good.
         """
-        try:
-            parts = self._parts
+        async with AsyncExitStack() as on_failure, self._transition:
+            on_failure.push_async_callback(self.close)
+            parts, worker = self._parts, self._parts.worker
+            if self._is_closed:
+                raise StartError("a closed node cannot start again: create a new one")
             if parts.lock is not None:
                 parts.lock.reserve_for(self)
                 self.plane.catch_up()  # the previous holder of the lock may have changed the stored state
-                if parts.worker is None and isinstance(parts.ledger, SqliteBanStorage):
+                if worker is None and isinstance(parts.ledger, SqliteBanStorage):
                     parts.ledger.mark_exclusive()
             if self.on_start is not None:
                 await self.on_start()
             await parts.key_sets.start()
-            worker = parts.worker
             own_port = worker.own_ports[worker.number - 1] if worker and worker.own_ports else None
             await parts.doors.start()
             if worker is not None and not listeners:
@@ -146,28 +157,33 @@ class SignalingNode:
             if self.settings.http.demo:
                 ports = (*worker.side_ports, *worker.own_ports) if worker else (self.http_address[1],)
                 self.gateway.allow_page_ports((*ports, self.gateway.address[1]))
-            if self.cluster is not None:
+            if self.cluster is not None and self.rooms is not None:
                 await self.cluster.start()
-                if self.rooms is not None:
-                    self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request)
-                    parts.turn.join_cluster()
+                self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request)
+                parts.turn.join_cluster()
             if self.webhooks is not None:
                 await start_event_delivery(self.webhooks, parts.admin.events, self.rooms)
-        except BaseException:
-            await self.close()
-            raise
-        self._background_tasks = [
-            asyncio.create_task(self._run_timers(), name="session timers"),
-            asyncio.create_task(self.health.run(), name="attention"),
-            asyncio.create_task(self.recorders.run(), name="recorders"),
-            asyncio.create_task(parts.engine_switch.run(), name="engine switch"),
-            asyncio.create_task(parts.address_watcher.run(), name="address watcher"),
-        ]
-        if parts.certificates is not None:
-            self._background_tasks.append(asyncio.create_task(parts.certificates.run(), name="certificates"))
+            parts.tasks.start(self._run_timers(LoadSampler(parts, TICK_SECONDS)), "session timers")
+            parts.tasks.start(self.health.run(), "health report")
+            parts.tasks.start(self.recorders.run(), "recorders")
+            parts.tasks.start(parts.engine_switch.run(), "engine switch")
+            parts.tasks.start(parts.address_watcher.run(), "address watcher")
+            if parts.certificates is not None:
+                parts.tasks.start(parts.certificates.run(), "certificates")
+            on_failure.pop_all()
         self.started.set()
         self.reloader.log_warnings()
         log.info("serving", extra={"node": self.name, "gateway": self.gateway_address, "http": self.http_address})
+
+    @contextmanager
+    def _isolate(self, part: str) -> Iterator[None]:
+        """Catch an exception in the block, and log each type of exception once per part and ERROR_LOG_SECONDS."""
+        try:
+            yield
+        except Exception as error:
+            if (now := time.monotonic()) >= self._next_log_at.get((part, type(error)), 0.0):
+                self._next_log_at[part, type(error)] = now + ERROR_LOG_SECONDS
+                log_failure(part, error)
 
     async def become_first_worker(self) -> None:
         """Take over the media engine, the TURN port and the orders of certificates from a worker that has ended."""
@@ -178,7 +194,7 @@ class SignalingNode:
             if self.rooms is not None and self.settings.media.embedded and self.media is None:
                 parts.replace_engine(self.settings.media.engine)
                 self.rooms.announce_capacity()
-                self._background_tasks.append(asyncio.create_task(parts.address_watcher.run(), name="address watcher"))
+                parts.tasks.start(parts.address_watcher.run(), "address watcher")
             await parts.turn.start(has_port=True)
         except StartError as error:
             log.error("this worker cannot replace the first worker: %s", error)
@@ -274,52 +290,70 @@ class SignalingNode:
         self._drain.undrain()
 
     async def close(self) -> None:
-        """Stop everything that this node has started. Further calls have no effect."""
-        parts = self._parts
-        self._drain.close()
-        await self.recorders.close()
-        await parts.turn.close()
-        replicated = frozenset[str]() if self.rooms is None else self.rooms.replicated
+        """Stop everything that this node has started. Further calls only wait for the first one.
+
+        A cancellation interrupts the current step unless that step writes to the disk, and is raised after the last step.
+        """
+        async with self._transition, AsyncExitStack() as stack:
+            if not self._is_closed:
+                self._is_closed = True
+                self._next_log_at.clear()
+                for part, step in reversed(self._closing_steps().items()):
+                    stack.push_async_callback(self._close_part, part, step)
+
+    async def _close_part(self, part: str, step: Step | None) -> None:
+        with self._isolate(part):
+            if step is not None and (pending := step()) is not None:
+                await pending
+
+    def _closing_steps(self) -> dict[str, Step | None]:
+        """Return the steps of `close` in their order, by part. Each step must also work for a part that has not started."""
+        parts, rooms, webhooks, writer = self._parts, self.rooms, self.webhooks, self._parts.ledger_writer
+        patience = QUICK_CLOSE_SECONDS if self._closes_quickly else None
+        return {
+            "drain": self._drain.close,  # first, so that no new client arrives
+            "recorders": self.recorders.close,  # while their processes can still reach their rooms
+            "TURN": parts.turn.close,
+            "router": self._leave_rooms,  # before the cluster, which carries its links
+            "cluster": self.cluster.close if self.cluster else None,
+            "gateway": lambda: self.gateway.close(patience_seconds=patience),
+            "doors": parts.doors.close,
+            "tasks": lambda: cancel_and_wait(*parts.tasks),
+            "application's handlers": parts.app_calls.close,
+            "rooms": self._end_rooms,  # once no client, timer or handler can change them
+            "media": lambda: self.media.close() if self.media else None,  # a task may have replaced the engine
+            "side port": self.side_port.close,
+            # Before the ledger closes, which a callback may change through the admin API.
+            "last events": self._flush_events,
+            "event delivery": webhooks.stop_deliveries if webhooks else None,
+            "application": self.on_close,
+            "last write": lambda: await_shielded(self._flush_ledger()) if writer else None,
+            "ledger": lambda: await_shielded(writer.close()) if writer else None,
+            "key sets": parts.key_sets.close,
+            "join authorizer": parts.join_authorizer.close,
+            "journal": lambda: await_shielded(webhooks.close(self._continued_rooms.__contains__)) if webhooks else None,
+            "spans": self.spans.close if self.spans else None,
+            "router's timers": rooms.timers.close if rooms else None,
+            "locks": lambda: parts.release_locks(self),  # last, because the next node may open the files at once
+        }
+
+    async def _leave_rooms(self) -> None:
         if self.rooms is not None:
+            self._continued_rooms = self.rooms.replicated
             self.has_left_others |= self.rooms.has_other_nodes
             await self.rooms.stop()
-        if self.cluster is not None:
-            await self.cluster.close()
-        await self.gateway.close(patience_seconds=QUICK_CLOSE_SECONDS if self._closes_quickly else None)
-        await parts.doors.close()
-        for task in self._background_tasks:
-            task.cancel()
-        await asyncio.gather(parts.tasks.close(), *self._background_tasks, return_exceptions=True)
-        await parts.app_calls.close()
-        self._end_rooms(replicated)
-        if self.media is not None:
-            await self.media.close()
-        await self.side_port.close()
-        if self.webhooks is not None:  # before the ledger closes, which a callback may change through the admin API
-            if self._awaits_delivery:
-                await self.webhooks.flush(lambda: self._awaits_delivery)
-            await self.webhooks.stop_deliveries()
-        if self.on_close is not None:
-            await self.on_close()
-        if parts.ledger_writer is not None:
-            if unwritten := await self.plane.flush_ledger():
-                log.error("saved rooms or records of other nodes could not be stored", extra={"count": unwritten})
-            await parts.ledger_writer.close()
-        await parts.key_sets.close()
-        await parts.join_authorizer.close()
-        if self.webhooks is not None:
-            await self.webhooks.close(replicated.__contains__)
-        if self.spans is not None:
-            await self.spans.close()
-        if self.rooms is not None:
-            self.rooms.timers.close()
-        parts.release_locks(self)
 
-    def _end_rooms(self, continued: frozenset[str]) -> None:
+    async def _flush_events(self) -> None:
+        if self.webhooks is not None and self._awaits_delivery:
+            await self.webhooks.flush(lambda: self._awaits_delivery)
+
+    async def _flush_ledger(self) -> None:
+        if unwritten := await self.plane.flush_ledger():
+            log.error("saved rooms or records of other nodes could not be stored", extra={"count": unwritten})
+
+    def _end_rooms(self) -> None:
         """Save the rules of the rooms that no other node continues, and emit their closing events. No client may be connected."""
-        if self._has_ended_rooms:
-            return
-        self._has_ended_rooms, sessions = True, self.plane.sessions
+        sessions, continued = self.plane.sessions, self._continued_rooms
         names = [name for name in sessions.rooms | sessions.turns.operations if name not in continued]
         rooms = [room for name in names if (room := sessions.find_room(name)) is not None]
         self.plane.saved_rooms.save(rooms)
@@ -329,27 +363,32 @@ class SignalingNode:
                 sessions.close_room(room, "the node shuts down", is_final=False)
                 sessions.turns.finish_operation(room.id)
 
-    async def _run_timers(self) -> None:
-        sampler = LoadSampler(self._parts, TICK_SECONDS)
+    async def _run_timers(self, sampler: LoadSampler) -> None:
+        parts, plane, rooms, isolate = self._parts, self.plane, self.rooms, self._isolate
         before = catch_up_at = time.monotonic()
         while True:
             await asyncio.sleep(TICK_SECONDS)
             now = time.monotonic()
             elapsed, before = now - before, now
-            self.plane.admission.update_overload(self.lag.record_tick(elapsed))
-            try:
+            with isolate("load"):
+                plane.admission.update_shedding(self.lag.record_tick(elapsed))
                 sampler.record_tick(elapsed)
-                if self.rooms is None or self.rooms.router.may_read():
-                    self.plane.sessions.advance(now)
-                    self.plane.messages.finish_waiting_joins()
-                    self._parts.agents.tick()
-                if self.rooms is not None:
-                    self.rooms.router.tick()
-                    self.rooms.set_load(self.load.announced)
-                self._parts.turn.tick()
-                if self._parts.worker is not None and now >= catch_up_at:
-                    catch_up_at = now + CATCH_UP_SECONDS
-                    self.plane.catch_up()
-                    self.plane.sessions.deliver_all()
-            except Exception:
-                log.exception("session timers failed")
+            with isolate("stall check"):
+                if rooms is None or rooms.router.may_read():
+                    with isolate("sessions"):
+                        plane.sessions.advance(now)
+                    with isolate("joins"):
+                        plane.messages.finish_waiting_joins()
+                    with isolate("agents"):
+                        parts.agents.tick()
+            if rooms is not None:
+                with isolate("router"):
+                    rooms.router.tick()
+                    rooms.set_load(self.load.announced)
+            with isolate("TURN"):
+                parts.turn.tick()
+            if parts.worker is not None and now >= catch_up_at:
+                catch_up_at = now + CATCH_UP_SECONDS
+                with isolate("ledger"):
+                    plane.catch_up()
+                    plane.sessions.deliver_all()

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
+from palaver.admin import AdminApi
 from palaver.doors import ProtocolAdapters
 from palaver.ledger.writer import LedgerWriter
+from palaver.node.admin_nodes import LinkedClusterAdminClient
 from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.drain import NodeDrain
@@ -17,6 +19,7 @@ from palaver.node.state_lock import StateLock
 from palaver.node.turn import TurnDriver
 from palaver.observe import BackgroundSpanExporter, LoopLag
 from palaver.observe.load import LoadMeter
+from palaver.recording.finished_recordings import FinishedRecordings
 from palaver.recording.recorders import RecorderManager
 from palaver.settings.workers import Worker
 from palaver.webhooks import WebhookService
@@ -48,7 +51,10 @@ class NodeParts(ReloadableParts, Protocol):
     doors: ProtocolAdapters
     drain: NodeDrain
     machine_drain: MachineDrain | None
+    other_nodes: LinkedClusterAdminClient | None
+    door_api: AdminApi
     recorders: RecorderManager
+    finished_recordings: FinishedRecordings
     agents: AgentDispatcher
     turn: TurnDriver
     reloader: SettingsReloader

@@ -1,7 +1,4 @@
-"""Creation of all parts of a node, with their dependencies.
-
-Lambdas can refer to parts that are created later, because they are only called afterwards.
-"""
+"""Creation of all parts of a node, each after the parts that it uses."""
 
 from __future__ import annotations
 
@@ -10,14 +7,15 @@ import logging
 import math
 import random
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, cast
 
 from msgspec.structs import replace
 
+from palaver.admin import AdminApi
 from palaver.doors import ProtocolAdapters
 from palaver.errors import StartError
 from palaver.gateway import ClientGateway
@@ -28,7 +26,8 @@ from palaver.http.side_port import PROBE_LAG_SECONDS
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.ledger.writer import LedgerWriter
 from palaver.node.address_watcher import AddressWatcher
-from palaver.node.admin import NodeAdminService, create_admin
+from palaver.node.admin import create_admin
+from palaver.node.admin_nodes import LinkedClusterAdminClient
 from palaver.node.agents import AgentDispatcher
 from palaver.node.app_calls import AppCalls
 from palaver.node.cluster_rooms import RoomRouterDriver
@@ -50,6 +49,7 @@ from palaver.node.turn import TurnDriver
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
 from palaver.observe.load import LoadMeter
+from palaver.recording.finished_recordings import FinishedRecordings
 from palaver.recording.mixes import RecordingCluster
 from palaver.recording.recorders import RecorderManager, missing_packages
 from palaver.recording.upload_scheduler import why_no_upload
@@ -61,7 +61,7 @@ from palaver.signaling.media import T
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEventListener, MediaNode
 from palaver.signaling.tokens import mint_for_room
-from palaver.tasks import cancel_and_wait
+from palaver.tasks import TaskSet
 from palaver.version import VERSION
 from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.join_authorizer import JoinAuthorizer
@@ -155,24 +155,8 @@ class ClusterRoomDirectory(SingleNodeRoomDirectory):
             router.rooms.closed(room)
 
 
-class MediaRequestTasks:
-    """Running tasks of requests that wait for a media node. `close` cancels them."""
-
-    def __init__(self) -> None:
-        self._running: set[asyncio.Task[object]] = set()
-
-    def spawn(self, work: Coroutine[Any, Any, object]) -> None:
-        task = asyncio.create_task(work, name="media request")
-        self._running.add(task)
-        task.add_done_callback(self._done)
-
-    async def close(self) -> None:
-        await cancel_and_wait(*self._running)
-
-    def _done(self, task: asyncio.Task[object]) -> None:
-        self._running.discard(task)
-        if not task.cancelled() and task.exception() is not None:
-            log.error("a media request failed", exc_info=task.exception())
+def log_failure(part: str, error: BaseException) -> None:
+    log.error("a part of the node has failed", exc_info=error, extra={"part": part})
 
 
 class NodeComponents(NodeParts):
@@ -190,7 +174,8 @@ class NodeComponents(NodeParts):
     ) -> None:
         """Create the parts and lock the state directory, without serving yet. Raises StartError and SettingsError.
 
-        `undo` receives the calls that free the parts, for the case that a later part raises.
+        `undo` receives the calls that free the parts, for the case that a later part raises. Where two parts need each
+        other, the later one registers itself with the earlier one.
         """
         if problem := missing_packages(settings.recording):
             raise StartError(problem)
@@ -200,7 +185,7 @@ class NodeComponents(NodeParts):
         self.lag = LoopLag(TICK_SECONDS)
         self.load = LoadMeter()
         self.overload = OverloadMonitor()
-        tasks = self.tasks = MediaRequestTasks()
+        tasks = self.tasks = TaskSet(log_failure)
         self.app_calls = AppCalls()
         self.join_authorizer = JoinAuthorizer(lambda: live.auth, None if application is None else application.on_join)
 
@@ -262,9 +247,8 @@ class NodeComponents(NodeParts):
             disk_writer=self.ledger_writer,
             clock=time.monotonic,
             wall=time.time,
-            entropy=RandomBytePool(),
-            spawn=tasks.spawn,
-            drain=lambda seconds: self.drain.fail_health_checks_for(seconds),
+            entropy=RandomBytePool().__call__,  # a bound method is faster to call than an object
+            spawn=partial(tasks.start, name="request"),
             observer=None if webhooks is None else webhooks.observe,
             tracer=self.spans,
             forwarding=None if rooms is None else rooms.forwarding,
@@ -273,14 +257,14 @@ class NodeComponents(NodeParts):
             join_policy=self.join_authorizer,
             expects_media=expects_media,
             new_future=lambda: asyncio.get_running_loop().create_future(),
-            refetch_keys=lambda: self.key_sets.refresh_for_unknown_key(),
-            why_no_recording=lambda: self.recorders.why_no_recording(),
             turns=TurnScheduler(
                 time.perf_counter,
                 lambda call: asyncio.get_running_loop().call_soon(call),
                 lambda: rooms is None or rooms.forwarding.may_read(),
             ),
         )
+        self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
+        plane.auth.refetch_keys = self.key_sets.refresh_for_unknown_key
         if is_restart:
             plane.reservations.mark_restarted()
         if rooms is not None:
@@ -298,43 +282,51 @@ class NodeComponents(NodeParts):
             settings.gateway,
             plane.messages,
             token_in_query=settings.auth.token_in_query,
-            is_ready=lambda: self.health.why_not_ready() is None,
             report_refusal=plane.record_gateway_refusal,
             may_read=None if rooms is None else rooms.forwarding.may_read,
             may_write=None if rooms is None else rooms.forwarding.may_write,
         )
         self.certificates = _create_certificate_manager(settings, worker, gateway)
+        drain = self.drain = NodeDrain(live, plane.sessions, gateway, rooms, partial(tasks.start, name="drain"))
+        plane.diagnostics.drain = drain.fail_health_checks_for
+        self.machine_drain = None
+        if handoff is not None:
+            self.machine_drain = MachineDrain(live, drain, handoff, lambda: len(plane.sessions.sessions))
+            handoff.drain = self.machine_drain
+
+        # Other nodes.
+        is_new = bool(worker and worker.invitation)
+        self.cluster = self.other_nodes = nodes = None
+        if rooms is not None:
+            self.cluster = create_membership(settings, name, lambda: node_vitals(self), is_new=is_new, worker=worker)
+            nodes = self.other_nodes = LinkedClusterAdminClient(rooms, self.cluster, plane.sessions)
+        self.turn = TurnDriver(self, rooms, lambda: self.media)
+        drain.end_allocations = self.turn.drain
+
+        # Parts that call admin operations, and also offer some. `create_admin` adds all operations to `door_api`.
+        door_api = self.door_api = AdminApi((), plane.sessions.deliver_all, nodes)
+        self.recorders = RecorderManager(live, plane.sessions, gateway, lambda: drain.is_on, door_api.execute)
+        mixes = self.recorders.mixes
+        mixes.cluster = RecordingCluster(name, nodes.collect_replies if nodes else None, bool(nodes) and not is_new)
+        plane.recordings.unavailable_reason = self.recorders.why_no_recording
+        plane.recordings.check_capacity = self.recorders.check_capacity
+        plane.recordings.on_mix_requested = mixes.begin
+        plane.recordings.wait_until_stored = mixes.wait_until_stored
+        plane.recordings.why_no_upload = why_no_upload
+        self.finished_recordings = FinishedRecordings(mixes, plane.invitations.is_revoked)
         self.doors = ProtocolAdapters(
             settings.doors,
             gateway,
             plane,
             node=lambda: "" if self.cluster is None else self.cluster.node_id,
-            ask_node=lambda node, request: self.admin.ask_node(node, request),
-            administer=lambda request: self.admin.door_api.execute(request),
+            ask_node=nodes.ask_node if nodes else None,
+            administer=door_api.execute,
             create_agent_token=lambda identity, room, **grants: mint_for_room(
                 live.auth, identity, room, time.time(), agent=True, **grants
             ),
             engine_refusal=self.engine_switch.refusal,
-            ask_owner=lambda room, request: self.admin.ask_owner(room, request),
-            open_recording=lambda id, name, room: self.admin.recordings.open_file(id, name, room),
-        )
-        self.drain = NodeDrain(live, plane.sessions, gateway, rooms, tasks.spawn)
-        self.turn = TurnDriver(self, rooms, lambda: self.media)
-        self.drain.end_allocations = self.turn.drain
-        self.machine_drain = None
-        if handoff is not None:
-            self.machine_drain = MachineDrain(live, self.drain, handoff, lambda: len(plane.sessions.sessions))
-            handoff.drain = self.machine_drain
-        self.recorders = RecorderManager(
-            live, plane.sessions, gateway, lambda: self.drain.is_on, lambda call: self.admin.door_api.execute(call)
-        )
-        plane.recordings.check_capacity = self.recorders.check_capacity
-        plane.recordings.on_mix_requested = self.recorders.mixes.begin
-        plane.recordings.wait_until_stored = self.recorders.mixes.wait_until_stored
-        plane.recordings.why_no_upload = why_no_upload
-        has_other_disks = settings.cluster.enabled and not (worker and worker.invitation)
-        self.recorders.mixes.cluster = RecordingCluster(
-            name, lambda request: self.admin.ask_others(request), has_other_disks
+            ask_owner=nodes.ask_owner if nodes else None,
+            open_recording=self.finished_recordings.open_file,
         )
         self.agents = AgentDispatcher(
             live,
@@ -346,15 +338,11 @@ class NodeComponents(NodeParts):
             else lambda room, request, on_reply: rooms.router.owner_requests.send_to_owner(room, request, on_reply),
             lambda: -math.inf if rooms is None else rooms.router.roster.disconnects_until,
         )
-        self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
 
-        # Other nodes, and operators.
-        self.cluster = None
-        if settings.cluster.enabled:
-            is_new = bool(worker and worker.invitation)
-            self.cluster = create_membership(settings, name, lambda: node_vitals(self), is_new=is_new, worker=worker)
+        # Operators. Health checks, reports, metrics and reloads read the whole node, and only once it has started.
         self.health = HealthReport(lambda: find_issues(self))
-        self.admin: NodeAdminService = create_admin(self)
+        gateway.table.is_ready = lambda: self.health.why_not_ready() is None
+        self.admin = create_admin(self)
 
         def config_for(host: str | None) -> dict[str, Any]:
             return page_config(live.tree, gateway.address, worker, directory.nodes, host, self.turn.stun_urls)

@@ -647,7 +647,7 @@ class RecordingController:
     settings: LiveSettings
     wall: Callable[[], float]
     sessions: SessionManager
-    unavailable_reason: Callable[[], str]
+    unavailable_reason: Callable[[], str] = lambda: ""
     """Function that returns why the node cannot record now, or an empty string."""
     check_capacity: Callable[[], str] = lambda: ""
     """Function that returns why the node has no capacity for another recording, or an empty string."""

@@ -178,7 +178,7 @@ class AdmissionController:
     recipients' queues by reconnecting.
 
     An overloaded node serves running calls first, then resumes, then joins of open rooms, then new rooms. The caller must report
-    the event loop's lag to `update_overload`, and the waiting work to `update_pressure`.
+    the event loop's lag to `update_shedding`, and the waiting work to `update_pressure`.
     """
 
     from_dict: Callable[[object], Message]
@@ -263,8 +263,8 @@ class AdmissionController:
             wait = size / self._settings.limits.received_bytes_per_second
             raise _rate_limited(wait, "the client sends more bytes than the rate limit allows")
 
-    def update_overload(self, seconds: float) -> None:
-        """Set the overload level from the average lag of the event loop."""
+    def update_shedding(self, seconds: float) -> None:
+        """Set the load-shedding level from the average lag of the event loop."""
         limit = self._settings.limits.shed_lag_ms / 1000
         level = 0 if seconds <= limit else 1 if seconds <= 2 * limit else 2
         self.shedding = level

@@ -111,7 +111,7 @@ class SignalingMessageHandler:
     settings: LiveSettings
     clock: Callable[[], float]
     wall: Callable[[], float]
-    spawn: Callable[[Coroutine[Any, Any, None]], None]
+    spawn: Callable[[Coroutine[Any, Any, None]], object]
     new_future: Callable[[], ResultFuture]
     tracer: Tracer | None
     forwarding: ClientForwarder | None

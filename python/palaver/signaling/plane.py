@@ -27,7 +27,7 @@ from palaver.signaling.admission import AdmissionController, OverloadCause, Refu
 from palaver.signaling.app_methods import AppCallRunner, run_without_limits
 from palaver.signaling.bans import BanStore
 from palaver.signaling.handlers.agent import AgentHandler
-from palaver.signaling.handlers.auth import AuthHandler, RefetchKeys
+from palaver.signaling.handlers.auth import AuthHandler
 from palaver.signaling.handlers.consumer import ConsumerHandler
 from palaver.signaling.handlers.conversation import ConversationHandler
 from palaver.signaling.handlers.diagnostics import DiagnosticsHandler
@@ -99,8 +99,7 @@ class SignalingPlane:
     """Signaling layer of one node: creates and connects its sessions, request handlers, router and message handler.
 
     Media nodes send their events to `media_reports`. `clock` returns monotonic seconds, `wall` seconds since the Unix epoch,
-    `entropy(n)` n random bytes, `spawn` runs a coroutine, and `drain(seconds)` makes the node refuse new clients for a while. The
-    caller must call `sessions.advance(now)` at least every 100 ms.
+    `entropy(n)` n random bytes, and `spawn` runs a coroutine. The caller must call `sessions.advance(now)` at least every 100 ms.
     """
 
     def __init__(
@@ -115,26 +114,22 @@ class SignalingPlane:
         clock: Callable[[], float],
         wall: Callable[[], float],
         entropy: Callable[[int], bytes],
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
+        spawn: Callable[[Coroutine[Any, Any, None]], object],
         new_future: Callable[[], ResultFuture],
-        drain: Callable[[float], None],
         observer: Observer | None = None,
         tracer: Tracer | None = None,
         forwarding: ClientForwarder | None = None,
         within: TimeLimitedAwait = _without_timeout,
         join_policy: JoinPolicy | None = None,
         expects_media: bool = False,
-        refetch_keys: RefetchKeys = lambda: None,
-        why_no_recording: Callable[[], str] = lambda: "",
         turns: TurnScheduler | None = None,
         disk_writer: DiskWriter | None = None,
         run_app: AppCallRunner = run_without_limits,
     ) -> None:
         """Create the components that handle client messages, and connect them.
 
-        `expects_media`: a media node will connect soon, even if there is none yet. `why_no_recording` returns why the node cannot
-        record now, or an empty string. Without `turns`, all work runs at once, however long it takes. Without `disk_writer`,
-        so do the writes to the ledger.
+        `expects_media`: a media node will connect soon, even if there is none yet. Without `turns`, all work runs at once,
+        however long it takes. Without `disk_writer`, so do the writes to the ledger.
         """
         self.is_behind = False
         """Whether work waits at this node or at a member, so that heartbeats should cause none."""
@@ -180,7 +175,7 @@ class SignalingPlane:
         self.locks = RoomLocks(self.register, self.sessions, forwarding, wall)
         self.administration.on_lock_decided = self.locks.decided
         self.saved_rooms: SavedRooms = SavedRooms(self.register, self.sessions, self.prepared, self.locks, wall)
-        self.recordings = RecordingController(self.administration, live, wall, self.sessions, why_no_recording)
+        self.recordings = RecordingController(self.administration, live, wall, self.sessions)
 
         self.room_queries = RoomQueryHandler(lambda: self.router, self.sessions, self.admission, directory)
         self.refused_joins = RefusedJoins(
@@ -198,7 +193,6 @@ class SignalingPlane:
             spawn=spawn,
             is_here=self.room_queries.is_here,
             invitations=self.invitations,
-            refetch_keys=refetch_keys,
             refused_joins=self.refused_joins,
         )
         joins = SessionHandler(
@@ -234,6 +228,15 @@ class SignalingPlane:
         self.peer_outcomes = ConnectionOutcomes()
         self.reservations = LeaseReservations(clock)
         conversation = ConversationHandler(self.sessions, self.administration, wall, live)
+        self.diagnostics = DiagnosticsHandler(
+            sessions=self.sessions,
+            streams=self.streams,
+            directory=directory,
+            settings=live,
+            node=node,
+            clock=clock,
+            wall=wall,
+        )
         handlers = (
             auth,
             joins,
@@ -247,16 +250,7 @@ class SignalingPlane:
             RoomAdminHandler(self.administration),
             RecordingHandler(self.recordings),
             InvitationHandler(self.administration),
-            DiagnosticsHandler(
-                sessions=self.sessions,
-                streams=self.streams,
-                directory=directory,
-                settings=live,
-                node=node,
-                clock=clock,
-                wall=wall,
-                drain=drain,
-            ),
+            self.diagnostics,
         )
         self.router = SignalingRouter(handlers, self.admission, run_app)
         self.messages = SignalingMessageHandler(

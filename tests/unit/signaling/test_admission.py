@@ -244,22 +244,22 @@ def test_overload_sheds_statistics_first_then_quality_reports_and_never_signalin
 ) -> None:
     stage = Stage()
     client = stage.enter("alice")
-    stage.plane.admission.update_overload(lag)
+    stage.plane.admission.update_shedding(lag)
     assert shed(client) == methods
 
 
 def test_load_shedding_that_comes_and_goes_is_logged_once(stage: Stage, caplog: pytest.LogCaptureFixture) -> None:
     for lag in [LIMIT * 1.1, LIMIT * 0.9] * 20 + [0.0] * 2 * CALM_UPDATES:
-        stage.plane.admission.update_overload(lag)
+        stage.plane.admission.update_shedding(lag)
     assert caplog.messages == [SHEDDING[1], SHEDDING[0]]
 
 
 def test_requests_shed_under_overload_do_not_count_as_client_errors(stage: Stage, alice: Client) -> None:
-    stage.plane.admission.update_overload(LIMIT * 3)
+    stage.plane.admission.update_shedding(LIMIT * 3)
     for _ in range(30):
         with pytest.raises(Refusal, match="rate_limited"):
             alice.call("networkQuality", rttMs=10)
     assert alice.closed is None
     assert stage.plane.admission.refused["stats", "shed"] == 30
-    stage.plane.admission.update_overload(0.0)
+    stage.plane.admission.update_shedding(0.0)
     alice.call("networkQuality", rttMs=10)

@@ -12,7 +12,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from jwt.algorithms import ECAlgorithm, OKPAlgorithm, RSAAlgorithm
 
-from harness.plane import Refusal, Stage, make_plane
+from harness.plane import Refusal, Stage
 from harness.slow_media import PendingOffer
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import AuthSettings
@@ -230,7 +230,7 @@ def test_jwks_token_is_not_reissued_with_a_secret_of_the_same_key_id() -> None:
 
 
 def test_validate_token_fails_as_unavailable_if_the_jwks_issuer_does_not_respond(stage: Stage) -> None:
-    stage.plane = make_plane(stage, refetch_keys=PendingOffer)
+    stage.plane.auth.refetch_keys = PendingOffer
     alice = stage.enter("alice")
     asked = alice.request("validateToken", token=token(ED, "EdDSA"))
     asyncio.run(stage.spawned.pop())

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from harness.plane import Client, Refusal, Stage, make_plane
+from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
 from harness.slow_media import SlowMedia
 from palaver.protocol.errors import ProtocolError
@@ -108,7 +108,7 @@ def test_recording_ends_when_a_non_recorder_replaces_the_recorders_session(stage
 
 
 def test_start_recording_is_refused_with_the_reason_if_the_node_cannot_write(stage: Stage) -> None:
-    stage.plane = make_plane(stage, why_no_recording=lambda: "the disk is full")
+    stage.plane.recordings.unavailable_reason = lambda: "the disk is full"
     with pytest.raises(Refusal, match="the node cannot record right now: the disk is full"):
         stage.enter("olivia", role="owner").call("startRecording")
     assert not stage.plane.sessions.rooms["room"].recording.requested_id

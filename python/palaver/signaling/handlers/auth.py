@@ -53,10 +53,6 @@ _MEDIA_SOURCES: Final[tuple[Source, ...]] = tuple(source for source in get_args(
 _ACTION_GRANTS: Final[dict[str, RequiredGrant]] = {"subscribe": "canSubscribe", "diag": "diag", "chaos": "chaos"}
 """Required grant for each action of validateToken that depends on nothing but that grant."""
 
-RefetchKeys = Callable[[], Awaitable[None] | None]
-"""Function that fetches the issuers' key sets again, for a token with an unknown key. Returns None
-if the last fetch was too recent."""
-
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class AuthHandler:
@@ -70,11 +66,12 @@ class AuthHandler:
     server: dict[str, str]
     clock: Callable[[], float]
     wall: Callable[[], float]
-    spawn: Callable[[Coroutine[Any, Any, None]], None]
+    spawn: Callable[[Coroutine[Any, Any, None]], object]
     is_here: Callable[[str], bool]
     invitations: Invitations
-    refetch_keys: RefetchKeys
     refused_joins: RefusedJoins
+    refetch_keys: Callable[[], Awaitable[None] | None] = lambda: None
+    """Function that fetches the key sets again for a token with an unknown key. Returns None if the last fetch was too recent."""
     check_entry: Callable[[Claims, str], None] = lambda claims, room: None
     """Function (claims, room) that raises the ProtocolError with which the state of a room would refuse a join."""
 

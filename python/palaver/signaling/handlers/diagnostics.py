@@ -41,7 +41,8 @@ class DiagnosticsHandler:
     node: str
     clock: Callable[[], float]
     wall: Callable[[], float]
-    drain: Callable[[float], None]
+    drain: Callable[[float], None] = lambda seconds: None
+    """Function that makes the node fail the health checks of load balancers for some seconds."""
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
