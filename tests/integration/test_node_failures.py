@@ -117,6 +117,8 @@ async def test_errors_in_all_steps_of_closing_prevent_neither_the_last_write_nor
         for step in steps:
             owner, _, name = step.rpartition(".")
             fail_after(attrgetter(owner)(node._parts), name)
+        with pytest.raises(OSError, match="broken"):
+            await node.close()
     assert failed_parts(caplog) == [*steps.values()]
 
 

@@ -24,9 +24,8 @@ class AppCalls:
     """Running handlers of an application. Each has its own task, so its time limit holds even if it ignores the cancellation."""
 
     def __init__(self) -> None:
-        self._running = TaskSet(
-            lambda name, error: None
-        )  # the caller gets the exception, unless it has stopped waiting
+        # Without a listener, asyncio would report the exception of a handler whose caller has stopped waiting.
+        self._running = TaskSet(lambda name, error: None)
 
     async def run(self, handler: Callable[[], Awaitable[T]], seconds: float) -> T:
         """Return the result of a handler or raise its exception. Raise AppCallTimeout, or NodeBusyError if too many run."""

@@ -134,7 +134,7 @@ class SignalingNode:
         Raises StartError, or SettingsError for an invalid key set file. In both cases the node is closed for good.
         """
         async with AsyncExitStack() as on_failure, self._transition:
-            on_failure.push_async_callback(self.close)
+            on_failure.push_async_callback(self._close_parts)
             parts, worker = self._parts, self._parts.worker
             if self._is_closed:
                 raise StartError("a closed node cannot start again: create a new one")
@@ -292,19 +292,30 @@ class SignalingNode:
     async def close(self) -> None:
         """Stop everything that this node has started. Further calls only wait for the first one.
 
-        A cancellation interrupts the current step unless that step writes to the disk, and is raised after the last step.
+        The first error of a part is raised after the last step, and so is a cancellation. A cancellation interrupts the current
+        step, unless that step writes to the disk.
         """
+        if errors := await self._close_parts():
+            raise errors[0]
+
+    async def _close_parts(self) -> list[Exception]:
+        """Run all steps of closing once, and log and return their errors."""
+        errors: list[Exception] = []
+
+        async def run(part: str, step: Step | None) -> None:
+            try:
+                if step is not None and (pending := step()) is not None:
+                    await pending
+            except Exception as error:
+                log_failure(part, error)
+                errors.append(error)
+
         async with self._transition, AsyncExitStack() as stack:
             if not self._is_closed:
                 self._is_closed = True
-                self._next_log_at.clear()
                 for part, step in reversed(self._closing_steps().items()):
-                    stack.push_async_callback(self._close_part, part, step)
-
-    async def _close_part(self, part: str, step: Step | None) -> None:
-        with self._isolate(part):
-            if step is not None and (pending := step()) is not None:
-                await pending
+                    stack.push_async_callback(run, part, step)
+        return errors
 
     def _closing_steps(self) -> dict[str, Step | None]:
         """Return the steps of `close` in their order, by part. Each step must also work for a part that has not started."""
