@@ -16,6 +16,8 @@ import subprocess
 import sys
 import time
 from collections import defaultdict
+from contextlib import redirect_stdout
+from io import StringIO
 from statistics import median
 from typing import NamedTuple
 
@@ -121,7 +123,7 @@ def main() -> int:
         for name, start in CLUSTERS.items():
             if name in skipped:
                 continue
-            with start(arguments.nodes) as side:
+            with redirect_stdout(StringIO()), start(arguments.nodes) as side:  # hides the logs of the nodes
                 measure(side, name, arguments, samples)
             print(f"round {turn + 1}: {name} done", file=sys.stderr, flush=True)
     rows = [row_of(row, samples) for row in ROWS]

@@ -392,8 +392,13 @@ def report_calls(scenarios: Sequence[str], columns: Sequence[str], scale: float,
     results = {Call(*call): figures for call, figures in saved if Call(*call) in calls}
     if missing := [call for call in calls if call not in results]:
         results |= asyncio.run(measure_calls(missing, livekit, scale, chosen.parallel, file))
+    if failed := [call for call in calls if call not in results]:  # one call should not cost the whole table
+        results |= asyncio.run(measure_calls(failed, livekit, scale, chosen.parallel, file))
     rows = [build_row(name, figure, calls, results) for name in scenarios for figure in SCENARIOS[name].figures]
     notes = [f"Calls for each median: {runs}. Calls at once: {min(chosen.parallel, len(calls))}."]
+    if failed:
+        titles = Counter(COLUMNS[call.column].title for call in failed)
+        notes += [f"Failed and repeated calls of {title}: {number}." for title, number in titles.items()]
     if results:
         notes.append(describe_load(list(results.values())))
     if livekit:

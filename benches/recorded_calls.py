@@ -18,6 +18,7 @@ from contextlib import AsyncExitStack, ExitStack
 from fractions import Fraction
 from functools import cache
 from pathlib import Path
+from statistics import fmean
 from tempfile import TemporaryDirectory
 from typing import Any, Final, NamedTuple
 
@@ -116,13 +117,16 @@ def played_seconds(path: Path) -> tuple[float, float]:
     return tone, video
 
 
-def check_files(folder: Path, call: Call, seconds: float) -> None:
-    """Exit unless each participant's files play for the measured time."""
+def check_files(folder: Path, call: Call, seconds: float) -> float:
+    """Return the mean length of the participants' audio in seconds. Exit unless all files play for the measured time."""
+    lengths = []
     for number in range(call.people):
         played = [played_seconds(file) for file in media_files(folder) if file.name.startswith(f"person{number}")]
         tone, video = sum(tone for tone, _ in played), sum(video for _, video in played)
         if min(tone, video if call.has_video else tone) < MIN_RECORDED * seconds:
             sys.exit(f"{call.name}: of {seconds:g} s, a file has {tone:.1f} s of audio and {video:.1f} s of video")
+        lengths.append(tone)
+    return fmean(lengths)
 
 
 def recorder_pid(node: int) -> int | None:
@@ -156,16 +160,16 @@ async def measure_call(node: LoadedNode, root: Path, call: Call, seconds: float)
         start = recorder.cpu_seconds()
         await wait_until(lambda: len(media_files(folder)) >= call.people, "each participant has a file", pause=0.05)
         await asyncio.sleep(CLIP_FRAMES / FPS)  # until every camera has sent a key frame
-        began, before, size = time.monotonic(), recorder.cpu_seconds(), stored_bytes(folder)
+        began, before = time.monotonic(), recorder.cpu_seconds()
         await asyncio.sleep(seconds)
-        elapsed, after, size = time.monotonic() - began, recorder.cpu_seconds(), stored_bytes(folder) - size
+        elapsed, after = time.monotonic() - began, recorder.cpu_seconds()
         memory = private_bytes(Path(f"/proc/{pid}"))
         if start is None or before is None or after is None:
             sys.exit(f"{call.name}: the recorder has ended")
         await client.call("stopRecording")
         await wait_until(lambda: read_index(folder).get("ended"), "the files are complete", pause=0.05)
-    check_files(folder, call, seconds)
-    cpu, disk = f"{100 * (after - before) / elapsed:.0f} % of a core", f"{size / elapsed * 60 / 1e6:.1f} MB a minute"
+    rate = stored_bytes(folder) / check_files(folder, call, seconds)  # open files grow in steps
+    cpu, disk = f"{100 * (after - before) / elapsed:.0f} % of a core", f"{rate * 60 / 1e6:.1f} MB a minute"
     return CostRow((call.name, cpu, f"{start:.1f} s", f"{memory / 2**20:.0f} MiB", disk))
 
 

@@ -109,11 +109,11 @@ def test_palaver_merges_bytes(benchmark, incoming: Members) -> None:
 def test_palaver_merges_packets_of_eight(benchmark, incoming: Members) -> None:
     table, rows, packets = MembershipTable("self"), list(incoming.items()), []
     for first in range(0, MEMBERS, 8):
-        sender = MembershipTable("other")
-        sender.merge(dict(rows[first : first + 8]), now=NOW)
+        sender = MembershipTable(rows[first][0])  # a table begins with its own record
+        sender.merge(dict(rows[first + 1 : first + 8]), now=NOW)
         packets.append(sender.snapshot_bytes())
         table.merge_bytes(packets[-1], now=NOW)
-    assert incoming.keys() <= table.members().keys()
+    assert incoming.keys() <= table.members.keys()
     assert not benchmark(lambda: [packet for packet in packets if table.merge_bytes(packet, now=NOW).news])
 
 
