@@ -159,7 +159,7 @@ SCENARIOS: Final = {
         videos=(SLIDES, SMALL_CAMERA, SMALL_CAMERA),
     ),
 }
-PUBLISHED_SCENARIOS: Final = ["drop", "burst15", "download"]
+PUBLISHED_SCENARIOS: Final = ["drop", "burst15"]
 PUBLISHED_COLUMNS: Final = ["palaver", "livekit"]
 
 
