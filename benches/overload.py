@@ -76,8 +76,8 @@ PUBLISHED_RUNS: Final = {"loss": ("loss:kill", "loss:freeze", "loss:livekit", "l
 """Runs of the manual's tables by case, which are the default."""
 EARLIER_RUNS: Final = tuple(CASES)
 """Runs that are the default for an earlier release."""
-QUICK_RUNS: Final = ("loss:freeze,nats", "loss:workers", "loss:livekit", "rush:2", "stall:loop")
-"""Runs that are the default with `--quick`. test_overload_benchmark.py has `loss:sfu`, `media` and `stall:fsync`."""
+QUICK_RUNS: Final = ("loss:freeze,nats", "loss:workers", "loss:livekit")
+"""Runs that are the default with `--quick`. test_overload_benchmark.py has `loss:sfu` and the other cases."""
 
 
 class Run(NamedTuple):

@@ -164,8 +164,12 @@ def find_centrifugo() -> Path:
 
 
 def module_version(program: Path) -> str:
-    """Return the version of a Go program's module. The programs themselves know it only if their makers have built them."""
+    """Return the version of a Go program's module, or of a program that was built in its source tree the one that it prints."""
     found = re.search(r"^\tmod\t\S+\tv(\S+)", install("go", "version", "-m", program, folder=ROOT), re.MULTILINE)
+    if not found:
+        found = re.search(
+            r"(\d+\.\d+\S*)", subprocess.run([program, "--version"], capture_output=True, text=True).stdout
+        )
     return found[1] if found else "of an unknown version"
 
 

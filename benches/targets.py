@@ -25,7 +25,8 @@ class Benchmark(NamedTuple):
     write: str | None = None
     """Options with which `make bench-page` writes the benchmark's tables, or None if the manual has none."""
     quick: str | None = "--quick"
-    """Options of a short run in the release check, which has the debug build of the tests. None leaves the benchmark out."""
+    """Options of a short run in the release check, which has the debug build of the tests. None means that
+    test_benchmark_report.py has such a run among the release tests, or that no run is short."""
 
     @property
     def limit_minutes(self) -> float:
@@ -41,23 +42,23 @@ BENCHMARKS: Final = {
     "bench-machines": Benchmark(
         "benches/headline.py --scaling", 11, "--write", "--quick --folder target/release-check/bench-machines"
     ),
-    "bench-servers": Benchmark("benches/compare_servers.py", 2, "--write"),
-    "bench-web": Benchmark("benches/web_servers.py", 1, "--write"),
+    "bench-servers": Benchmark("benches/compare_servers.py", 2, "--write", quick=None),
+    "bench-web": Benchmark("benches/web_servers.py", 1, "--write", quick=None),
     "bench-rooms": Benchmark("benches/compare_rooms.py", 1, "--write", "--quick --all"),
     "bench-overload": Benchmark("benches/overload.py", 7, "--write", _WITH_CALLERS),
-    "bench-broadcasts": Benchmark("benches/broadcasts.py", 2, "--write", "--quick --all"),
-    "bench-media": Benchmark("benches/compare_media.py", 3, "--write", f"{_WITH_CALLERS} --all --alone"),
+    "bench-broadcasts": Benchmark("benches/broadcasts.py", 2, "--write", quick=None),
+    "bench-media": Benchmark("benches/compare_media.py", 3, "--write", f"{_WITH_CALLERS} --alone --only killed"),
     "bench-small-calls": Benchmark("benches/small_calls.py", 1, "--write", f"{_WITH_CALLERS} --all"),
     "bench-recording": Benchmark("benches/recorded_calls.py", 1, "--write"),
     "bench-people": Benchmark("benches/people.py", 2, "--write"),
     "bench-turn": Benchmark("benches/turn_relay.py", 1, "--write"),
-    "bench-networks": Benchmark("benches/real_networks.py", 5, "--write"),
-    "bench-agents": Benchmark("benches/voice_takeover.py", 2, "--write"),
+    "bench-networks": Benchmark("benches/real_networks.py", 5, "--write", "--quick --only drop,network"),
+    "bench-agents": Benchmark("benches/voice_takeover.py", 2, "--write", quick=None),
     "bench-cluster": Benchmark("benches/compare_cluster.py", 2, "--write"),
     "bench-core": Benchmark("benches/compare_core.py", 1, "--write"),
-    "bench-calls": Benchmark("benches/call_setup.py", 2),
+    "bench-calls": Benchmark("benches/call_setup.py", 2, quick=None),
     "bench-gateway": Benchmark("benches/compare_gateway.py", 12),
-    "bench-node": Benchmark("benches/node_operations.py", 1),
+    "bench-node": Benchmark("benches/node_operations.py", 1, quick=None),
     "bench-regions": Benchmark("benches/regions.py", 3, quick=_WITH_CALLERS),
     "bench-signaling": Benchmark(
         "-m pytest benches --ignore=benches/test_core.py --ignore=benches/test_media.py"
