@@ -237,7 +237,7 @@ class AuthSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ask_seconds: Annotated[
         AskSeconds, "Timeout per request to auth.ask. Clients abandon a join after about 15 s in all."
     ] = 3.0
-    ask_attempts: Annotated[Attempts, "Maximum unanswered requests to auth.ask per join."] = 2
+    ask_attempts: Annotated[Attempts, "Maximum requests to auth.ask per join, if it does not answer."] = 2
     ask_away: Annotated[
         Literal["refuse", "admit"],
         "If auth.ask does not answer, `refuse` rejects newcomers, and `admit` relies on their token.",
@@ -272,8 +272,8 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     log_bytes: Annotated[Bytes, "Maximum size of the events kept for resumes."] = 1024 * 1024
     log_seconds: Annotated[
         PositiveSeconds,
-        "Minimum time that events are kept for resumes, and half the maximum. Below 2.5 × gateway.ping_ms plus rooms.grace_ms, "
-        "some clients get a snapshot. More only costs memory.",
+        "Minimum time that events are kept for resumes; the maximum is twice as long. Below 2.5 × gateway.ping_ms plus "
+        "rooms.grace_ms, some clients get a snapshot. More only costs memory.",
     ] = 60.0
     errors_per_window: Annotated[Count, "Malformed or forbidden requests that close a connection (4505)."] = 10
     error_window_seconds: Annotated[PositiveSeconds, "Window for errors_per_window."] = 10.0
@@ -304,14 +304,15 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 20
     stats_bytes_per_peer: Annotated[
         Bytes,
-        "Memory for one participant's statistics. At one sample a second, each producer or consumer takes about 160 KiB.",
+        "Memory for one participant's statistics. Five minutes at one sample a second take about 160 KiB per producer or "
+        "consumer.",
     ] = 2 * 1024 * 1024
     candidates_per_second: Annotated[Count, "Sustained iceCandidate messages per connection."] = 1000
     candidate_burst: Annotated[Count, "Burst size for candidates_per_second."] = 5000
-    identity_factor: Annotated[Count, "Rate limit per identity, as a multiple per connection's."] = 8
-    address_factor: Annotated[Count, "Rate limit per address, which may be a NAT, as a multiple per connection's."] = (
-        500
-    )
+    identity_factor: Annotated[Count, "Rate limit per identity, as a multiple of one connection's limit."] = 8
+    address_factor: Annotated[
+        Count, "Rate limit per address, which may be a NAT, as a multiple of one connection's limit."
+    ] = 500
     remembered_callers: Annotated[
         Count,
         "Disconnected identities, and addresses, whose rate limits are remembered, at about 0.5 KiB each. With too few, cycling "
@@ -372,7 +373,7 @@ class RoomSettings(Struct, frozen=True, forbid_unknown_fields=True):
 class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
     embedded: Annotated[bool, "Run the embedded media node, which other nodes use, too."] = True
     answer_seconds: Annotated[
-        PositiveSeconds, "Time for a media node to answer an offer, which then fails with `timeout`."
+        PositiveSeconds, "Time for a media node to answer an offer, before the request fails with `timeout`."
     ] = 10.0
     addresses: Annotated[Texts, "Local IP addresses for media and ICE candidates. Empty: all except loopback."] = ()
     ice_servers: Annotated[Texts, "URLs of STUN servers, and TURN servers without credentials, for clients."] = ()
@@ -399,13 +400,13 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ()
     pipes: Annotated[
         bool,
-        "Let the native engine exchange tracks with other media ports, over UDP. false: a room that uses this node has all its "
-        "media here.",
+        "Let the native engine exchange tracks with other media nodes, by UDP between their media ports. false: a room that "
+        "uses this node has all its media here.",
     ] = True
     max_bits_per_second: Annotated[
         BitRate,
         "Outgoing bandwidth of the native engine. From 80 % of it, new calls go to other nodes; running calls are not throttled. "
-        "0: unlimited.",
+        "0: bandwidth does not count as load.",
     ] = 0
     advertise_port: Annotated[
         Port,
@@ -421,8 +422,8 @@ class MediaSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = 0
     stun_server: Annotated[
         str,
-        "Server, as stun:host[:port], that tells the node its public addresses at the start and every 30 s. The native engine "
-        "announces them ahead of media.advertise.",
+        "STUN server, as stun:host[:port], that tells the node its public addresses at the start and every 30 s. The native "
+        "engine announces them ahead of media.advertise.",
     ] = ""
 
 
@@ -623,8 +624,9 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ""
     weight: Annotated[
         Weight,
-        "Relative share of rooms. 0: none while another node is available, but still media. If all positive weights are equal, a "
-        "room opens at its first client's node, provided that the URL names the room or gateway.trusted_proxies is set.",
+        "Relative share of rooms. 0: the node owns none while another is available, but still forwards media. If all positive "
+        "weights are equal, a room opens at its first client's node, provided that the URL names the room or "
+        "gateway.trusted_proxies is set.",
     ] = 1
     link_timeout_seconds: Annotated[
         LinkTimeoutSeconds,
