@@ -3,7 +3,7 @@
 .venv/bin/python benches/flood.py --seconds 8
 
 A member in this process probes the native thread of a node fifty times a second. Another process sends greetings with bad
-signatures to the node, each with another key, from two hundred ports. docs/internals/gossip.md has the figures.
+signatures to the node, each with another key, from two hundred ports.
 """
 
 from __future__ import annotations
