@@ -143,3 +143,11 @@ def test_make_bench_page_continues_after_a_failure_and_names_the_benchmarks_to_r
 def test_benchmark_without_a_table_says_that_it_writes_nothing(capsys: pytest.CaptureFixture[str]) -> None:
     assert page.print_results(ROWS, page.options("", has_table=False).parse_args(["--write"])) == 0
     assert "the manual has no table" in capsys.readouterr().err
+
+
+def test_all_measured_tables_name_the_same_commit_and_machine() -> None:
+    """To fix: `make bench-page`."""
+    manual = "".join(path.read_text("utf-8") for path in page.BENCHMARK_PAGES)
+    lines = re.findall(r"-->\n`make .*", manual)
+    origins = [re.search(r", (commit \w+, .*?, \d+ cores)", line) for line in lines]
+    assert len({origin and origin[1] for origin in origins}) == 1 and all(origins), lines
