@@ -60,6 +60,7 @@ QUANTITIES: Final = (
     Quantity("signaling of a call", "servers", "signaling that each receives", "LiveKit", "bytes"),
     BROADCAST._replace(label="CPU per delivery"),
     Quantity("methods inside a web server", "web", "call", "python-socketio", CPU),
+    Quantity("heartbeats among 20 idle nodes", "serf", "bytes sent", "Serf", "bytes"),
 )
 """Comparisons in which the README names every loss."""
 
@@ -127,12 +128,12 @@ def _costs() -> Iterator[str]:
 
 
 def _failures() -> Iterator[str]:
-    killed, frozen = row_of("rooms", "owner and home killed"), row_of("rooms", "owner frozen")
-    if killed and frozen:
-        after_kill, after_freeze = (row["Palaver"].partition(" (")[0] for row in (killed, frozen))
+    rows = [row_of("rooms", label) for label in ("home killed", "owner and home killed", "owner frozen")]
+    if all(rows):
+        *after_kills, after_freeze = (float(row["Palaver"].split()[0]) for row in rows)
         yield (
             "**[Failures](docs/benchmarks/failures.md)**: 1,000 sessions without media each send one request. It waits"
-            f" {after_kill} (p99) if their node was killed, and {after_freeze} if their rooms' owner froze."
+            f" up to {max(after_kills):.2f} s (p99) if their node was killed, and {after_freeze:.2f} s if their rooms' owner froze."
         )
     ours, livekit = (
         row_of("overload-loss", f"killed, {kind}") for kind in ("with SFU connections", "LiveKit's clients")
