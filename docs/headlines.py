@@ -133,7 +133,8 @@ def _failures() -> Iterator[str]:
         *after_kills, after_freeze = (float(row["Palaver"].split()[0]) for row in rows)
         yield (
             "**[Failures](docs/benchmarks/failures.md)**: 1,000 sessions without media each send one request. It waits"
-            f" up to {max(after_kills):.2f} s (p99) if their node was killed, and {after_freeze:.2f} s if their rooms' owner froze."
+            f" up to {max(after_kills):.2f} s (p99) if their node was killed,"
+            f" and {after_freeze:.2f} s if their rooms' owner froze."
         )
     ours, livekit = (
         row_of("overload-loss", f"killed, {kind}") for kind in ("with SFU connections", "LiveKit's clients")
