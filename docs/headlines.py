@@ -60,7 +60,9 @@ QUANTITIES: Final = (
     Quantity("signaling of a call", "servers", "signaling that each receives", "LiveKit", "bytes"),
     BROADCAST._replace(label="CPU per delivery"),
     Quantity("methods inside a web server", "web", "call", "python-socketio", CPU),
-    Quantity("heartbeats among 20 idle nodes", "serf", "bytes sent", "Serf", "bytes"),
+    Quantity("traffic among 20 idle nodes", "serf", "bytes sent", "Serf", "bytes"),
+    Quantity("the work of an idle node", "serf", "CPU per node, whole", "Serf", CPU),
+    Quantity("its size", "serf", "memory", "Serf", "memory"),
 )
 """Comparisons in which the README names every loss."""
 
@@ -142,6 +144,7 @@ def _failures() -> Iterator[str]:
     if ours and livekit:
         yield (
             f"**Calls recover**: after one of three nodes at {ours['load']} load is killed, {ours['people']} people need"
-            f" {ours['everybody back']} to negotiate all tracks ({livekit['people']} LiveKit clients:"
-            f" {livekit['everybody back']}). Each event loop has a tenth of a core, and no media packets flow."
+            f" {ours['everybody back']} to negotiate all tracks. With LiveKit's client, {livekit['people']} people at"
+            f" {livekit['load']} load need {livekit['everybody back']}. Each event loop has a tenth of a core, and no media"
+            " packets flow."
         )

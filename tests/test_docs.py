@@ -91,6 +91,13 @@ def unknown(command: Any, words: list[str]) -> list[str]:
 
 
 @EVERY_PAGE
+def test_documented_requests_of_curl_name_the_type_of_their_body(page: Path) -> None:
+    """With `-d` alone, curl declares a form, which a node refuses."""
+    with_data = [line for line in code(page) if re.search(r"\bcurl .* (-d|--data\S*) ", line)]
+    assert [line for line in with_data if "content-type:" not in line.lower()] == []
+
+
+@EVERY_PAGE
 def test_every_documented_command_and_flag_exists(page: Path, palaver: Any) -> None:
     wrong = []
     for line in code(page):

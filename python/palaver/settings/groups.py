@@ -462,7 +462,7 @@ S3_REGION_PATTERN: Final = r"^[A-Za-z0-9-]{0,63}\Z"
 class RecordingSettings(Struct, frozen=True, forbid_unknown_fields=True):
     folder: Annotated[
         str,
-        "Parent of each recording's directory. A participant takes about 500 MB an hour. Requires a secret in auth.keys. Empty: "
+        "Parent of each recording's directory. A camera takes hundreds of MB an hour. Requires a secret in auth.keys. Empty: "
         "recording is disabled.",
     ] = ""
     mix: Annotated[
