@@ -89,7 +89,9 @@ class Lessons:
 
 async def hear(speaker, listener):
     """Publish a tone, and wait until the listener hears it."""
-    subscription = await listener.subscribe((await speaker.publish(TestTone())).id)
+    publication = await speaker.publish(TestTone())
+    await wait_until(lambda: publication.id in listener.room.producers)
+    subscription = await listener.subscribe(publication.id)
     async with asyncio.timeout(TIMEOUT_SECONDS):
         while max(memoryview((await subscription.track.recv()).planes[0]).cast("h")) < 1000:
             pass
