@@ -71,7 +71,7 @@ class Series(NamedTuple):
     values: Mapping[str, Sequence[float]]
     """Measurements by the name of the deployment. They are empty if no load was within the bound of the delay."""
     doubts: Mapping[str, str] = {}
-    """What else may have limited the values, by the name of the deployment."""
+    """Other possible limits of the values, by the name of the deployment."""
 
     def text(self, name: str) -> str:
         if not self.values[name]:
