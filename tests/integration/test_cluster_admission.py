@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,6 +11,7 @@ import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.command import palaver, palaver_in_process
+from harness.live_files import copy_live_folder
 from harness.operator import ADMIN_TOKEN, ask
 from harness.waiting import poll_until
 
@@ -163,7 +163,7 @@ def test_cluster_key_allowlist_admits_only_listed_nodes(tmp_path: Path, cluster:
 def test_copied_state_directory_is_reported_as_a_duplicate_node_key(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab") as cluster:
         poll_until(cluster.is_settled)
-        shutil.copytree(tmp_path / "b" / "state" / "cluster", tmp_path / "c" / "state" / "cluster")
+        copy_live_folder(tmp_path / "b" / "state" / "cluster", tmp_path / "c" / "state" / "cluster")
         cluster.start("c")
         second = cluster.nodes["b"]
         poll_until(lambda: any(event["kind"] == "identityConflict" for event in second.events()))

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
+from harness.live_files import copy_live_folder
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import joined_client
@@ -48,7 +48,7 @@ async def test_restarted_node_emits_no_room_finished_event_for_a_room_that_ended
                     if f"room{number}" in first.node.plane.sessions.rooms:
                         while len(await told(first.node)) < 2:
                             await asyncio.sleep(0.001)
-                        shutil.copytree(before, after)  # what a crash at this moment leaves
+                        copy_live_folder(before, after)
                         await first.node.close()
                         while f"room{number}" not in other.node.plane.sessions.rooms:
                             await asyncio.sleep(0.001)

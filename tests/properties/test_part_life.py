@@ -2,12 +2,12 @@
 
 import asyncio
 import random
-import shutil
 from copy import deepcopy
 from unittest.mock import AsyncMock
 
 import pytest
 
+from harness.live_files import copy_live_folder
 from harness.plane import Stage
 from harness.settings import node_settings
 from harness.slow_media import SlowMedia
@@ -226,7 +226,7 @@ async def test_crash_between_acceptance_and_recorder_leaves_one_final_event(entr
     elif last_step == "stop":
         owner.call("stopRecording")
         await manager.close()
-    shutil.copytree(tmp_path / "before", tmp_path / "after")  # all that a crash leaves
+    copy_live_folder(tmp_path / "before", tmp_path / "after")
     await manager.close()
 
     _, manager = start_manager(tmp_path / "after", events)
