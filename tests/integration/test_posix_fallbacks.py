@@ -41,7 +41,7 @@ def test_native_core_opens_no_eventfd_with_the_fallbacks_selected() -> None:
     [
         pytest.param((CALL, "unit/core/test_cluster_driver.py"), id="a call and the driver"),
         pytest.param(
-            (FAILOVER, "unit/core"),
+            (FAILOVER, "unit/core", "-k", "not mypy"),  # on Linux, mypy itself needs os.sched_getaffinity
             id="a failover and the whole core",
             marks=[pytest.mark.release, pytest.mark.timeout(900)],
         ),
