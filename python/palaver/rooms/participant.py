@@ -14,6 +14,7 @@ from msgspec import Struct, field
 
 from palaver.protocol.events import Event, ProducerClosed
 from palaver.protocol.methods.consumer import CreateConsumerResult
+from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.producer import CreateProducerResult, ProducerInfo, ProducerPauseFlags, description_of
 from palaver.protocol.methods.session import PeerInfo
 from palaver.protocol.methods.transport import SdpOfferResult
@@ -481,7 +482,8 @@ class ReplyCache:
     def __init__(self, *replies: Mapping[str, Struct]) -> None:
         self._kinds: dict[type[Struct], dict[str, Any]] = {}
         for cached in replies:
-            self._update(cached)
+            for request, reply in cached.items():
+                self.add(request, reply)
 
     def replies(self, kind: type[T]) -> dict[str, T]:
         """Return the cached replies of one result type, by the key that identifies their request."""
@@ -495,12 +497,11 @@ class ReplyCache:
 
     def merge(self, other: ReplyCache) -> None:
         """Add the replies that a node on the other side of a partition has sent to the same participant."""
-        for cached in other._kinds.values():
-            self._update(cached)
-
-    def _update(self, cached: Mapping[str, Struct]) -> None:
-        for request, reply in cached.items():
-            self.add(request, reply)
+        for kind, cached in other._kinds.items():
+            merged = [*(self._kinds.get(kind, {}) | cached).items()]
+            if kind is SendMessageResult:  # the full cache of an outdated copy must not displace the latest replies
+                merged.sort(key=lambda entry: entry[1].at)
+            self._kinds[kind] = dict(merged[-MAX_REPLIES:])
 
 
 Trend = Literal["up", "steady", "down"]

@@ -10,8 +10,9 @@ import pytest
 from harness.nodes import Cluster, ClusterClient
 from harness.plane import Refusal, Stage
 from harness.settings import node_settings
+from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.rooms import replica
-from palaver.rooms.participant import MAX_REPLIES
+from palaver.rooms.participant import MAX_REPLIES, ReplyCache
 
 CUT_SECONDS = 3.0
 
@@ -471,6 +472,16 @@ def test_chat_message_retried_after_a_partition_merge_is_delivered_once() -> Non
     say(again, "only")
     parted.cluster.advance(0.1)
     assert messages_to(parted.people["alice here"]) == ["only"]
+
+
+@pytest.mark.parametrize(("ours", "theirs"), [(101, 100), (100, 101), (300, 100), (100, 300), (300, 3)])
+def test_merged_reply_cache_has_the_latest_messages_of_both_copies(ours: int, theirs: int) -> None:
+    def cache_after(messages: int) -> ReplyCache:
+        return ReplyCache({f"m{at}": SendMessageResult(f"m{at}", at) for at in range(messages)})
+
+    merged, latest = cache_after(ours), cache_after(max(ours, theirs))
+    merged.merge(cache_after(theirs))
+    assert [*merged.replies(SendMessageResult)] == [*latest.replies(SendMessageResult)]
 
 
 @pytest.mark.parametrize("is_kept", [False, True], ids=["plain", "retained"])
