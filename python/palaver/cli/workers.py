@@ -259,7 +259,8 @@ class _Supervisor:
         if self._stopping.is_set():  # the shutdown began during the start
             process.kill()
         assert process.stdin is not None and process.stdout is not None, "stdin and stdout are pipes"
-        process.stdin.write(f"{worker.invitation}\n".encode())
+        if not process.stdin.is_closing():  # uvloop would raise RuntimeError for a process that has already ended
+            process.stdin.write(f"{worker.invitation}\n".encode())
         line = await process.stdout.readline()
         if not line:
             raise WorkerFailed(worker.number, await process.wait())

@@ -49,7 +49,12 @@ async def run_uploader(job: UploadJob) -> UploadResult:
     """Make one attempt at an upload or a probe, in a process."""
     try:
         async with _process("palaver.recording.upload", stdin=PIPE) as process:
-            output, _ = await process.communicate(msgspec.json.encode(job))
+            assert process.stdin is not None and process.stdout is not None, "stdin and stdout are pipes"
+            if not process.stdin.is_closing():  # uvloop would raise RuntimeError for a process that has already ended
+                process.stdin.write(msgspec.json.encode(job))
+                process.stdin.close()
+            output = await process.stdout.read()
+            await process.wait()
     except OSError as error:
         return UploadResult(error=f"the uploader cannot be started: {error.strerror}")
     if process.returncode:
