@@ -77,9 +77,10 @@ def run_node(
     async def run() -> None:
         loop, main_task = asyncio.get_running_loop(), asyncio.current_task()
         assert main_task is not None, "a coroutine of the runner has a task"
-        process_stop.set_listener(lambda _: loop.call_soon_threadsafe(main_task.cancel))
         await StateLock.of(Path(settings.node.state_dir)).wait_and_acquire()
         node = create_node(settings, source, worker, engine_build)
+        # Until here, a signal ends the process: the constructor may block for STUN or DNS, and cannot be cancelled.
+        process_stop.set_listener(lambda _: loop.call_soon_threadsafe(main_task.cancel))
         heartbeat_task = asyncio.create_task(notifier.send_heartbeat(lambda: status_line(node)), name="service manager")
         trim_task = asyncio.create_task(HeapTrimmer().run(), name="heap trimmer")
         collect_garbage_rarely()
