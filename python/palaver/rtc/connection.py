@@ -205,7 +205,7 @@ async def reaches_peer(pc: RTCPeerConnection, seconds: float) -> bool:
     This detects a change of the network, for which ICE itself needs half a minute (RFC 7675 § 5.1). Return False if the local
     address of the connection no longer exists.
     """
-    if pc.connectionState in ("failed", "closed"):
+    if pc.connectionState in ("failed", "closed") or pc.signalingState == "closed":
         return False
     ice = _ice_connection(pc)
     if ice is None:
@@ -219,11 +219,21 @@ async def reaches_peer(pc: RTCPeerConnection, seconds: float) -> bool:
     if pair.local_candidate.type == "host" and not can_bind(pair.local_candidate.host):
         return False
     check = ice.build_request(pair, nominate=False)
+    timeout = asyncio.timeout(seconds)
+
+    def end_if_closed() -> None:  # aioice would retransmit the check on the closed socket
+        if pc.signalingState == "closed" and not timeout.expired():
+            timeout.reschedule(0)
+
+    pc.add_listener("signalingstatechange", end_if_closed)
     try:
-        async with asyncio.timeout(seconds):
+        async with timeout:
             await pair.protocol.request(check, pair.remote_addr, integrity_key=ice.remote_password.encode())
     except (TimeoutError, stun.TransactionError):
         return False
+    finally:
+        with contextlib.suppress(KeyError):  # a closed connection has removed all listeners
+            pc.remove_listener("signalingstatechange", end_if_closed)
     return True
 
 

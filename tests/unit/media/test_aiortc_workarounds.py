@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import runpy
 from array import array
 from pathlib import Path
@@ -16,9 +17,10 @@ from aiortc.rtp import RtpPacket
 from harness.aiortc_encoding import encode_frame
 from harness.ice_urls import RIGHT
 from harness.media import LOOPBACK, Sink
-from harness.waiting import wait_until
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.errors import StartError
 from palaver.rtc import IceServer, peer_connection, workarounds
+from palaver.rtc.connection import _ice_connection, reaches_peer
 from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.rtc.workarounds import MAX_KNOWN_SOURCES, MIN_AIORTC_VERSION, require_release
 
@@ -122,3 +124,22 @@ async def test_audio_level_is_computed_once_per_frame(volume: float, level: int,
     half = 0 if all(sides) or not volume else -3
     assert {rtp.compute_audio_level_dbov(frame) for _ in range(9)} == {level + half}
     assert rtp.compute_audio_level_dbov.cache_info().misses == before + 1
+
+
+async def test_connectivity_check_ends_when_its_connection_closes(caplog: pytest.LogCaptureFixture) -> None:
+    caller, callee = peer_connection((), LOOPBACK), peer_connection((), LOOPBACK)
+    caller.addTransceiver("audio")
+    for local, remote in (caller, callee), (callee, caller):
+        await local.setLocalDescription()
+        await remote.setRemoteDescription(local.localDescription)
+    await wait_until(lambda: caller.connectionState == callee.connectionState == "connected")
+    assert await reaches_peer(caller, TIMEOUT_SECONDS)
+
+    unanswered = []
+    _ice_connection(callee).request_received = lambda *request: unanswered.append(request)
+    check = asyncio.create_task(reaches_peer(caller, 2 * TIMEOUT_SECONDS))
+    await wait_until(lambda: unanswered)
+    await caller.close()
+    await callee.close()
+    assert not await asyncio.wait_for(check, TIMEOUT_SECONDS)
+    assert "Exception in callback" not in caplog.text
