@@ -58,7 +58,10 @@ QUANTITIES: Final = (
     PACKET,
     Quantity("connecting to a call", "servers", "time to connect|time until all tracks", "LiveKit", "time"),
     Quantity("signaling of a call", "servers", "signaling that each receives", "LiveKit", "bytes"),
-    BROADCAST._replace(label="CPU per delivery"),
+    *(
+        BROADCAST._replace(title=f"broadcasts of {size}", label=f"CPU per delivery of {size}")
+        for size in ("100 B", "1 KiB", "64 KiB")
+    ),
     Quantity("methods inside a web server", "web", "call", "python-socketio", CPU),
     Quantity("traffic among 20 idle nodes", "serf", "bytes sent", "Serf", "bytes"),
     Quantity("the work of an idle node", "serf", "CPU per node, whole", "Serf", CPU),
@@ -135,7 +138,7 @@ def _failures() -> Iterator[str]:
         *after_kills, after_freeze = (float(row["Palaver"].split()[0]) for row in rows)
         yield (
             "**[Failures](docs/benchmarks/failures.md)**: 1,000 sessions without media each send one request. It waits"
-            f" up to {max(after_kills):.2f} s (p99) if their node was killed,"
+            f" {max(after_kills):.2f} s (p99) if their node was killed,"
             f" and {after_freeze:.2f} s if their rooms' owner froze."
         )
     ours, livekit = (
