@@ -10,9 +10,9 @@ import sys
 from palaver.core import BroadcastReceived, ClusterDriver, KeyManager
 
 
-def main(private_key: str, state_dir: str, *seeds: str) -> None:
+def main(cluster: str, private_key: str, state_dir: str, *seeds: str) -> None:
     received: list[bytes] = []
-    with ClusterDriver(KeyManager(bytes.fromhex(private_key)), state_dir=state_dir) as driver:
+    with ClusterDriver(KeyManager(bytes.fromhex(private_key)), cluster=cluster, state_dir=state_dir) as driver:
         driver.start("127.0.0.1:0", seeds=seeds)
         for line in sys.stdin:
             received += [event.payload for event in driver.drain() if isinstance(event, BroadcastReceived)]

@@ -23,7 +23,7 @@ from harness import core_member
 from harness.earlier_release import RELEASE_0_2, chosen_release, earlier_python, is_refused
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import ArgumentError, BroadcastReceived, KeyManager, MessageReceived
-from unit.core.conftest import Make, Node, cluster_of
+from unit.core.conftest import CLUSTER, Make, Node, cluster_of
 from unit.core.conftest import node as node
 
 RELEASE = RELEASE_0_2 if is_refused(chosen_release()) else chosen_release()
@@ -68,10 +68,13 @@ def earlier(tmp_path: Path) -> Iterator[StartEarlier]:
 
         def start(*seeds: Node, keys: KeyManager | None = None) -> EarlierMember:
             private_key = (keys or KeyManager()).get_private_key().hex()
-            arguments = core_member.__file__, private_key, str(tmp_path), *(seed.driver.address for seed in seeds)
+            arguments = CLUSTER, private_key, str(tmp_path), *(seed.driver.address for seed in seeds)
             # -P keeps the modules of the harness from shadowing others.
             process = subprocess.Popen(
-                [python, "-P", *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+                [python, "-P", core_member.__file__, *arguments],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                text=True,
             )
             return EarlierMember(stack.enter_context(process))
 
