@@ -175,7 +175,7 @@ async def test_killed_and_frozen_workers_lose_no_seat_and_no_message_of_busy_roo
 
             async def talk(room: str, speaker: Client) -> None:
                 for _ in range(10):
-                    await speaker.call("sendMessage", topic="t", data=sent[room])
+                    await speaker.call("sendMessage", topic="t", data=sent[room], id=f"m{sent[room]}")
                     sent[room] += 1
 
             async def talk_through(signal_number: int) -> None:
