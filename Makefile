@@ -177,7 +177,7 @@ cluster: $(VENV)/.node ## start a cluster on this machine and show its members (
 	@$(BIN)/palaver cluster try --nodes $(or $(NODES),5)
 
 cluster-hosts: $(VENV)/.tools ## test a cluster with network failures, in network namespaces (needs root, ip, nft; HOSTS=20)
-	HOSTS=$(or $(HOSTS),20) $(BIN)/pytest tests/integration/test_cluster_hosts.py --durations=0 $(ARGS)
+	HOSTS=$(or $(HOSTS),20) $(BIN)/pytest tests/integration/cluster/test_cluster_hosts.py --durations=0 $(ARGS)
 
 rolling-restart: $(VENV)/.release ## restart three nodes under the full load of `palaver bench mixed` (EARLIER=…/bin/python starts them with an earlier release)
 	$(BIN)/python benches/rolling_restart.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
@@ -286,7 +286,7 @@ soak-agents: $(VENV)/.tools ## kill or freeze one of 20 agent workers every seco
 	$(BIN)/python tests/soak/agents.py $(ARGS)
 
 soak-doors: $(VENV)/.tools ## send expensive and random inputs to every entrance, and abandon 50,000 sessions at each
-	DOOR_ROUNDS=20 $(BIN)/pytest -q tests/properties/test_door_parsers.py tests/integration/test_entrance_bytes.py
+	DOOR_ROUNDS=20 $(BIN)/pytest -q tests/properties/test_door_parsers.py tests/integration/doors/test_entrance_bytes.py
 	$(BIN)/python tests/soak/doors.py $(ARGS)
 
 soak-mix: $(VENV)/.tools ## mix two hours of media whose clocks drift, and check lip sync and memory

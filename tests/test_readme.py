@@ -1,6 +1,6 @@
 """The README's program for the native core, its figures, and the links of all pages.
 
-integration/test_readme_commands.py runs the README's commands, and browser/test_readme_page.py its web page.
+integration/cli/test_readme_commands.py runs the README's commands, and browser/test_readme_page.py its web page.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ def test_a_benchmark_that_misses_a_part_fails_although_it_ends_normally(
 
 def test_the_check_runs_every_benchmark_program_that_compiles_no_clone() -> None:
     programs = {path.name for path in ROOT.glob("benches/*.py") if '__name__ == "__main__"' in path.read_text()}
-    tested = re.findall(r"\w+\.py", (ROOT / "tests/integration/test_benchmark_report.py").read_text())
+    tested = re.findall(r"\w+\.py", (ROOT / "tests/integration/bench/test_benchmark_report.py").read_text())
     programs -= {"first_start.py", *tested}
     assert programs - HELPER_PROGRAMS <= {Path(arguments[0]).name for arguments in release_check.BENCHMARKS.values()}
 

@@ -135,7 +135,7 @@ def check_installation(version: str, resolution: str) -> str:
 
 def check_service() -> str:
     """Install the wheel as a systemd service, with each of the shipped units, and test it. A skipped test fails the step."""
-    one_server = "tests/integration/test_one_server.py::test_commands_of_the_page_operate_the_service"
+    one_server = "tests/integration/deployment/test_one_server.py::test_commands_of_the_page_operate_the_service"
     run(BIN / "pytest", "--strict-skips", "tests/test_installation.py", one_server, PALAVER_WHEEL=str(built_wheel()))
     return "the wheel under systemd, dependencies: highest"
 

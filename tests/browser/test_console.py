@@ -18,8 +18,8 @@ from harness.node import running_node
 from harness.operator import ADMIN_TOKEN, OPERATOR
 from harness.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
 from harness.waiting import TIMEOUT_SECONDS, wait_until
-from integration.test_cluster_admin_api import three_nodes
-from integration.test_refusal_log import tries
+from integration.cluster.test_cluster_admin_api import three_nodes
+from integration.monitoring.test_refusal_log import tries
 from palaver.admin import event_feed, web
 from palaver.http.pages import CONSOLE_FILES
 from palaver.protocol.methods.prepared import PrepareRoom

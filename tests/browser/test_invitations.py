@@ -45,7 +45,7 @@ async def invited(host: Participant, knocking: bool = False) -> str:
     return await field.input_value()
 
 
-@pytest.mark.release  # integration/test_invitations.py has guests at two nodes, and the next test has phones
+@pytest.mark.release  # integration/auth/test_invitations.py has guests at two nodes, and the next test has phones
 async def test_two_phones_with_one_invitation_link_join_as_separate_guests_at_two_nodes(
     meeting: Meeting, tmp_path: Path
 ) -> None:

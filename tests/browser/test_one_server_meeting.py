@@ -1,6 +1,6 @@
 """The first meeting at a server of docs/one-server.md: an outage of the authority, a guest with a bad line, and the recording.
 
-CI has a cheaper test of each part, such as integration/test_recording_downloads.py.
+CI has a cheaper test of each part, such as integration/recording/test_recording_downloads.py.
 """
 
 from __future__ import annotations

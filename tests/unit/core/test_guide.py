@@ -1,4 +1,4 @@
-"""The programs and examples of docs/core.md run as printed. tests/integration/test_core_services.py has the services."""
+"""The programs and examples of docs/core.md run as printed. tests/integration/cluster/test_core_services.py has the services."""
 
 from __future__ import annotations
 

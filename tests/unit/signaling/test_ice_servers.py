@@ -1,4 +1,4 @@
-"""STUN and TURN servers as sent to clients. integration/test_turn_credentials.py tests them with a real coturn."""
+"""STUN and TURN servers as sent to clients. integration/turn/test_turn_credentials.py tests them with a real coturn."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.gossip.invitation import read_invitation
 
-DEPLOY = Path(__file__).parents[2] / "deploy"
+DEPLOY = Path(__file__).parents[3] / "deploy"
 COMPOSE: dict[str, Any] = yaml.safe_load((DEPLOY / "compose.yaml").read_text())
 A_LIFE = 20 * 365 * 86_400
 """Of a machine, in seconds, and more."""

@@ -20,7 +20,7 @@ from harness.settings import KEY_ID, SECRET
 from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 TEXT = re.sub(r"\\\n\s*", " ", (ROOT / "deploy/Containerfile").read_text())
 LEFT_OUT = "aiortc av"
 Health = Callable[[], int]

@@ -11,7 +11,7 @@ import pytest
 
 from harness.waiting import TIMEOUT_SECONDS
 
-PAGE = (Path(__file__).parents[2] / "docs/deploying.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/deploying.md").read_text()
 ROWS = re.findall(r"^\| (\w+) \| ([\d.]+) \| ([\d.]+) \|$", PAGE, re.MULTILINE)
 ASKED = {
     "Caddy": ("caddy", "version"),

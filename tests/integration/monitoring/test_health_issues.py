@@ -51,7 +51,7 @@ from palaver.signaling.tokens import mint
 
 pytestmark = pytest.mark.uvloop
 
-DOCS = Path(__file__).parents[2] / "docs/monitoring.md"
+DOCS = Path(__file__).parents[3] / "docs/monitoring.md"
 ALERTS = {
     "draining": "PalaverDrainForgotten",
     "descriptors": "PalaverNotReady",

@@ -23,7 +23,7 @@ from harness.settings import KEY_ID, SECRET
 from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.webhook_receiver import webhook_receiver
-from integration.test_room_end_after_crash import member
+from integration.failures.test_room_end_after_crash import member
 from palaver.client import TestTone, connect
 from palaver.webhooks import webhooks
 

@@ -13,7 +13,7 @@ import pytest
 
 from harness.program_import import import_program
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 PROGRAM = ROOT / "benches" / "overload.py"
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 

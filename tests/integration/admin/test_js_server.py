@@ -40,7 +40,7 @@ from palaver.text.shared_secrets import secret_variants
 
 pytestmark = needs_websocket
 KEYS = {KEY_ID: SECRET}
-RUNNER = Path(__file__).parents[1] / "harness/js_server.mjs"
+RUNNER = Path(__file__).parents[2] / "harness/js_server.mjs"
 
 
 def ask(*questions: list[Any]) -> list[dict[str, Any]]:

@@ -12,7 +12,7 @@ import pytest
 
 from harness.settings import KEY_ID, SECRET
 
-TESTS = Path(__file__).resolve().parent.parent
+TESTS = Path(__file__).resolve().parents[2]
 COUNT_EVENTFDS = """
 from pathlib import Path
 from palaver.core import ClusterDriver, KeyManager
@@ -20,9 +20,9 @@ with ClusterDriver(KeyManager()) as driver:
     driver.start("127.0.0.1:0")
     print(sum("eventfd" in str(path.resolve()) for path in Path("/proc/self/fd").iterdir()))
 """
-CALL = "integration/test_unusual_encoders.py::test_late_viewer_decodes_h264_whose_parameter_sets_are_not_repeated"
+CALL = "integration/doors/test_unusual_encoders.py::test_late_viewer_decodes_h264_whose_parameter_sets_are_not_repeated"
 FAILOVER = (
-    "integration/test_readme_commands.py::test_readme_failover_demo_keeps_its_call_when_one_of_two_nodes_is_killed"
+    "integration/cli/test_readme_commands.py::test_readme_failover_demo_keeps_its_call_when_one_of_two_nodes_is_killed"
 )
 
 

@@ -15,7 +15,7 @@ import pytest
 
 from harness.embedding import NO_MEDIA, recording_app
 from harness.waiting import wait_until
-from integration.test_embedded_node import member_settings, raw_joined
+from integration.embedding.test_embedded_node import member_settings, raw_joined
 from palaver.admin import room_state
 from palaver.app import App, ProtocolError, embed
 from palaver.sharing import owner_requests

@@ -19,7 +19,7 @@ from harness.readme import WITHOUT_BUILDS, commands, terminal
 from harness.suites import for_release
 from palaver.core import BroadcastReceived
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 PROGRAM = ROOT / "benches" / "program.py"
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 pytestmark = pytest.mark.timeout(600)

@@ -18,7 +18,7 @@ from harness.npm import needs_websocket, node_command
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import Client, Peer, PeerRefused, RequestTimeout, connect
 
-ROBOT = Path(__file__).parents[1] / "harness/js_robot.mjs"
+ROBOT = Path(__file__).parents[2] / "harness/js_robot.mjs"
 
 
 class Robot:

@@ -15,7 +15,7 @@ from palaver.errors import SettingsError
 from palaver.settings import Override, load
 
 APP = ("--app", "harness.printing_app:app")
-TESTS = str(Path(__file__).parents[1])
+TESTS = str(Path(__file__).parents[2])
 
 
 async def test_every_worker_runs_the_application_whatever_it_prints(tmp_path):

@@ -13,7 +13,7 @@ from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import connected_client, joined_client
 from harness.settings import KEY_ID, SECRET
-from integration.test_cluster_admin_api import three_nodes
+from integration.cluster.test_cluster_admin_api import three_nodes
 from palaver.signaling.tokens import mint
 
 SHOWN = ("identity", "room", "reason", "message", "times")

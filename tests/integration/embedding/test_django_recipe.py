@@ -20,7 +20,7 @@ from palaver.server import ANY_ROOM, make_token
 
 pytestmark = needs_postgres
 
-RECIPE = Path(__file__).parents[2] / "examples/django_site"
+RECIPE = Path(__file__).parents[3] / "examples/django_site"
 SETTINGS = """
 INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes"]
 DATABASE = {{"ENGINE": "django.db.backends.postgresql", "HOST": {host!r}, "NAME": "postgres", "USER": "test"}}

@@ -19,7 +19,7 @@ from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app.node_thread import node_on_thread
 from palaver.errors import SettingsError
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 UNRELATED_PLUGINS = [f"-pno:{name}" for name in ("schemathesis", "hypothesispytest", "benchmark", "xdist")]
 
 PROJECT_TESTS = """

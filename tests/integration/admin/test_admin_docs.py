@@ -26,7 +26,7 @@ from palaver.client import ConnectionLost, RequestRefused, connect
 
 pytestmark = pytest.mark.quick
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[3] / "docs"
 
 
 async def fetch(url: str) -> str:

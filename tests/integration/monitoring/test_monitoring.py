@@ -20,7 +20,7 @@ from palaver.client import Client
 
 pytestmark = pytest.mark.uvloop
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 DEPLOY, DOCS = ROOT / "deploy", ROOT / "docs"
 DASHBOARD = DEPLOY / "grafana/palaver.json"
 

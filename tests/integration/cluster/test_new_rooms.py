@@ -13,7 +13,7 @@ from harness.operator import metrics
 from harness.process import serving_process
 from harness.raw_client import connected_client
 from harness.waiting import wait_until
-from integration.test_nats_nodes import two_nodes
+from integration.cluster.test_nats_nodes import two_nodes
 
 ASKED_ONE = 'palaver_rooms_claims_total{asked="one"}'
 

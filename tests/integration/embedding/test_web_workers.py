@@ -34,7 +34,7 @@ ROOMS = [f"room-{number}" for number in range(8)]
 @asynccontextmanager
 async def site(kind, directory, *options, workers, settings=NO_MEDIA, waits=True, **environ):
     settings = json.dumps({"cluster.link_timeout_seconds": LONG_LINK_TIMEOUT_SECONDS, **settings})
-    environ |= {"SETTINGS": settings, "PYTHONPATH": str(Path(__file__).parents[1])}
+    environ |= {"SETTINGS": settings, "PYTHONPATH": str(Path(__file__).parents[2])}
     async with web_server(
         kind, "harness.embedding_site:site", directory, *options, workers=workers, **environ
     ) as server:

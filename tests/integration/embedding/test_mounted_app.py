@@ -207,7 +207,7 @@ async def test_django_and_palaver_share_the_port_of_a_real_server(server, tmp_pa
         process = subprocess.Popen(
             [sys.executable, "-m", *server.format(listener.fileno()).split(), "web:application"],
             cwd=tmp_path,
-            env=os.environ | {"PYTHONPATH": str(Path(__file__).parents[1])},
+            env=os.environ | {"PYTHONPATH": str(Path(__file__).parents[2])},
             pass_fds=[listener.fileno()],
         )
     try:

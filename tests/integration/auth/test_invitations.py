@@ -15,7 +15,7 @@ from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import joined_client
 from harness.waiting import poll_until
-from integration.test_planned_restart import assert_locked_out
+from integration.failures.test_planned_restart import assert_locked_out
 from palaver.client import RequestRefused, connect
 from palaver.server import Admin, AdminError
 

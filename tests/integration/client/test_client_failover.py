@@ -89,7 +89,7 @@ ROOM = "garden"
 TEMPO_SECONDS = 0.2
 """From one number of a person to the next."""
 STILL_SECONDS = 5.0
-JS_TALKER = Path(__file__).parents[1] / "harness/js_talker.mjs"
+JS_TALKER = Path(__file__).parents[2] / "harness/js_talker.mjs"
 
 
 class Evening:
