@@ -160,6 +160,11 @@ class RoomRouterDriver:
         return self.forwarding.router is not None
 
     @property
+    def is_formed(self) -> bool:
+        """Whether the living members, the links, the records and the voters all agree, in the view of this node."""
+        return self.has_started and self.router.roster.is_complete and self.router.majority.is_agreed
+
+    @property
     def has_other_nodes(self) -> bool:
         return self.has_started and any(member != self.router.links.me for member in self.router.roster.members)
 

@@ -289,6 +289,7 @@ def room_metrics(rooms: RoomRouterDriver) -> list[Metric]:
         "carried": (len(router.hosted_media), "Number of rooms of other nodes whose media pass through this node."),
     }
     skew = "Seconds by which the clock of this node is ahead of most other nodes; 0 if less than 10 s apart."
+    formed = "1 if this node has links with all living members, has their records, and exactly their machines are the voters."
     traffic, totals = links.figures(), links.totals()
     open_links = {
         "open": (len(traffic), "Number of links to other nodes."),
@@ -318,7 +319,7 @@ def room_metrics(rooms: RoomRouterDriver) -> list[Metric]:
             "asked",
         ),
         *gauges("links", open_links),
-        *gauges("cluster", {"clock_skew_seconds": (router.clock_skew, skew)}),
+        *gauges("cluster", {"clock_skew_seconds": (router.clock_skew, skew), "formed": (int(rooms.is_formed), formed)}),
         *counters("links", transferred),
     ]
 

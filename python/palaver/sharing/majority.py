@@ -170,6 +170,19 @@ class Majority:
         return [name for _, name in self.electorate.lists[0].voters] if self._is_in_force else []
 
     @property
+    def is_agreed(self) -> bool:
+        """Whether exactly the linked machines are the voters, and all have stored that list. Releases before 0.6 need none."""
+        if not self._is_in_force:
+            return not self.is_minority and self.roster.has_member_without(wire.VOTES)
+        statuses = self._statuses.values()
+        return (
+            self._stored == self.electorate
+            and self._linked <= self._statuses.keys()
+            and self.electorate.names.keys() == {status.machine for status in statuses}
+            and all(self.electorate.lists == (status.stored_list,) and status.may_break_ties for status in statuses)
+        )
+
+    @property
     def has_unreachable_voter(self) -> bool:
         """Whether a voter that may still run has no link with this node."""
         return self._is_in_force and not self._missing_since.keys() <= self._ended

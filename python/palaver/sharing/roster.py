@@ -30,6 +30,8 @@ LOAD_FIGURES: Final = ("load", "scarcest_resource", "media_capacity", "delays_re
 """Fields of a node's status that change often, and do not decide about the owners and successors of rooms."""
 PLACEMENT_FIGURES: Final = ("is_full", "spare_sessions", "max_spare_sessions", "is_busy_with_media")
 """Fields of a node's status that only decide where rooms go in the future."""
+UNANNOUNCED: Final = wire.NodeStatus(0)
+"""Placeholder for the status of a linked member that has not sent one yet."""
 
 MembershipCallback = Callable[[frozenset[NodeIncarnation], dict[str, int], bool], None]
 """Callback for a membership change. Arguments: the linked members, the weights of the nodes that may own rooms, and whether
@@ -189,6 +191,13 @@ class NodeRoster:
         return self.is_settled and self._expected is not None and len(self._statuses) >= self._cluster_size
 
     @property
+    def is_complete(self) -> bool:
+        """Whether this node has links with exactly the living members, and has their statuses and records."""
+        announced = {member.node for member, status in self._statuses.items() if status is not UNANNOUNCED}
+        has_all = announced == self._expected and len(announced) == len(self._statuses)
+        return has_all and self.is_settled and self.is_in_sync()
+
+    @property
     def missing(self) -> frozenset[str]:
         """Ids of nodes that are alive according to gossip and not refused, but have no link with this node."""
         if self._expected is None:
@@ -257,7 +266,7 @@ class NodeRoster:
         self.set_status(engine_generation=self._own_status.engine_generation + 1, **fields)
 
     def linked(self, member: NodeIncarnation) -> None:
-        self._statuses[member] = wire.NodeStatus(0)
+        self._statuses[member] = UNANNOUNCED
         self.lost_at.pop(member.node, None)
         self.refused.discard(member.node)
         if self.is_settled:
