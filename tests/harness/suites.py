@@ -26,7 +26,7 @@ SUITE_MARKERS = {
     "untimed": "depends on no timer and on no scheduling priority, so it can run in the idle time of other tests",
 }
 
-pytest_plugins = ["harness.runner"]
+pytest_plugins = ["harness.runner", "harness.delays"]
 
 
 def suite_of(item: pytest.Item) -> str:
