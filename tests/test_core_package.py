@@ -20,6 +20,7 @@ import pytest
 import palaver
 from harness.command import clean_environ
 from harness.manual import code_blocks
+from harness.namespaces import machine_network
 from harness.waiting import TIMEOUT_SECONDS
 from harness.wheels import CORE_PROJECT, ROOT, core_wheel, node_wheel
 from palaver import core, native
@@ -165,6 +166,7 @@ def test_pip_compiles_and_installs_the_package(source: str, tmp_path: Path, buil
         run(sys.executable, "-c", code, folder=CORE_PROJECT, PATH=path)
         (requirement,) = tmp_path.glob("*.tar.gz")
     python = empty_environment(tmp_path / "venv")
-    pip(python, "install", "--no-cache-dir", requirement, **build_options)
+    with machine_network():
+        pip(python, "install", "--no-cache-dir", requirement, **build_options)
     run(python, "-P", USER_PROGRAMS, "alone")
     assert run(python, HELLO) == "b'hello'\n"

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.namespaces import machine_network
 from harness.program_import import import_program
 
 ROOT = Path(__file__).parent.parent
@@ -165,7 +166,8 @@ def test_versions_of_third_party_crates_stand_only_in_the_workspace() -> None:
 
 
 def test_licence_notices_are_those_of_the_locked_crates() -> None:
-    is_current = notices.NOTICES.read_text("utf-8") == notices.render(notices.linked_crates())
+    with machine_network():
+        is_current = notices.NOTICES.read_text("utf-8") == notices.render(notices.linked_crates())
     assert is_current, "run `make notices`"
 
 

@@ -5,16 +5,22 @@ from __future__ import annotations
 import json
 import os
 import re
+import socket
 import subprocess
 import sys
 import tomllib
+from itertools import count
 from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from harness.counters import Above, assert_counters
+from harness.delays import SEED_VARIABLE
 from harness.fork_server import ForkedProcess
+from harness.host_network import missing_requirement
+from harness.namespaces import machine_network
 from harness.operator import ask
 from harness.process import serving_process
 from harness.program_import import import_program
@@ -209,3 +215,69 @@ def test_npm_lock_files_match_their_manifests_and_name_no_registry(project: Path
     for kind in ("dependencies", "devDependencies"):
         assert packages[""].get(kind) == manifest.get(kind)
     assert [name for name, package in packages.items() if "resolved" in package] == []
+
+
+@pytest.mark.skipif(missing_requirement() is not None, reason="needs network namespaces")
+def test_each_test_process_has_its_own_ports_and_can_return_to_the_network_of_the_machine(tmp_path: Path) -> None:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as ours,
+        machine_network(),
+        socket.create_server(("127.0.0.1", 0)) as outside,
+    ):
+        test = f"""
+import socket
+from harness.namespaces import machine_network
+
+def test_ports():
+    for address in {ours.getsockname()}, {outside.getsockname()}:
+        socket.create_server(address).close()
+    with machine_network():
+        socket.create_connection({outside.getsockname()}).close()
+"""
+        assert "1 passed" in run_pytest(tmp_path, {"test_ports.py": test}).stdout
+
+
+RACING_TEST = """
+import asyncio, socket
+
+async def race():
+    loop, arrived = asyncio.get_running_loop(), asyncio.Queue()
+    pairs = [socket.socketpair() for _ in range(2)]
+    for _, reader in pairs:
+        loop.add_reader(reader, lambda reader=reader: arrived.put_nowait(reader.recv(1)))
+    for _ in range(200):
+        pairs[0][0].send(b"1")
+        await asyncio.sleep(0.001)
+        pairs[1][0].send(b"2")
+        assert await arrived.get() + await arrived.get() == b"12", "overtaken"
+
+@pytest.mark.parametrize("library", ["asyncio", "uvloop"])
+def test_race(library):
+    __import__(library).run(race())
+"""
+
+
+@needs_linux
+def test_delays_fail_a_test_that_relies_on_the_order_of_two_connections(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for variable in (SEED_VARIABLE, "LD_PRELOAD"):
+        monkeypatch.delenv(variable, raising=False)
+    files = {"test_race.py": RACING_TEST}
+    assert "2 passed" in run_pytest(tmp_path, files).stdout
+    output = run_pytest(tmp_path, files, "--delays", "1").stdout
+    assert "2 failed" in output and "AssertionError: overtaken" in output and "--delays 1" in output
+
+
+async def test_assertion_about_counters_waits_for_the_values_and_reports_the_last_ones() -> None:
+    readings = ({"sent": number, "lost": 0} for number in count())
+    assert await assert_counters(readings.__next__, {"sent": Above(2), "lost": 0}) == {"sent": 3, "lost": 0}
+    with pytest.raises(AssertionError, match="'lost': 0, 'unknown': None"):
+        await assert_counters(lambda: {"lost": 0}, {"lost": 0, "unknown": 0}, seconds=0.01)
+
+
+def test_no_test_of_real_nodes_asserts_on_counters_without_waiting() -> None:
+    reading = re.compile(r'^ *assert .*(\b(metrics|stats|counters)\(| in \(await \S+\("/metrics"\)).*', re.MULTILINE)
+    files = [file for folder in ("integration", "browser") for file in (ROOT / "tests" / folder).rglob("test_*.py")]
+    found = [f"{file.name}: {line[0].strip()}" for file in files for line in reading.finditer(file.read_text("utf-8"))]
+    assert files and not found, "use harness.counters"

@@ -21,9 +21,9 @@ import pytest
 
 import palaver
 from harness import wheel_user
+from harness.barrier import catch_up
 from harness.command import clean_environ
 from harness.media import LOOPBACK, Sink
-from harness.media_room import wait_for_producer
 from harness.process import NodeProcess, serving_process
 from harness.service import ONE_SERVER_UNIT
 from harness.waiting import TIMEOUT_SECONDS
@@ -124,7 +124,7 @@ async def test_the_media_engine_of_the_wheel_forwards_video_without_aiortc(pytho
         await alice.join("room")
         await bob.join("room")
         camera = await alice.publish(TestPicture())
-        await wait_for_producer(bob, camera.id)
+        await catch_up(bob)
         await Sink((await bob.subscribe(camera.id)).track).wait_for_frames()
 
 

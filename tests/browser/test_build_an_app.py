@@ -18,6 +18,7 @@ from playwright.async_api import expect
 
 from harness.manual import GATEWAY, ROOT, code_blocks
 from harness.meeting_page import BOTH_PLAY, Meeting, join_as_two_people
+from harness.namespaces import machine_network
 from harness.npm import needs_npm, repository, run
 from harness.ports import free_port
 from harness.waiting import TIMEOUT_SECONDS
@@ -96,7 +97,8 @@ def build(calls: Calls, code: str) -> None:
     """Build a component of the guide for `/react/`."""
     install, vite = shown("In React", "sh")
     if not (calls.folder / "app").exists():
-        run("bash", "-ec", with_locked_versions(install), cwd=calls.folder)
+        with machine_network():
+            run("bash", "-ec", with_locked_versions(install), cwd=calls.folder)
     calls.write("app/index.html", *shown("In React", "html"))
     calls.write("app/call.jsx", code)
     run("bash", "-ec", vite, cwd=calls.folder / "app")
@@ -166,7 +168,8 @@ async def test_the_custom_layout_example_shows_names_and_mute_state(
     await anna.get_by_role("button", name="Unmute").click()
     await expect(theirs.get_by_text("muted")).to_be_hidden()
     first = [each.read_text() for each in (calls.folder / "page/react/assets").iterdir()]
-    run("npm", "install", "--allow-git=root", f"git+file://{repository(tmp_path)}", cwd=calls.folder / "app")
+    with machine_network():
+        run("npm", "install", "--allow-git=root", f"git+file://{repository(tmp_path)}", cwd=calls.folder / "app")
     build(calls, code)
     assert [each.read_text() for each in (calls.folder / "page/react/assets").iterdir()] == first
 

@@ -8,10 +8,10 @@ import pytest
 from playwright.async_api import Browser, Error
 
 from harness.browser import join_link, participant
+from harness.counters import Above, assert_metrics
 from harness.first_run import FreshClone
 from harness.livekit.client import javascript_client
 from harness.meeting_page import wait_for_mutual_video
-from harness.operator import metrics
 from harness.waiting import wait_until
 
 
@@ -28,9 +28,7 @@ async def test_a_browser_call_continues_when_the_node_switches_to_the_newly_buil
 
             clone.tell_cargo("finish")
             await wait_until(lambda: node.has_switched, "the node reports the switch")
-            await wait_until(
-                lambda: metrics(node.http)["palaver_media_frames_forwarded_total"] > 200, "the new engine forwards"
-            )
+            await assert_metrics(node.http, {"palaver_media_frames_forwarded_total": Above(200)})
             await wait_for_mutual_video(alice, bob)
             await bob.wait_for_audio("alice")
             await alice.wait_for_audio("bob")

@@ -16,10 +16,10 @@ import pytest
 import trustme
 from playwright.async_api import Browser
 
+from harness.counters import assert_metrics
 from harness.firefox import firefox, needs_firefox
 from harness.go import TLS_TUNNEL, go_program
 from harness.livekit.go_sdk import needs_go
-from harness.operator import metrics
 from harness.process import serving_process
 from harness.tls import certificate
 from harness.waiting import TIMEOUT_SECONDS, wait_until
@@ -159,5 +159,6 @@ async def test_sockets_of_chromium_firefox_openssl_and_go_move_between_workers_a
             await join_everywhere("room=", second)
             for exchange in clients:
                 assert await call(exchange, "sendMessage", topic="t", data="x" * 5000)
-            sockets = [metrics(worker["http"])["palaver_gateway_connections"] for worker in workers]
-            assert sorted(sockets) == [0, len(clients)]
+            await assert_metrics(
+                node.side_ports, {"palaver_gateway_connections": len(clients), "palaver_rooms_visitors": 0}
+            )

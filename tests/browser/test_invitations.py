@@ -11,7 +11,7 @@ import pytest
 from playwright.async_api import expect
 
 from harness.browser import BrowserClient, Participant, join_link
-from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster
 from harness.meeting_page import ROOM, Meeting
 from harness.operator import ADMIN_TOKEN
 from harness.waiting import wait_until
@@ -50,7 +50,6 @@ async def test_two_phones_with_one_invitation_link_join_as_separate_guests_at_tw
     meeting: Meeting, tmp_path: Path
 ) -> None:
     with process_cluster(tmp_path, "ab", *FLAGS) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         first, second = cluster.nodes["a"], cluster.nodes["b"]
         token = first.running.token("olga", role="owner")
         olga = await meeting.open(join_link(first.http, token, ROOM, "p2p"), "olga")

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness.browser import KEPT, Participant, join_link
-from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster
 from harness.meeting_page import ROOM, Meeting, wait_for_mutual_video
 from harness.shaped_call import CAMERA_LINES, video, wait_until_higher, wait_until_lower
 from harness.video_measurements import NATIVE, joined_client
@@ -51,7 +51,6 @@ async def test_simulcast_crosses_regions_and_a_killed_node_leaves_the_other_regi
 
         ohio = await asyncio.to_thread(start, "ohio")
         await asyncio.gather(asyncio.to_thread(start, "paris"), asyncio.to_thread(start, "dublin"))
-        await wait_until_clients_know_all_nodes(cluster)
         async with joined_client(ohio, "visitor"):  # places the room's owner in the region that stays up
             # Only a large camera has three layers. Chromium's pages share the camera at the size that the first page requests.
             anna = await join(meeting, cluster.nodes["paris"], "anna", camera=LARGE_CAMERA)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from harness.browser import BrowserClient, Participant, join_link
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.meeting_page import ROOM, Meeting, wait_for_mutual_video
 from harness.process import serving_process
 from harness.waiting import TIMEOUT_SECONDS, poll_until
@@ -46,7 +46,6 @@ async def test_a_call_survives_killed_nodes_and_only_their_own_clients_reconnect
     meeting: Meeting, tmp_path: Path
 ) -> None:
     with process_cluster(tmp_path, "abc", *FLAGS) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         somewhere = cluster.nodes["a"].running
         async with connect(somewhere.url, somewhere.token("visitor")) as visitor:
             await visitor.join(ROOM)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 import pytest
@@ -14,7 +13,6 @@ from harness.guests import TURN_TLS, guests_of, needs_guests, wait_for_mutual_me
 from harness.host_cluster import host_cluster
 from harness.nat import public_address
 from harness.tls import certificate
-from harness.waiting import poll_until
 
 pytestmark = [needs_guests(), pytest.mark.default_timeouts, pytest.mark.shaped_link]
 
@@ -54,7 +52,6 @@ async def test_a_relayed_call_continues_after_its_node_is_killed(tmp_path: Path,
             guests.with_chromium("Anna", HOME) as anna,
             guests.with_chromium("Ben", ONLY_TLS_443) as ben,
         ):
-            await asyncio.to_thread(poll_until, cluster.is_settled)
             killed = cluster.nodes[1]
             code = killed.post(f"/v1/rooms/{open_room_at(killed)}/invitations")["code"]
             await ben.follow_invitation(f"https://{NAMES[1]}/#{code}")

@@ -9,7 +9,7 @@ import pytest
 from playwright.async_api import Locator, expect
 
 from harness.browser import Participant, join_link
-from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster
 from harness.meeting_page import ROOM, Meeting
 from harness.waiting import poll_until, wait_until
 from palaver.client import Client, RequestRefused, connect
@@ -40,7 +40,6 @@ async def test_moderator_runs_a_webinar_with_200_viewers_while_the_room_owner_is
     meeting: Meeting, tmp_path: Path
 ) -> None:
     with process_cluster(tmp_path, "abc", *FLAGS) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         nodes = [*cluster.nodes.values()]
 
         async def join_viewer(number: int) -> Client:

@@ -62,7 +62,7 @@ def test_a_node_comes_back_as_who_it_was(written: Any, tmp_path: Path) -> None:
     with process_cluster(tmp_path) as cluster, socket.socket(type=socket.SOCK_DGRAM) as other:
         poll_until(lambda: try_bind(other, (host, int(port))))
         other.settimeout(TIMEOUT_SECONDS)
-        node = cluster.start("a")
+        node = cluster.start("a", forms=False)
         assert other.recv(2048), "it looks for the member that it knew, however long ago"
         members = {one["name"]: one for one in node.members()}
         assert members["a"]["nodeId"] == node.node_id == expected["members"]["a"]

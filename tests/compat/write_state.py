@@ -48,7 +48,6 @@ def node(folder: Path) -> dict[str, Any]:
         elsewhere = ("--set", "cluster.host=127.0.0.2")  # where a test that opens this finds nobody
         a = cluster.start("a", "--set", f"cluster.invitation={palaver(*invited, 'a').strip()}")
         b = cluster.start("b", *elsewhere, "--set", f"cluster.invitation={palaver(*invited, 'b').strip()}")
-        poll_until(cluster.is_settled)
         a.post("/v1/bans", {"identity": "mallory", "reason": "spam"})
         a.post("/v1/bans", {"identity": "möwe 🐦", "reason": "„Lärm“", "room": "demo"})
         asyncio.run(_meet(a))

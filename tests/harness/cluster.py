@@ -2,25 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
 import signal
-import ssl
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from harness.command import palaver_in_process
+from harness.formation import poll_until_formed
 from harness.operator import ADMIN_TOKEN, ask
 from harness.process import NodeProcess, serving_process
-from harness.waiting import poll_until, wait_until
-from palaver.client import RequestRefused, connect
 from palaver.node.voter import MACHINE_FILE
-
-JOIN_PAUSE_SECONDS = 0.05
-"""Time between repeated joins of one client, in seconds, which keeps the client within its rate limit."""
 
 
 class ClusterNode:
@@ -96,13 +91,15 @@ class ProcessCluster:
         name: str,
         *flags: str,
         join: bool = True,
+        forms: bool = True,
         state: str | None = None,
         more: str = "",
         python: Path | str = sys.executable,
         **variables: str,
     ) -> ClusterNode:
-        """Start a node. A previous node of this name must have ended.
+        """Start a node, and wait until the cluster has formed. A previous node of this name must have ended.
 
+        A test turns `forms` off if the cluster cannot form yet, as when the node is to be refused.
         Nodes with the same `state` share a state directory. `more` is TOML for the settings, and `python` may belong to another
         release. `variables` are added to the environment.
         """
@@ -122,22 +119,26 @@ class ProcessCluster:
             )
         )
         node = self.nodes[name] = ClusterNode(name, process, process.where)
+        if forms:
+            self.wait_until_formed()
         return node
 
-    def invite(self, name: str, authority: Path, *seeds: str, more: str = "") -> ClusterNode:
+    def invite(self, name: str, authority: Path, *seeds: str, more: str = "", forms: bool = True) -> ClusterNode:
         """Start a node with an invitation from the authority and these seeds."""
         flags = [part for seed in seeds for part in ("--seed", seed)]
         token = palaver_in_process("cluster", "invite", "--name", name, "--authority", str(authority), *flags)
         file = self.directory / f"{name}.token"
         file.write_text(token)
-        return self.start(name, "--set", f"cluster.invitation=file:{file}", join=False, more=more)
+        return self.start(name, "--set", f"cluster.invitation=file:{file}", join=False, more=more, forms=forms)
 
     def start_all(self, names: Iterable[str], at_once: int = 4) -> None:
         """Start the first node, then all others in parallel, because imports take half a second each."""
         first, *others = names
-        self.start(first)
+        launch = partial(self.start, forms=False)
+        launch(first)
         with ThreadPoolExecutor(at_once) as pool:
-            list(pool.map(self.start, others))
+            list(pool.map(launch, others))
+        self.wait_until_formed()
 
     @property
     def alive(self) -> list[ClusterNode]:
@@ -147,10 +148,9 @@ class ProcessCluster:
         """Return the nodes that claim to own a room. Except during a takeover, that is one."""
         return [node for node in self.alive if room in node.rooms()]
 
-    def is_settled(self) -> bool:
-        """Return whether every running node sees exactly the running nodes as alive."""
-        names = {node.name for node in self.alive}
-        return all(alive_members(node) == names for node in self.alive)
+    def wait_until_formed(self) -> None:
+        """Wait until the running nodes have formed a cluster. Tests need this only after they have ended a fault."""
+        poll_until_formed(lambda: [node.running for node in self.alive])
 
 
 def open_room_at(node: ClusterNode) -> str:
@@ -166,12 +166,6 @@ def set_machine_id(directory: Path, machine_id: str) -> None:
     """Choose the id of the machine with workers that `serving_process` will run in `directory`. The lowest id wins a tie."""
     (directory / "state").mkdir(mode=0o700, parents=True)
     (directory / "state" / MACHINE_FILE).write_text(machine_id)
-
-
-def wait_for_voters(cluster: ProcessCluster) -> None:
-    """Wait until every node counts all running ones for the majority. Earlier, a single node may be a majority."""
-    names = {node.name for node in cluster.alive}
-    poll_until(lambda: all({*node.view()["voters"]} == names for node in cluster.alive))
 
 
 def kill_together(nodes: Sequence[NodeProcess]) -> None:
@@ -190,40 +184,9 @@ def alive_members(node: ClusterNode) -> set[str]:
 def process_cluster(
     directory: Path, names: str = "", *flags: str, tolerates_stalls: bool = True
 ) -> Iterator[ProcessCluster]:
-    """Run a cluster of nodes with these one-letter names. Yield it when all see each other."""
+    """Run a cluster of nodes with these one-letter names. Yield the cluster when it has formed."""
     with ExitStack() as stack:
         cluster = ProcessCluster(directory, stack, flags, tolerates_stalls)
         if names:
             cluster.start_all(names)
-            poll_until(cluster.is_settled)
         yield cluster
-
-
-async def wait_for_node_list(node: NodeProcess, urls: set[str], tls: ssl.SSLContext | None = None) -> None:
-    """Join a room again and again until the reply names exactly these URLs."""
-    async with connect(node.url, token := node.token("visitor"), tls=tls) as visitor:
-
-        async def has_joined() -> bool:
-            try:
-                await visitor.join("lobby")
-            except RequestRefused as error:
-                # With `rooms.partition = "refuse"`, a node refuses joins until it has links to a majority.
-                if error.reason != "unavailable":
-                    raise
-            return visitor.state == "joined"
-
-        async def names_all() -> bool:
-            return urls == {*(await visitor.call("join", room="lobby", token=token)).get("nodes", ())}
-
-        await wait_until(has_joined, pause=JOIN_PAUSE_SECONDS)
-        await wait_until(names_all, pause=JOIN_PAUSE_SECONDS)
-
-
-async def wait_until_clients_know_all_nodes(cluster: ProcessCluster, tls: ssl.SSLContext | None = None) -> None:
-    """Wait until every node names all others to its clients, which need the list to reconnect elsewhere."""
-    names = {node.name for node in cluster.alive}
-    # The membership must be complete first, because new nodes still have to establish links.
-    await asyncio.to_thread(poll_until, lambda: all(names <= alive_members(node) for node in cluster.alive))
-    urls = {node.running.url for node in cluster.alive}
-    for node in cluster.alive:
-        await wait_for_node_list(node.running, urls, tls)

@@ -11,12 +11,11 @@ from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanag
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.host_cluster import HostCluster, HostNode, host_cluster
 from harness.media import Sink
 from harness.operator import metrics
 from harness.video_measurements import NATIVE, ROOM, joined_client, media_node_of, send_video
-from harness.waiting import poll_until
 from palaver.client import Client
 from palaver.rtc.patterns import TestPicture
 
@@ -30,7 +29,6 @@ async def room_on_loopback(
 ) -> AsyncIterator[tuple[ProcessCluster, ClusterNode, list[ClusterNode]]]:
     """Start three nodes and a room with one participant. Yield the cluster, the room's owner and the other nodes."""
     with process_cluster(directory, "abc", *NATIVE, *flags) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         async with joined_client(cluster.nodes["a"], "visitor"):
             (owner,) = await asyncio.to_thread(cluster.owners, ROOM)
             yield cluster, owner, [node for node in cluster.nodes.values() if node is not owner]
@@ -55,8 +53,6 @@ async def call_over_media_servers(directory: Path) -> AsyncIterator[tuple[Proces
             await asyncio.to_thread(cluster.start, name)
         for name in "xy":
             await asyncio.to_thread(cluster.start, name, *NATIVE, "--set", "cluster.weight=0")
-        links = "palaver_links_open"
-        await asyncio.to_thread(poll_until, lambda: all(metrics(node.http)[links] == 3 for node in cluster.alive))
         async with joined_client(cluster.nodes["a"], "alice") as alice, joined_client(cluster.nodes["b"], "bob") as bob:
             sink = await send_video(alice, bob)
             (owner,) = await asyncio.to_thread(cluster.owners, ROOM)
@@ -106,9 +102,7 @@ async def room_on_hosts(directory: Path, *more_flags: str) -> AsyncIterator[Room
         flags = {host: (*media_flags(host), *more_flags) for host in (1, 2, 3)}
         cluster = stack.enter_context(host_cluster(directory, 3, flags))
         cluster.network.add(CLIENT_HOST)
-        await asyncio.to_thread(poll_until, cluster.is_settled)
         stack.enter_context(cluster.network.inside(CLIENT_HOST))
-        await wait_until_clients_know_all_nodes(cluster)
         async with joined_client(cluster.nodes[1], "visitor", (cluster.network.address(CLIENT_HOST),)):
             (owner,) = await asyncio.to_thread(owners, cluster)
             room = RoomOnHosts(cluster, owner, *cluster.others(owner))

@@ -9,6 +9,8 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
+from harness.namespaces import machine_network
+
 GO = shutil.which("go")
 PROGRAMS = Path(__file__).parents[2] / "target/go"
 TLS_TUNNEL = Path(__file__).parent / "tls_tunnel"
@@ -21,7 +23,8 @@ def upgraded_module(module: Path, dependency: str) -> Path:
     """Return the folder of a copy of a Go module that uses the latest release of a dependency."""
     assert GO is not None
     copy = shutil.copytree(module, PROGRAMS / "newest" / module.name, dirs_exist_ok=True)
-    subprocess.run([GO, "get", f"{dependency}@latest", "."], cwd=copy, check=True)
+    with machine_network():
+        subprocess.run([GO, "get", f"{dependency}@latest", "."], cwd=copy, check=True)
     return copy
 
 
@@ -32,7 +35,7 @@ def go_program(module: Path) -> Path:
     program = PROGRAMS / f"{module.parent.name}-{module.name}"
     command = [GO, "build", "-mod=readonly", "-buildvcs=false", *QUICK_BUILD, "-o", program, "."]
     # Not go.mod, which the go command locks itself.
-    with (module / "main.go").open() as lock:
+    with (module / "main.go").open() as lock, machine_network():
         fcntl.flock(lock, fcntl.LOCK_EX)  # tests run in several processes
         subprocess.run(command, cwd=module, env={"GOGC": "400", **os.environ}, check=True)
     return program

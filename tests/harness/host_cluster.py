@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
 from harness.cluster import ClusterNode
+from harness.formation import poll_until_formed
 from harness.host_network import HostNetwork
 from harness.operator import ADMIN_TOKEN
 from harness.process import NodeProcess, serving_process
@@ -61,11 +62,17 @@ class HostCluster:
         self.launch_all(hosts)
 
     def launch_all(self, hosts: Sequence[int]) -> None:
-        """Start nodes on existing hosts. Several start in parallel, because imports take half a second each."""
+        """Start nodes on existing hosts in parallel, and wait until the cluster has formed."""
         for host in hosts:
             self.prepare(host)
         with ThreadPoolExecutor(4) as pool:
             list(pool.map(self.launch, hosts))
+        self.wait_until_formed()
+
+    def restart(self, host: int) -> None:
+        """Start the next process of a node that has ended, and wait until the cluster has formed."""
+        self.launch(host)
+        self.wait_until_formed()
 
     def prepare(self, host: int, seed: int = 0) -> None:
         """Create the node's directory with an invitation. `seed` replaces the usual host of its seed."""
@@ -79,6 +86,7 @@ class HostCluster:
         (directory / "invitation").write_text(invitation.token())
 
     def launch(self, host: int) -> HostNode:
+        """Start a prepared node without waiting for the others, which a fault may keep away."""
         directory = self.directory / str(host)
         process = self._stack.enter_context(
             serving_process(
@@ -106,21 +114,9 @@ class HostCluster:
     def others(self, *but: HostNode) -> list[HostNode]:
         return [node for node in self.alive if node not in but]
 
-    def is_settled(self, but: Collection[int] = ()) -> bool:
-        """Return whether all running nodes agree on the membership, and see exactly the running ones as alive.
-
-        Hosts in `but` may be missing, because flap damping can keep them out of a view.
-        """
-        nodes = {node.node_id for node in self.alive}
-        expected = {node.node_id for node in self.alive if node.host not in but}
-        return (
-            all(expected <= alive_ids(node) <= nodes for node in self.alive)
-            and len({node.view()["root"] for node in self.alive}) == 1
-        )
-
-
-def alive_ids(node: ClusterNode) -> set[str]:
-    return {one["nodeId"] for one in node.members() if one["status"] == "alive"}
+    def wait_until_formed(self) -> None:
+        """Wait until the running nodes have formed a cluster. Tests need this only after they have ended a fault."""
+        poll_until_formed(lambda: [node.running for node in self.alive])
 
 
 @contextmanager

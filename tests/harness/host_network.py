@@ -13,14 +13,14 @@ import shutil
 import socket
 import subprocess
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Collection, Mapping
+from contextlib import AbstractContextManager
 from functools import cache
 from itertools import permutations
 
 import pytest
 
-from harness.namespaces import NAMED_NAMESPACES, OWN_NAMESPACE, enter_namespace
+from harness.namespaces import NAMED_NAMESPACES, inside_namespace
 from harness.shaped_link import ShapedLink
 from harness.uses import require
 from harness.waiting import TIMEOUT_SECONDS
@@ -281,18 +281,6 @@ def _ip(*arguments: str) -> None:
     subprocess.run(["ip", *arguments], check=True)
 
 
-@contextmanager
-def _in_namespace(namespace: str) -> Iterator[None]:
-    """Create new sockets of this thread in the namespace. Existing sockets and other threads are not affected."""
+def _in_namespace(namespace: str) -> AbstractContextManager[None]:
     require("hosts")
-    home = os.open(OWN_NAMESPACE, os.O_RDONLY)
-    there = os.open(NAMED_NAMESPACES / namespace, os.O_RDONLY)
-    try:
-        enter_namespace(there)
-        try:
-            yield
-        finally:
-            enter_namespace(home)
-    finally:
-        os.close(there)
-        os.close(home)
+    return inside_namespace(NAMED_NAMESPACES / namespace)

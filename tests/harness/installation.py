@@ -19,6 +19,7 @@ from typing import Any
 from harness.host_network import HostNetwork
 from harness.machine import SOURCE_TREE_INSTALLER, Machine, running_machine
 from harness.manual import code_blocks
+from harness.namespaces import machine_network
 from harness.object_store import ACCESS_KEY, BUCKET, SECRET_KEY, ObjectStore
 from harness.waiting import TIMEOUT_SECONDS
 
@@ -69,7 +70,8 @@ class Installation:
 def download_packages(wheel: Path, folder: Path) -> None:
     """Put a wheel and freshly resolved dependencies for the system's Python into a folder, because a machine has no internet."""
     pip = (sys.executable, "-m", "pip", "--python", "/usr/bin/python3")
-    subprocess.run([*pip, "download", "--quiet", "--dest", folder, f"{wheel}[{EXTRAS}]"], check=True)
+    with machine_network():
+        subprocess.run([*pip, "download", "--quiet", "--dest", folder, f"{wheel}[{EXTRAS}]"], check=True)
 
 
 def prepare_packages(folder: Path) -> dict[str, str]:

@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import Any
 
+from harness.barrier import catch_up
 from harness.media import LOOPBACK, Sink, count_decoders, no_tasks_left, open_sockets
 from harness.node import RunningNode, running_node
 from harness.waiting import wait_until
@@ -25,22 +26,15 @@ async def room_with_clients(*names: str, **parts: Any) -> AsyncIterator[tuple[Ru
             client = connect(node.url, node.token(name, "r"), encoding=encoding, addresses=LOOPBACK)
             clients.append(await stack.enter_async_context(client))
             await client.join("r")
-        ids = {client.room.you.id for client in clients}
-        await wait_until(
-            lambda: all(ids <= {each.room.you.id, *each.room.peers} for each in clients), "they see each other"
-        )
+        await catch_up(*clients)
         yield node, clients
     await wait_until(lambda: count_decoders() == 0, "decoder threads end")
     await wait_until(lambda: open_sockets() <= sockets, "sockets are closed")
 
 
-async def wait_for_producer(client: Client, producer: str) -> None:
-    await wait_until(lambda: producer in client.room.producers, "the producer is announced")
-
-
 async def subscribe_and_wait(client: Client, publication: Publication) -> Sink:
     """Subscribe to a publication, and return when media have arrived."""
-    await wait_for_producer(client, publication.id)
+    await catch_up(client)
     sink = Sink((await client.subscribe(publication.id)).track)
     await sink.wait_for_frames()
     return sink

@@ -30,7 +30,7 @@ import numpy as np
 from harness import failure_table as table
 from harness.agent_worker import Caller, agent_worker
 from harness.browser import chromium
-from harness.cluster import open_room_at, wait_until_clients_know_all_nodes
+from harness.cluster import open_room_at
 from harness.encoder import encoder
 from harness.host_cluster import HostCluster, HostNode, host_cluster
 from harness.livekit.agent_calls import AGENT_TIMEOUT_SECONDS
@@ -167,7 +167,7 @@ class MixedCall:
             case table.BLOCKED:
                 with LoopStall(self.cluster.directory).of(node.process.pid):
                     await asyncio.sleep(BLOCKED_SECONDS)  # the stall itself
-                await wait_until_clients_know_all_nodes(self.cluster, self._tls)
+                await asyncio.to_thread(self.cluster.wait_until_formed)
                 self._failed.remove(node.name)
             case table.DRAIN:
                 await asyncio.to_thread(node.running.stop)
@@ -178,7 +178,7 @@ class MixedCall:
             node.process.send_signal(signal.SIGCONT)
         else:
             await asyncio.to_thread(self.cluster.launch, node.host)
-        await wait_until_clients_know_all_nodes(self.cluster, self._tls)
+        await asyncio.to_thread(self.cluster.wait_until_formed)
         self._failed.remove(node.name)
 
     # --- checks ---
@@ -359,7 +359,6 @@ async def mixed_call(
         cluster.network.add(CLIENT_HOST)
         # A starved aiortc would report congestion, and take the late answers to its consent checks for a dead connection.
         with cluster.network.inside(CLIENT_HOST), without_congestion, without_ice_timeout:
-            await wait_until_clients_know_all_nodes(cluster, tls)
             async with AsyncExitStack() as stack:
                 call = MixedCall(cluster, stack, tls, ttl)
                 await call.start(*(cluster.nodes[host] for host in hosts.values()))

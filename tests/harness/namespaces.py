@@ -1,9 +1,15 @@
-"""Network namespaces of the calling thread."""
+"""Network namespaces: one for each test process, and the moves of a thread between namespaces."""
 
 from __future__ import annotations
 
 import ctypes
 import os
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 
 NAMED_NAMESPACES = Path("/var/run/netns")
@@ -11,7 +17,61 @@ NAMED_NAMESPACES = Path("/var/run/netns")
 OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
 CLONE_NEWNET = 0x40000000
 """Constant from linux/sched.h. os.setns needs Python 3.12."""
+MACHINE_VARIABLE = "TEST_MACHINE_NETWORK"
+"""Environment variable with the path of the namespace in which pytest was started. Only isolated processes have it."""
+DEVICES = """
+link set lo up
+link add name eth0 type veth peer name unplugged
+link set eth0 addrgenmode none
+link set unplugged addrgenmode none
+address add 172.31.254.2/24 dev eth0
+link set unplugged up
+link set eth0 up
+route add default via 172.31.254.1
+"""
+"""Commands of `ip` for an isolated process. WebRTC libraries ignore loopback, so they need a device with a default route."""
 _libc = ctypes.CDLL(None, use_errno=True)
+
+
+def isolate_process() -> None:
+    """Give the calling thread, and its later threads and children, a network of their own. Do nothing without root or `ip`."""
+    if sys.platform != "linux" or shutil.which("ip") is None:
+        return
+    previous = os.open(OWN_NAMESPACE, os.O_RDONLY)
+    if _libc.unshare(CLONE_NEWNET):
+        os.close(previous)
+        return
+    os.environ.setdefault(MACHINE_VARIABLE, f"/proc/{os.getpid()}/fd/{previous}")
+    # With these routes, the lookup of a public name fails at once instead of waiting for an answer.
+    routes = "".join(f"route replace unreachable {server}\n" for server in _name_servers())
+    subprocess.run(["ip", "-batch", "-"], input=DEVICES + routes, text=True, check=True)
+
+
+def _name_servers() -> list[str]:
+    file = Path("/etc/resolv.conf")
+    return re.findall(r"^nameserver\s+(\d+\.[\d.]+)", file.read_text(), re.MULTILINE) if file.exists() else []
+
+
+def machine_network() -> AbstractContextManager[None]:
+    """Start this thread's programs in the machine's network during the block, so that they can download packages."""
+    path = os.environ.get(MACHINE_VARIABLE)
+    return nullcontext() if path is None else inside_namespace(Path(path))
+
+
+def network_of(pid: int) -> AbstractContextManager[None]:
+    """Create this thread's sockets in the network of a running process during the block."""
+    return inside_namespace(Path(f"/proc/{pid}/ns/net")) if sys.platform == "linux" else nullcontext()
+
+
+@contextmanager
+def inside_namespace(path: Path) -> Iterator[None]:
+    """Create this thread's sockets in a namespace during the block. Existing sockets and other threads are not affected."""
+    with OWN_NAMESPACE.open("rb", buffering=0) as home, path.open("rb", buffering=0) as there:
+        enter_namespace(there.fileno())
+        try:
+            yield
+        finally:
+            enter_namespace(home.fileno())
 
 
 def enter_namespace(descriptor: int) -> None:

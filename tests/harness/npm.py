@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from harness.namespaces import machine_network
+
 CLIENT = Path(__file__).parents[2] / "clients/js"
 needs_npm = pytest.mark.skipif(shutil.which("npm") is None, reason="npm is not installed")
 
@@ -41,7 +43,7 @@ def run(*command: str | Path, cwd: Path) -> str:
 def installed(path: str, project: Path = CLIENT) -> Path:
     """Return a file of an npm package, in the version of the project's lock file. Install the packages if necessary."""
     marker = project / "node_modules/.installed-lock.json"
-    with (project / "package-lock.json").open() as lock:
+    with (project / "package-lock.json").open() as lock, machine_network():
         fcntl.flock(lock, fcntl.LOCK_EX)  # tests run in several processes
         locked = lock.read()
         if not marker.exists() or marker.read_text() != locked:

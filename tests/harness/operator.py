@@ -8,12 +8,14 @@ import urllib.error
 import urllib.request
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import aiohttp
 
-from harness.process import NodeProcess
 from harness.waiting import TIMEOUT_SECONDS
+
+if TYPE_CHECKING:
+    from harness.process import NodeProcess
 
 ADMIN_TOKEN = "an-admin-token-for-tests-of-more-than-32-bytes"
 OPERATOR = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
@@ -51,7 +53,11 @@ def ask(
 
 def metrics(http: str) -> dict[str, float]:
     """Return the metrics of a node by name, including labels as printed."""
-    samples = [each.rpartition(" ") for each in ask(http, "/metrics").text.splitlines() if each[0] != "#"]
+    return parse_metrics(ask(http, "/metrics", trust=ssl._create_unverified_context()).text)
+
+
+def parse_metrics(page: str) -> dict[str, float]:
+    samples = [each.rpartition(" ") for each in page.splitlines() if each[0] != "#"]
     return {name: float(value) for name, _, value in samples}
 
 
@@ -76,6 +82,10 @@ class Operator:
             if body.get("cursor") is None:
                 return found
             query = {"cursor": body["cursor"]}
+
+    async def metrics(self) -> dict[str, float]:
+        async with self.http.get("/metrics") as answer:
+            return parse_metrics(await answer.text())
 
     async def readiness(self) -> tuple[int, str]:
         async with self.http.get("/readyz") as answer:

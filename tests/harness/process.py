@@ -17,6 +17,7 @@ from typing import Any, Self
 
 from harness.command import clean_environ
 from harness.forked_nodes import fork_node
+from harness.formation import poll_until_formed
 from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
 from harness.uses import require
 from harness.waiting import TIMEOUT_SECONDS, poll_until
@@ -74,6 +75,7 @@ class NodeProcess:
             raise
         self.url: str = self.where["gateway"]
         self.http: str = self.where["http"]
+        self.side_ports: list[str] = [worker["http"] for worker in self.where.get("workers", [self.where])]
 
     def __enter__(self) -> Self:
         return self
@@ -178,6 +180,8 @@ def serving_process(
     `before` is a prefix that becomes the process, such as `ip netns exec …`. `python` may belong to another release.
     A test of silent nodes needs the default link timeout: it turns `tolerates_stalls` off, and has the marker
     `default_timeouts`. `variables` are added to the environment.
+
+    The block begins when the node's workers have formed their cluster, unless the settings allow further machines.
     """
     if not tolerates_stalls:
         require("default_timeouts")
@@ -189,6 +193,8 @@ def serving_process(
         *("--port", "0", "--http-port", "0", "--state-dir", directory / "state", *flags),
     ]
     with NodeProcess(command, name=directory.name, environment=clean_environ(**variables)) as node:
+        if "workers" in node.where and not re.search(r"--join|cluster\.enabled|\[cluster\]", " ".join((more, *flags))):
+            poll_until_formed(lambda: [node])
         yield node
 
 

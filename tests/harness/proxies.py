@@ -69,7 +69,6 @@ class ProxiedCluster:
         self.place = ProxyAddresses(port, gateway, http, certificate, len(names))
         for name in names[1:]:
             self.start(name, python)
-        poll_until(cluster.is_settled)
 
     def start(self, name: str, python: str = sys.executable) -> ClusterNode:
         """Start a node, or its next process."""

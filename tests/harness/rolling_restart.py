@@ -127,7 +127,6 @@ def restart_all(nodes: ProxiedCluster, staying: int) -> None:
     for name, before in [*nodes.cluster.nodes.items()]:
         before.running.stop()
         node = nodes.start(name)
-        poll_until(nodes.cluster.is_settled)
         poll_until(lambda node=node: has_clients(nodes, node))
 
 

@@ -1,5 +1,7 @@
 """Pytest plugin that runs each test: with forked nodes, in a process of its own if it needs one, and again if it was starved.
 
+As root, each process of pytest has its own network, so that no test meets the ports or the nodes of a parallel one.
+
 The report of a failure shows how long pytest, nodes, browsers and other children waited for a processor. The test is repeated
 once, with new fixtures, only if a wait was longer than its timer (`harness.uses.timer_of`). Every other failure is a fault.
 """
@@ -16,6 +18,7 @@ import pytest
 from _pytest.runner import runtestprotocol
 
 from harness import forked_nodes, uses
+from harness.namespaces import isolate_process
 from harness.own_process import OwnProcesses, tear_down_fixtures
 from harness.wait_monitor import WaitMonitor
 
@@ -142,4 +145,5 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    isolate_process()
     config.pluginmanager.register(Runner())

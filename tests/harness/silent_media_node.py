@@ -9,14 +9,12 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from harness.browser import Participant, join_link, participant
-from harness.cluster import wait_until_clients_know_all_nodes
 from harness.failover_calls import CLIENT_HOST, media_flags, moves, owners
 from harness.host_cluster import HostCluster, HostNode, host_cluster
 from harness.shaped_call import chromium_on_host
 from harness.shaped_link import ShapedLink
 from harness.spanning_rooms import media_nodes
 from harness.video_measurements import ROOM
-from harness.waiting import poll_until
 
 # A steady tone as the microphone, and no camera.
 _TONE: Final = """navigator.mediaDevices.getUserMedia = async ({ audio }) => {
@@ -101,9 +99,6 @@ async def call_on_hosts(directory: Path, *, is_shaped: bool = False) -> AsyncIte
         link = network.add_shaped(CLIENT_HOST) if is_shaped else None
         if link is None:
             network.add(CLIENT_HOST)
-        await asyncio.to_thread(poll_until, cluster.is_settled)
-        with network.inside(CLIENT_HOST):
-            await wait_until_clients_know_all_nodes(cluster)
         await asyncio.to_thread(cluster.nodes[1].post, f"/v1/rooms/{ROOM}/open", {"waitS": 300})
         (owner,) = await asyncio.to_thread(owners, cluster)
         home = cluster.others(owner)[0]

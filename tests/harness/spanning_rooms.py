@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 from itertools import permutations
 from pathlib import Path
 
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
+from harness.barrier import catch_up
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.media import Sink
-from harness.media_room import wait_for_producer
 from harness.video_measurements import NATIVE, ROOM, NumberedSink, no_skipped_frames
 from palaver.client import Client
 from palaver.rtc.patterns import TestPicture
@@ -29,7 +29,6 @@ async def room_in_regions(directory: Path, names: str, *flags: str) -> AsyncIter
 
         start(names[0]).post(f"/v1/rooms/{ROOM}/open", {"waitS": 300})
         await asyncio.gather(*(asyncio.to_thread(start, name) for name in names[1:]))
-        await wait_until_clients_know_all_nodes(cluster)
         yield cluster
 
 
@@ -45,7 +44,7 @@ async def exchange_video(clients: Mapping[str, Client]) -> dict[tuple[str, str],
         cameras = {name: await client.publish(TestPicture(160, 120, FPS)) for name, client in clients.items()}
         sinks = {}
         for sender, receiver in permutations(clients, 2):
-            await wait_for_producer(clients[receiver], cameras[sender].id)
+            await catch_up(clients[receiver])
             sinks[sender, receiver] = NumberedSink((await clients[receiver].subscribe(cameras[sender].id)).track)
     await wait_for_video(sinks.values())
     return sinks

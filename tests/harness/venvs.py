@@ -8,6 +8,8 @@ import sys
 from functools import cache
 from pathlib import Path
 
+from harness.namespaces import machine_network
+
 LOCKS = Path(__file__).parents[1] / "locks"
 ENVIRONMENTS = Path(__file__).parents[2] / "target/venvs"
 
@@ -17,7 +19,7 @@ def python_with(name: str) -> Path:
     """Return a Python interpreter with the packages of `tests/locks/NAME.txt`. Install the packages if necessary."""
     home, lock_file = ENVIRONMENTS / name, LOCKS / f"{name}.txt"
     python, marker = home / "bin/python", home / "installed-lock.txt"
-    with lock_file.open() as lock:
+    with lock_file.open() as lock, machine_network():
         fcntl.flock(lock, fcntl.LOCK_EX)  # tests run in several processes
         locked = lock.read()
         if not (python.exists() and marker.exists() and marker.read_text() == locked):

@@ -10,9 +10,10 @@ from unittest.mock import patch
 from aiortc import MediaStreamTrack
 from aiortc.mediastreams import MediaStreamError
 
+from harness.barrier import catch_up
 from harness.cluster import ClusterNode
 from harness.media import LOOPBACK, Sink
-from harness.media_room import subscribe_and_wait, wait_for_producer
+from harness.media_room import subscribe_and_wait
 from harness.uses import require
 from palaver.client import Client, connect, subscription
 from palaver.rtc import fanout
@@ -80,7 +81,7 @@ async def send_numbered_video(sender: Client, receiver: Client) -> NumberedSink:
     """Send a camera like `send_video`, but let neither client skip frames when the machine is busy."""
     with no_skipped_frames():
         camera = await sender.publish(TestPicture())
-        await wait_for_producer(receiver, camera.id)
+        await catch_up(receiver)
         sink = NumberedSink((await receiver.subscribe(camera.id)).track)
     await sink.wait_for_frames()
     return sink

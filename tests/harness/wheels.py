@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 import palaver
+from harness.namespaces import machine_network
 
 ROOT = Path(__file__).parents[2]
 CORE_PROJECT = ROOT / "rust/core"
@@ -44,7 +45,10 @@ def build_wheel(directory: Path, project: Path, crate: str, library: Path) -> Pa
         "MATURIN_PEP517_ARGS": "--compression-method stored",
     }
     options = ("--quiet", "--no-deps", "--no-index", "--no-build-isolation", "--wheel-dir", directory)
-    subprocess.run([sys.executable, "-m", "pip", "wheel", *options, project], env=os.environ | variables, check=True)
+    with machine_network():  # `cargo metadata` downloads the crates of other platforms
+        subprocess.run(
+            [sys.executable, "-m", "pip", "wheel", *options, project], env=os.environ | variables, check=True
+        )
     (wheel,) = directory.glob("*.whl")
     return wheel
 

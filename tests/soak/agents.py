@@ -25,7 +25,7 @@ from typing import NamedTuple
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
 from harness.agent_worker import Caller, agent_worker, list_workers
-from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster
 from harness.waiting import poll_until
 from palaver.client import connect
 
@@ -49,7 +49,6 @@ async def run_faults(folder: Path, options: argparse.Namespace) -> tuple[list[Ca
     """Kill and freeze workers. Return the callers with the messages that they have received, and the faults."""
     rng, loop = random.Random(options.seed), asyncio.get_running_loop()
     with process_cluster(folder, "abc", "--set", f"agents.healthy_seconds={HEALTHY_SECONDS}") as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as stack:
             nodes, admin = [node.running for node in cluster.alive], cluster.nodes["a"]
             admin.post("/v1/rooms/agents:counter/open")

@@ -15,7 +15,7 @@ from typing import Any
 from livekit.protocol.room import MoveParticipantRequest, UpdateSubscriptionsRequest
 from playwright.async_api import Error
 
-from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster
 from harness.livekit.balancer import balancer
 from harness.livekit.client import LiveKitClient, Sdk
 from harness.livekit.server_api import call_api, server_token
@@ -311,7 +311,6 @@ async def survive_the_loss_of_a_node(directory: Path, sdk: Sdk) -> None:
         owner = cluster.start("a")
         owner.post(f"/v1/rooms/{ROOM}/open", {"waitS": 300})
         media_node = cluster.start("b", *NATIVE)
-        await wait_until_clients_know_all_nodes(cluster)
         async with sdk() as lena, sdk() as mike, balancer(owner.running.url, media_node.running.url) as proxy:
             for identity, client in (("lena", lena), ("mike", mike)):
                 token = mint(KEY_ID, SECRET, identity=identity, room=ROOM, now=time.time())
@@ -329,7 +328,6 @@ async def survive_the_loss_of_a_node(directory: Path, sdk: Sdk) -> None:
             # In a thread, because this event loop runs the balancer.
             restarted = await asyncio.to_thread(cluster.start, "a", *NATIVE)
             proxy.add(restarted.running.url)
-            await wait_until_clients_know_all_nodes(cluster)
             media_node.running.kill()
             await _talk(lena, mike)
 

@@ -11,10 +11,10 @@ import aiohttp
 import jwt
 from google.protobuf.message import Message
 
+from harness.formation import wait_until_formed
 from harness.livekit.server_sdks import http_url
 from harness.node import RunningNode, running_node
 from harness.settings import KEY_ID, SECRET
-from harness.waiting import wait_until
 
 
 class Reply(NamedTuple):
@@ -47,8 +47,7 @@ async def two_nodes(**groups: dict[str, Any]) -> AsyncIterator[tuple[RunningNode
         assert one.node.cluster is not None
         seeds = (one.node.cluster.address,)
         async with running_node(cluster={"enabled": True, "seeds": seeds, "leave_seconds": 0.1}, **parts) as other:
-            routers = [node.node.rooms.router for node in (one, other) if node.node.rooms]
-            await wait_until(lambda: all(len(router.roster.client_urls) == 2 for router in routers))
+            await wait_until_formed(one.node, other.node)
             yield one, other
 
 

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from harness.counters import assert_metrics
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN, OPERATOR
 from harness.raw_client import joined_client
@@ -56,8 +57,7 @@ async def test_a_wrong_admin_token_is_logged_with_its_address_and_counted(caplog
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node:
         for header in ({}, {"Authorization": "Bearer hush"}, {"Authorization": "Bearer hush"}):
             assert (await node.ask("/v1/rooms", headers=header)).status == 401
-        metrics = (await node.ask("/metrics")).text
-    assert 'palaver_http_refused_admins_total{reason="token_invalid"} 2.0' in metrics
-    assert 'palaver_http_refused_admins_total{reason="unauthenticated"} 1.0' in metrics
+        refused = 'palaver_http_refused_admins_total{{reason="{}"}}'.format
+        await assert_metrics(node.http, {refused("token_invalid"): 2, refused("unauthenticated"): 1})
     assert told(caplog, "a request had a wrong admin token") == [{"client": "127.0.0.1"}] * 2
     assert "hush" not in str([vars(each) for each in caplog.records])

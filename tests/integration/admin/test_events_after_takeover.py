@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster
 from harness.media import LOOPBACK
 from harness.nats import also_over_nats_for_release
 from harness.replayed_room import ReplayedRoom
@@ -34,7 +34,6 @@ async def test_killing_the_room_owner_node_neither_loses_nor_duplicates_webhook_
     async with webhook_receiver() as hook:
         flags = ("--set", f"webhooks.urls={hook.url}", "--set", f"webhooks.key={KEY_ID}")
         with process_cluster(tmp_path, "ab", *transport, *flags, "--set", "events.messages=chat") as cluster:
-            await wait_until_clients_know_all_nodes(cluster)
             first = cluster.nodes["a"].running
             async with connect(first.url, first.token("anna", "owner"), addresses=LOOPBACK) as anna:
                 await anna.join(ROOM)

@@ -13,6 +13,7 @@ import nats
 import pytest
 from nats.js import JetStreamContext
 
+from harness.counters import assert_counters
 from harness.nats import NatsServer, nats_server, needs_nats
 from harness.node import RunningNode, running_node
 from harness.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
@@ -145,8 +146,8 @@ async def test_no_room_event_is_dropped_while_jetstream_refuses_all_events(
         for name in ("one", "two"):
             await join_publish_and_leave(node, name)
         await wait_until(lambda: bus_of(node)["failed_attempts"] >= 5)
-        assert bus_of(node)["away"] == 1
-        assert bus_of(node)["given_up"] == 0
+        await assert_counters(lambda: bus_of(node), {"away": 1})
+        await assert_counters(lambda: bus_of(node), {"given_up": 0})
         async with streams(server) as each:
             await each.delete_stream("palaver-events")
         if is_sealed:
@@ -184,4 +185,4 @@ async def test_room_event_too_large_for_jetstream_is_dropped_and_later_events_of
             await alice.call("leave")
         events = await published(server, 2)
         assert told_of("room", events) == [(1, "room_started"), (4, "room_finished")]
-        assert bus_of(node)["given_up"] == 2
+        await assert_counters(lambda: bus_of(node), {"given_up": 2})

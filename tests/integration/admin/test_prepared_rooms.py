@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster
 from harness.command import palaver
 from harness.nats import also_over_nats_for_release
 from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN
@@ -34,8 +34,6 @@ async def join(node: ClusterNode, identity: str, room: str = "plenum", role: Any
 @also_over_nats_for_release
 async def test_preconfigured_room_survives_the_loss_of_every_node(tmp_path: Path, transport: tuple[str, ...]) -> None:
     with process_cluster(tmp_path, "abc", *transport) as cluster:
-        # A node only counts the participants at nodes to which it has a link.
-        await wait_until_clients_know_all_nodes(cluster)
         a, b, c = cluster.nodes.values()
         admin = Admin(a.http, ADMIN_TOKEN)
         late = time.time() + 3600
@@ -59,10 +57,10 @@ async def test_preconfigured_room_survives_the_loss_of_every_node(tmp_path: Path
                     pass
         for node in (b, c):
             node.running.kill()
-        again = cluster.start("a")  # it was away when the end was moved, and nobody can tell it
+        again = cluster.start("a", forms=False)  # it was away when the end was moved, and nobody can tell it
         assert prepared(again)["plenum"]["prepared"]["maxPeers"] == 2
         assert prepared(again)["later"]["prepared"]["opensAt"] == late
-        other = cluster.start("b")
+        other = cluster.start("b", forms=False)
         await asyncio.to_thread(poll_until, lambda: {*prepared(again)} == {*prepared(other)} == {"later"})
         with pytest.raises(RequestRefused) as over:
             await join(again, "alice")

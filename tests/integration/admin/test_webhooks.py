@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from harness.counters import assert_metrics
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import CALL_EVENTS, join_publish_and_leave, joined_client
@@ -170,7 +171,7 @@ async def test_webhook_queue_of_a_removed_worker_is_delivered_by_the_remaining_w
         to.status = 200
         async with telling(to, tmp_path) as node:
             assert [each["event"] for each in await to.wait_for_events(taken=6)] == CALL_EVENTS
-            assert "palaver_webhooks_sent_total 6.0" in (await node.ask("/metrics")).text
+            await assert_metrics(node.http, {"palaver_webhooks_sent_total": 6})
 
 
 async def test_delivered_webhook_events_can_be_read_from_the_admin_api(tmp_path: Path) -> None:
@@ -252,6 +253,4 @@ async def test_webhook_deliveries_are_counted_in_metrics(tmp_path: Path) -> None
     async with webhook_receiver() as to, telling(to, tmp_path) as node:
         await join_publish_and_leave(node)
         await to.wait_for_events(taken=6)
-        _, text = await node.ask("/metrics")
-        assert "palaver_webhooks_given_up_total 0.0" in text
-        assert "palaver_webhooks_sent_total" in text
+        await assert_metrics(node.http, {"palaver_webhooks_given_up_total": 0, "palaver_webhooks_sent_total": 6})

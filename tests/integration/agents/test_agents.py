@@ -14,6 +14,7 @@ import pytest
 
 from harness.agent_worker import agent_worker, worker_variables
 from harness.command import palaver
+from harness.counters import assert_metrics
 from harness.manual import code_blocks, run_example
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
@@ -111,7 +112,7 @@ async def test_agents_are_dispatched_by_token_or_setting_and_listed_for_operator
                 options = ("--url", node.http, "--admin-token", ADMIN_TOKEN, "--json")
                 shown = json.loads(await asyncio.to_thread(palaver, "agents", *options))
                 text = await asyncio.to_thread(palaver, "agents", *options[:-1])
-                metrics = (await node.ask("/metrics")).text
+                await assert_metrics(node.http, {"palaver_agent_jobs": 2, "palaver_agent_waiting": 1})
     agents = {job["agent"]: job for job in shown["agents"]}
     assert agents.keys() == {"counter", "greeter"}, "the registry itself gets no agents"
     assert (agents["counter"]["connected"], agents["counter"]["metadata"]) == (True, "{}")
@@ -119,8 +120,6 @@ async def test_agents_are_dispatched_by_token_or_setting_and_listed_for_operator
     (worker,) = shown["workers"]
     assert (worker["agent"], worker["jobs"] + worker["free"]) == ("counter", 50)
     assert "counter: 1 workers with" in text
-    assert "palaver_agent_jobs 2" in metrics
-    assert "palaver_agent_waiting 1" in metrics
 
 
 @pytest.mark.parametrize(("fails", "restart"), [(False, "always"), (True, "never")])
@@ -169,7 +168,7 @@ async def test_agent_job_fails_after_three_attempts_raise_and_runs_again_when_th
         assert (job["state"], job["error"].split(":")[0], attempts) == ("failed", "ZeroDivisionError", [1, 2, 3])
         events = (await node.ask("/v1/events")).json["events"]
         assert [event["job"]["error"] for event in events if event["event"] == "job_failed"] == [job["error"]]
-        assert "palaver_agent_failures_total 1" in (await node.ask("/metrics")).text
+        await assert_metrics(node.http, {"palaver_agent_failures_total": 1})
         assert (await node.ask(path, "POST")).json["state"] == "waiting"
         await wait_until(lambda: alice.room.peers)
         await alice.say("2")

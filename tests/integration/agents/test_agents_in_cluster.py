@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from harness.agent_worker import Caller, agent_worker, list_workers
-from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster
 from harness.nats import also_over_nats_for_release
 from harness.waiting import poll_until
 from palaver.client import connect
@@ -29,7 +29,6 @@ async def test_killed_and_frozen_agents_are_replaced_before_their_sessions_expir
     forgiving = ("--set", "agents.max_attempts=100", "--set", "agents.healthy_seconds=0.1")
     # Sessions outlast the wait for the next agent, so only the missing reports of an agent can end its job.
     with process_cluster(tmp_path, "abc", "--set", "rooms.grace_ms=60000", *forgiving) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as stack:
             nodes = [node.running for node in cluster.alive]
             await asyncio.to_thread(cluster.nodes["a"].post, "/v1/rooms/agents:counter/open")
@@ -69,7 +68,6 @@ async def test_agent_is_replaced_if_its_worker_its_node_and_the_room_owner_node_
     transport: tuple[str, ...],
 ) -> None:
     with process_cluster(tmp_path, "abc", *transport) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as stack:
             caller_node = cluster.nodes["a"].running
             client = connect(caller_node.url, caller_node.token("caller"))

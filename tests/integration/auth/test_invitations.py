@@ -14,7 +14,6 @@ from harness.nats import also_over_nats_for_release
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import joined_client
-from harness.waiting import poll_until
 from integration.failures.test_planned_restart import assert_locked_out
 from palaver.client import RequestRefused, connect
 from palaver.server import Admin, AdminError
@@ -44,8 +43,7 @@ async def test_invitation_and_lock_survive_the_loss_of_a_node_and_a_restart_of_t
             first.running.kill()
             guests.add(await come(second, made["code"]))
             second.running.kill()
-        first, second = cluster.start("a"), cluster.start("b")
-        poll_until(cluster.is_settled)
+        first, second = cluster.start("a", forms=False), cluster.start("b")
         admin = Admin(second.http, ADMIN_TOKEN)
         shown = {each["id"]: each for each in admin.invitations(ROOM)}
         assert (len(shown), shown[made["id"]]["used"], shown[made["id"]]["by"]) == (2, 3, "operator")

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from harness.application import Application, application
-from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster
 from harness.media import LOOPBACK
 from harness.node import RunningNode, running_node
 from harness.raw_client import joined_client
@@ -84,8 +84,6 @@ async def test_join_hook_is_not_called_again_after_another_node_takes_over_the_r
     async with application() as hook:
         flags = ("--set", f"auth.ask={hook.url}", "--set", f"auth.ask_key={KEY_ID}")
         with process_cluster(tmp_path, "ab", *flags) as cluster:
-            await wait_until_clients_know_all_nodes(cluster)
-            hook.questions.clear()
             hook.reply = {"admit": True, "grants": {"canPublish": False}, "name": "Dr Alice"}
             first, second = (each.running for each in cluster.alive)
             async with (

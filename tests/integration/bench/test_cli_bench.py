@@ -17,11 +17,10 @@ import trustme
 
 from harness.command import run, start_palaver
 from harness.node import RunningNode, running_node
-from harness.operator import metrics
 from harness.process import serving_process
 from harness.settings import KEY_ID, SECRET
 from harness.tls import certificate
-from harness.waiting import poll_until, wait_until
+from harness.waiting import wait_until
 from palaver.bench.server_process import select_node
 from palaver.client import Client
 
@@ -161,17 +160,12 @@ async def test_bench_measures_all_workers_that_share_a_port(tmp_path: Path) -> N
     assert figures["server"]["pids"] == sorted(workers)
 
 
-def is_linked(worker: dict[str, Any]) -> bool:
-    return metrics(worker["http"])["palaver_links_open"] == 1
-
-
 async def test_bench_follows_redirects_to_the_worker_that_owns_the_room(tmp_path: Path) -> None:
     tls, authority = certified(tmp_path)
     gateway = tls | {"worker_url": "wss://localhost:{port}/v1"}
     flags = [part for name, value in gateway.items() for part in ("--set", f"gateway.{name}={value}")]
     key_log = str(tmp_path / "keys.log")  # selects Python's TLS, whose sockets cannot move
     with serving_process(tmp_path, "", "--workers", "2", *flags, SSLKEYLOGFILE=key_log) as node:
-        poll_until(lambda: all(map(is_linked, node.where["workers"])))  # before that, each decides its rooms alone
         url = node.url.replace("127.0.0.1", "localhost")
         options = ("--url", url, "--config", str(tmp_path / "palaver.toml"), "--ca", authority)
         figures = json.loads((await bench("relay", *FAST, "--pairs", str(PAIRS), *options, "--json"))[1])

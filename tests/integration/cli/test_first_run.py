@@ -13,12 +13,13 @@ import av
 import pytest
 from livekit import api
 
+from harness.barrier import catch_up
+from harness.counters import assert_metrics
 from harness.encoder import encoder, write_certificate
 from harness.first_run import DevNode, FreshClone
 from harness.livekit.client import python_client
 from harness.media import LOOPBACK, Sink
 from harness.node import running_node
-from harness.operator import metrics
 from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.whip import OBS, PLAYER, WHIP_ENABLED, Reply, ask, endpoint_url, player
@@ -70,7 +71,7 @@ async def call(sender_at: DevNode, receiver_at: DevNode) -> AsyncIterator[Call]:
         await receiver.join("demo")
         await sender.join("demo")
         published = [await sender.publish(track) for track in (TestPicture(), TestTone())]
-        await wait_until(lambda: len(receiver.room.producers) == 2, "both tracks are announced")
+        await catch_up(receiver)
         running = Call(sender, receiver, [Sink((await receiver.subscribe(track.id)).track) for track in published])
         await running.is_seen_and_heard()
         yield running
@@ -115,7 +116,7 @@ async def test_call_and_recording_continue_when_the_node_switches_from_aiortc_to
             (issue,) = media_issues(node)
             assert "media use aiortc" in issue
             assert "still being built" in issue
-            assert metrics(node.http)['palaver_node_attention{kind="media"}'] == 1
+            await assert_metrics(node.http, {'palaver_node_attention{kind="media"}': 1})
 
             clone.tell_cargo("finish")
             await wait_until(lambda: node.has_switched, "the node reports the switch")
@@ -124,8 +125,8 @@ async def test_call_and_recording_continue_when_the_node_switches_from_aiortc_to
             await wait_until(lambda: recorded_frames(folder) > frames + 60, "the recording grows")
             assert not ends
             assert not media_issues(node)
-            assert metrics(node.http)['palaver_node_attention{kind="media"}'] == 0
-            assert metrics(node.http)["palaver_media_producers"] == 2
+            await assert_metrics(node.http, {'palaver_node_attention{kind="media"}': 0})
+            await assert_metrics(node.http, {"palaver_media_producers": 2})
 
 
 async def test_livekit_client_is_asked_to_retry_until_the_native_media_engine_is_built_and_then_gets_video(
@@ -214,7 +215,7 @@ async def test_call_continues_when_its_remote_media_node_switches_from_aiortc_to
                     clone.tell_cargo("finish")
                     await wait_until(lambda: media.has_switched, "the node reports the switch")
                     await running.continues_on_new_connections()
-                    assert metrics(media.http)["palaver_media_consumers"] == 2
+                    await assert_metrics(media.http, {"palaver_media_consumers": 2})
 
 
 async def test_failed_build_of_the_native_media_engine_is_reported_and_a_manual_rebuild_activates_it(

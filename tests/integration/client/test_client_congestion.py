@@ -11,8 +11,8 @@ from aiortc import MediaStreamTrack
 from av import Packet
 
 from harness import shaped_link
+from harness.barrier import catch_up
 from harness.host_network import HostNetwork, needs_hosts
-from harness.media_room import wait_for_producer
 from harness.process import serving_process
 from harness.waiting import wait_until
 from palaver.client import connect
@@ -72,7 +72,7 @@ async def test_eight_cameras_have_their_full_frame_rate_within_twenty_seconds_af
         received = [0] * len(cameras)
 
         async def count_frames(number):
-            await wait_for_producer(viewer, cameras[number].id)
+            await catch_up(viewer)
             subscription = await viewer.subscribe(cameras[number].id)
             while True:
                 await subscription.track.recv()

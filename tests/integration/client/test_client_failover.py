@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 import pytest
 from aiohttp import ClientSession
 
-from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster
 from harness.documented_client import DocumentedClient
 from harness.host_cluster import host_cluster
 from harness.host_network import needs_hosts
@@ -235,7 +235,6 @@ async def test_clients_keep_messages_and_sessions_through_node_failures_and_a_ne
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:
     with process_cluster(tmp_path, "abc", *transport, tolerates_stalls=False) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as uplinks:
             people = [
                 Person(node, client, await uplinks.enter_async_context(Uplink(node.running.url).serving()))
@@ -248,7 +247,6 @@ async def test_clients_keep_messages_and_sessions_through_node_failures_and_a_ne
                 await all_are_heard(people)
                 port = owner.running.url.rpartition(":")[2].removesuffix("/v1")
                 await asyncio.to_thread(cluster.start, owner.name, "--port", port)
-                await wait_until_clients_know_all_nodes(cluster)
 
                 (frozen,) = await asyncio.to_thread(cluster.owners, ROOM)
                 frozen.process.send_signal(signal.SIGSTOP)
@@ -274,7 +272,6 @@ async def test_clients_keep_messages_and_sessions_through_a_cluster_partition(tm
                 door.lead_to(
                     cluster.nodes[host].running.url, lambda _, port, host=host: cluster.network.connect(host, port)
                 )
-            await asyncio.to_thread(poll_until, cluster.is_settled)
             people = [Person(node, client, doors[host]) for host, node in cluster.nodes.items() for client in CLIENTS]
             async with talking(people):
                 (owner,) = (node for node in cluster.alive if ROOM in node.rooms())

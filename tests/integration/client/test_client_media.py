@@ -11,8 +11,9 @@ from aioice import ice
 from aiortc.mediastreams import MediaStreamError
 from av import VideoFrame
 
+from harness.barrier import catch_up
 from harness.media import LOOPBACK, Sink
-from harness.media_room import room_with_clients, subscribe_and_wait, wait_for_producer
+from harness.media_room import room_with_clients, subscribe_and_wait
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Event, MediaEnded, RequestRefused, RequestTimeout, connect
 from palaver.rtc import workarounds
@@ -32,7 +33,7 @@ async def test_python_clients_send_video_and_audio_through_the_media_node() -> N
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         voice = await alice.publish(TestTone())
-        await wait_for_producer(bob, voice.id)
+        await catch_up(bob)
         subscriptions = await asyncio.gather(bob.subscribe(camera.id), bob.subscribe(voice.id))
         picture, sound = sinks = [Sink(subscription.track) for subscription in subscriptions]
         for sink in sinks:
@@ -74,7 +75,7 @@ async def test_two_clients_receive_each_others_video() -> None:
 async def test_python_client_pauses_and_resumes_video_as_publisher_and_as_subscriber() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
-        await wait_for_producer(bob, camera.id)
+        await catch_up(bob)
         subscription = await bob.subscribe(camera.id)
         sink = Sink(subscription.track)
         for end in camera, subscription:
@@ -85,14 +86,15 @@ async def test_python_client_pauses_and_resumes_video_as_publisher_and_as_subscr
         await sink.wait_for_frames()
         assert sink.times == sorted(set(sink.times))
         await camera.pause()
-        await wait_until(lambda: bob.room.producers[camera.id].paused, "the pause is told")
+        await catch_up(bob)
+        assert bob.room.producers[camera.id].paused
 
 
 async def test_preferred_resolution_of_a_subscriber_tells_the_publisher_which_simulcast_layers_to_send() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera = await alice.publish(TestPicture())
         await alice.call("changeEncoding", id=camera.id, encodings=[{"rid": rid} for rid in "qhf"])
-        await wait_for_producer(bob, camera.id)
+        await catch_up(bob)
         subscription = await bob.subscribe(camera.id)
         await subscription.prefer(320, 180)
         async with asyncio.timeout(TIMEOUT_SECONDS):
@@ -104,7 +106,7 @@ async def test_preferred_resolution_of_a_subscriber_tells_the_publisher_which_si
 async def test_closing_a_publication_ends_its_subscriptions_and_frees_its_sdp_section_for_reuse() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         first = await alice.publish(TestPicture())
-        await wait_for_producer(bob, first.id)
+        await catch_up(bob)
         subscription = await bob.subscribe(first.id)
         await Sink(subscription.track).wait_for_frames()
         await first.close()
@@ -115,7 +117,7 @@ async def test_closing_a_publication_ends_its_subscriptions_and_frees_its_sdp_se
         with pytest.raises(MediaEnded):
             await first.resume()
         second = await alice.publish(TestPicture(width=160, height=120), source="screen")
-        await wait_for_producer(bob, second.id)
+        await catch_up(bob)
         sink = Sink((await bob.subscribe(second.id)).track)
         await wait_until(lambda: sink.last is not None and sink.last.width == 160, "the other picture is there")
         for transport in alice.media._send, *bob.media._recv:
@@ -134,7 +136,7 @@ class Film(TestPicture):
 async def test_a_publication_closes_when_its_track_has_ended() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         publication = await alice.publish(Film())
-        await wait_for_producer(bob, publication.id)
+        await catch_up(bob)
         await wait_until(lambda: publication.id not in bob.room.producers, "bob sees that it has ended")
         assert publication.closed
         assert publication.id not in alice.media.publications
@@ -154,7 +156,7 @@ async def test_late_subscriber_gets_a_frame_of_a_static_screen() -> None:
     async with room_with_clients("alice", "bob", "carol") as (_, (alice, *viewers)):
         screen = await alice.publish(Slide(), source="screen")
         for viewer in viewers:
-            await wait_for_producer(viewer, screen.id)
+            await catch_up(viewer)
             await Sink((await viewer.subscribe(screen.id)).track).wait_for_frames(1)
         await screen.pause()
         await screen.resume()
@@ -164,7 +166,7 @@ async def test_late_subscriber_gets_a_frame_of_a_static_screen() -> None:
 async def test_python_client_opens_more_transports_when_subscriptions_exceed_the_limit_of_one() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         voice = await alice.publish(TestTone(), paused=True)
-        await wait_for_producer(bob, voice.id)
+        await catch_up(bob)
         subscriptions = await asyncio.gather(*(bob.subscribe(voice.id, paused=True) for _ in range(70)))
         assert len(bob.media.states) == 3
         await voice.resume()
@@ -191,7 +193,7 @@ async def test_timed_out_publish_or_subscribe_leaves_no_producer_or_consumer(mon
     """The node has done it, and its answer came too late."""
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
         camera = await alice.publish(TestPicture())
-        await wait_for_producer(bob, camera.id)
+        await catch_up(bob)
         for client, late, giving_up in (
             (alice, "createProducer", lambda: alice.publish(TestTone())),
             (bob, "resumeConsumer", lambda: bob.subscribe(camera.id)),

@@ -10,13 +10,13 @@ import pytest
 from aiortc.rtcdtlstransport import State
 from msgspec.structs import replace
 
+from harness.barrier import catch_up
 from harness.media import LOOPBACK, Sink
 from harness.media_room import (
     break_connection,
     room_with_clients,
     server_connection,
     subscribe_and_wait,
-    wait_for_producer,
 )
 from harness.node import running_node
 from harness.waiting import wait_until
@@ -27,7 +27,7 @@ from palaver.rtc.patterns import TestPicture, TestTone
 async def test_publication_closed_during_media_recovery_stays_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
         camera, voice = await alice.publish(TestPicture()), await alice.publish(TestTone())
-        await wait_for_producer(bob, voice.id)
+        await catch_up(bob)
         answered = alice.call
 
         async def call_and_close(method: str, **params: Any) -> dict[str, Any]:
@@ -91,7 +91,7 @@ async def test_python_client_can_pause_its_camera_before_it_is_sent_to_the_stran
         async with running_node(settings) as node:
             cleo = await join("cleo")
             assert await pausing == "strangers"
-            await wait_for_producer(cleo, camera.id)
+            await catch_up(cleo)
             sink = Sink((await cleo.subscribe(camera.id)).track)
             await subscribe_and_wait(alice, await cleo.publish(TestPicture()))
             assert sink.frames == 0
@@ -103,7 +103,7 @@ async def test_python_client_can_pause_its_camera_before_it_is_sent_to_the_stran
 async def test_python_client_can_subscribe_from_the_event_of_a_producer_it_missed_while_its_session_was_lost() -> None:
     async with room_with_clients("alice", "bob") as (_, (alice, bob)):
         camera, voice = await alice.publish(TestPicture()), await alice.publish(TestTone())
-        await wait_for_producer(bob, voice.id)
+        await catch_up(bob)
         await subscribe_and_wait(bob, camera)
         subscribing: list[asyncio.Task[Any]] = []
         bob.on(
@@ -120,7 +120,7 @@ async def test_python_client_can_subscribe_from_the_event_of_a_producer_it_misse
 async def test_python_client_recreates_a_broken_send_or_receive_transport() -> None:
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
         camera = await alice.publish(TestPicture())
-        await wait_for_producer(bob, camera.id)
+        await catch_up(bob)
         subscription = await bob.subscribe(camera.id)
         sink = Sink(subscription.track)
         await sink.wait_for_frames()
@@ -142,7 +142,7 @@ async def test_python_client_recreates_a_broken_transport_only_once_and_can_paus
     async with room_with_clients("alice", "bob") as (node, (alice, bob)):
         await bob.publish(TestTone())
         camera = await alice.publish(TestPicture())
-        await wait_for_producer(bob, camera.id)
+        await catch_up(bob)
         subscription = await bob.subscribe(camera.id)
         sink = Sink(subscription.track)
         await sink.wait_for_frames()

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from harness.media_room import room_with_clients, wait_for_producer
+from harness.barrier import catch_up
+from harness.media_room import room_with_clients
 from harness.waiting import wait_until
 from palaver.client import Client, Event, RequestRefused
 from palaver.rtc.patterns import TestTone
@@ -23,7 +24,7 @@ async def talk(speaker: Client, *listeners: Client) -> None:
     """Has each of them a connection with the media node."""
     voice = await speaker.publish(TestTone())
     for each in listeners:
-        await wait_for_producer(each, voice.id)
+        await catch_up(each)
         await each.subscribe(voice.id)
 
 
@@ -97,7 +98,7 @@ async def test_recreated_client_transport_restores_its_sdp_sections_and_data_cha
         await talk(alice, bob)
         await channels(alice, bob)
         second = await alice.publish(TestTone(), source="screenAudio")
-        await wait_for_producer(bob, second.id)
+        await catch_up(bob)
         sent = node.node.plane.sessions.rooms["r"].media.producers.find("alice", second.id)
         before = sent.mid
         alice.media._restart(fresh=False)

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster
 from harness.npm import needs_websocket, node_command
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.client import Client, Peer, PeerRefused, RequestTimeout, connect
@@ -59,7 +59,6 @@ async def refused(client: Client, robot: str, method: str, params: Any = None) -
 async def test_rpc_between_participants_runs_once_although_a_node_is_killed(tmp_path: Path) -> None:
     with process_cluster(tmp_path) as cluster:
         await asyncio.to_thread(cluster.start_all, ["a", "b", "c"])
-        await wait_until_clients_know_all_nodes(cluster)
         nodes = cluster.nodes
         async with (
             robot_at(nodes["a"]) as robot,

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from harness.event_reader import event_stream
+from harness.formation import wait_until_formed
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
 from harness.raw_client import RawClient, connected_client, joined_client
@@ -69,8 +70,7 @@ async def three_nodes() -> AsyncIterator[Nodes]:
             one = running[name] = await stack.enter_async_context(running_node(**parts))
             assert one.node.cluster is not None
             seeds = (one.node.cluster.address,)
-        rosters = [each.node.rooms.router.roster for each in running.values() if each.node.rooms]
-        await wait_until(lambda: all(len(each.client_urls) == len(NAMES) for each in rosters))
+        await wait_until_formed(*(each.node for each in running.values()))
         yield Nodes(running, stack)
 
 

@@ -37,7 +37,6 @@ def pair(cluster: ProcessCluster, authority: Path) -> Pair:
     """Two nodes that the authority has invited."""
     first = cluster.invite("a", authority)
     second = cluster.invite("b", authority, first.gossip)
-    poll_until(cluster.is_settled)
     return first, second
 
 
@@ -52,7 +51,7 @@ def test_invited_nodes_form_a_cluster_and_others_are_refused(
     first, _ = pair
     stranger_authority = tmp_path / "stranger"
     palaver("cluster", "init", "--name", "test", "--authority", str(stranger_authority))
-    stranger = cluster.invite("x", stranger_authority, first.gossip)
+    stranger = cluster.invite("x", stranger_authority, first.gossip, forms=False)
     poll_until(lambda: any(event["kind"] == "refused" for event in first.events()))
     assert set(first.statuses()) == {"a", "b"}
     assert set(stranger.statuses()) == {"x"}
@@ -73,7 +72,6 @@ def test_invited_node_rejoins_after_a_restart_without_its_invitation(
     for flags in (line, ()):
         second.running.stop()
         second = cluster.start("b", *flags, join=False)
-        poll_until(cluster.is_settled)
 
 
 def test_cluster_authority_key_rotation_and_node_ban_need_no_restart(
@@ -81,7 +79,6 @@ def test_cluster_authority_key_rotation_and_node_ban_need_no_restart(
 ) -> None:
     first, second = pair
     third = cluster.invite("c", authority, first.gossip)
-    poll_until(cluster.is_settled)
     asked = ("--authority", str(authority), "--url", first.http, "--admin-token", ADMIN_TOKEN)
     (old,) = ledger(authority)["keys"]
     new = json.loads(palaver("cluster", "keys", "rotate", "--json", *asked))
@@ -93,7 +90,6 @@ def test_cluster_authority_key_rotation_and_node_ban_need_no_restart(
         poll_until(lambda node=node: sum(event["kind"] == "credentials" for event in node.events()) == 3)
     # A ticket of the new key gets in everywhere.
     fourth = cluster.invite("d", authority, second.gossip)
-    poll_until(cluster.is_settled)
     palaver("cluster", "keys", "revoke", fourth.node_id, *asked)
     for node in (first, second, third):
         # By its id: the name of who is banned is forgotten with its record.
@@ -123,7 +119,6 @@ def test_old_cluster_authority_key_is_revoked_only_after_the_cluster_knows_the_n
     assert "`palaver cluster keys tell`), then repeat this command" in palaver(*revoke, "ab" * 16, code=1)
     palaver(*revoke, old["id"])
     cluster.invite("c", authority, second.gossip)
-    poll_until(cluster.is_settled)
 
 
 @pytest.mark.release  # test_authority.py has a missed rotation, and the first test a refused node
@@ -136,7 +131,7 @@ def test_node_that_missed_an_authority_key_rotation_reports_that_it_is_not_admit
     (old,) = ledger(authority)["keys"]
     palaver("cluster", "keys", "rotate", *asked)
     palaver("cluster", "keys", "revoke", old["id"], *asked)
-    second = cluster.start("b", "--set", "cluster.admission=authorities")
+    second = cluster.start("b", "--set", "cluster.admission=authorities", forms=False)
     poll_until(lambda: second.statuses()["a"] == "unreachable")
     poll_until(lambda: second.get("/v1/cluster/reachability")["seeds"] == "silent")
     poll_until(lambda: any(event["kind"] == "joinProblem" for event in second.events()))
@@ -152,8 +147,7 @@ def test_cluster_key_allowlist_admits_only_listed_nodes(tmp_path: Path, cluster:
     keys = ("--set", "cluster.admission=keys", "--set", f"cluster.keys={public['a']},{public['b']}")
     first = cluster.start("a", *keys)
     cluster.start("b", *keys)
-    poll_until(cluster.is_settled)
-    cluster.start("x", *keys)
+    cluster.start("x", *keys, forms=False)
     poll_until(lambda: any(event["kind"] == "refused" for event in first.events()))
     assert set(first.statuses()) == {"a", "b"}
     said = palaver("doctor", "--state-dir", str(tmp_path / "x" / "state"), code=1)
@@ -162,9 +156,8 @@ def test_cluster_key_allowlist_admits_only_listed_nodes(tmp_path: Path, cluster:
 
 def test_copied_state_directory_is_reported_as_a_duplicate_node_key(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab") as cluster:
-        poll_until(cluster.is_settled)
         copy_live_folder(tmp_path / "b" / "state" / "cluster", tmp_path / "c" / "state" / "cluster")
-        cluster.start("c")
+        cluster.start("c", forms=False)
         second = cluster.nodes["b"]
         poll_until(lambda: any(event["kind"] == "identityConflict" for event in second.events()))
         poll_until(lambda: second.statuses()["a"] == "unreachable")

@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import ClusterNode, kill_together, process_cluster, wait_for_voters
+from harness.cluster import ClusterNode, kill_together, process_cluster
 from harness.command import clean_environ, palaver
 from harness.operator import ADMIN_TOKEN
 from harness.process import dev_node
@@ -142,7 +142,6 @@ def test_doctor_reports_several_killed_nodes_as_unreachable_in_one_finding(
     """The last of three nodes has nobody left who could confirm that the others are gone."""
     with process_cluster(tmp_path, f"a{killed}") as cluster:
         survivor, is_minority = cluster.nodes["a"], len(killed) > 1
-        wait_for_voters(cluster)
         kill_together([cluster.nodes[name].running for name in killed])
         if is_minority:  # a health issue, which the node reports with a delay
             poll_until(lambda: survivor.get("/v1/node").get("attention"))

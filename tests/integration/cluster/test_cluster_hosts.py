@@ -1,8 +1,8 @@
-"""Membership of twenty nodes on separate hosts, under a partition and packet loss.
+"""Membership of nodes on separate hosts, under a partition and packet loss.
 
 The hosts are network namespaces on a bridge, so that each fault holds for UDP and for TCP. The cluster is started once, and each
 test fails hosts of its own: a member that went twice within a minute is kept out of views for up to a minute more (flap
-damping). HOSTS=… takes more of them or fewer. Killed, stopped and restarted processes: test_cluster_processes.py.
+damping). `make cluster-hosts` has twenty hosts. Killed, stopped and restarted processes: test_cluster_processes.py.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from harness.cluster import alive_members
 from harness.host_cluster import HostCluster, HostNode, host_cluster
 from harness.host_network import needs_hosts
 from harness.membership_log import (
@@ -22,23 +23,30 @@ from harness.membership_log import (
 )
 from harness.waiting import poll_until
 
-HOSTS = int(os.environ.get("HOSTS", "20"))
+HOSTS = int(os.environ.get("HOSTS", "8"))
 FAILED = DEAF, HARD_OF_HEARING = 4, 5
-# CI simulates these faults in test_gossip_fault_tolerance.py, and has real nodes in test_cluster_processes.py.
-pytestmark = [pytest.mark.release, pytest.mark.timeout(600), needs_hosts(), pytest.mark.default_timeouts]
+pytestmark = [pytest.mark.timeout(600), needs_hosts(), pytest.mark.default_timeouts]
+
+
+def has_one_view(cluster: HostCluster) -> bool:
+    """Return whether all nodes agree on the membership, and see all others as alive unless flap damping may apply."""
+    expected = {node.name for node in cluster.alive if node.host not in FAILED}
+    return (
+        all(expected <= alive_members(node) for node in cluster.alive)
+        and len({node.view()["root"] for node in cluster.alive}) == 1
+    )
 
 
 @pytest.fixture(scope="module")
 def whole(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HostCluster]:
     assert HOSTS >= 5, "five hosts: two fail, and a quorum of three sees it"
     with host_cluster(tmp_path_factory.mktemp("hosts"), HOSTS) as cluster:
-        poll_until(cluster.is_settled)  # those that fail later, too: what they say as they start is no news in any test
         yield cluster
 
 
 @pytest.fixture
 def cluster(whole: HostCluster) -> Iterator[HostCluster]:
-    poll_until(lambda: whole.is_settled(but=FAILED))
+    poll_until(lambda: has_one_view(whole))
     yield whole
     whole.network.remove_faults()
 
@@ -60,7 +68,7 @@ def test_node_with_inbound_packet_loss_does_not_get_healthy_members_marked_as_fa
     assert_no_false_failures(since, others)
     cluster.network.remove_faults()
     # One view again, in which it may be damped: with little of what it heard it has refuted, and gone again.
-    poll_until(lambda: cluster.is_settled(but=FAILED), seconds=AGREEMENT_TIMEOUT_SECONDS)
+    poll_until(lambda: has_one_view(cluster), seconds=AGREEMENT_TIMEOUT_SECONDS)
     assert_no_false_failures(since, others)
 
 
@@ -81,6 +89,6 @@ def test_cluster_split_into_equal_halves_declares_no_member_dead_and_heals(clust
             poll_until(misses)
         assert_no_false_failures(since, side)
     cluster.network.remove_faults()
-    poll_until(lambda: cluster.is_settled(but=FAILED))
+    poll_until(lambda: has_one_view(cluster))
     for node in cluster.alive:
         assert not any("dead" in since.observed_statuses(node, other) for other in cluster.others(node))

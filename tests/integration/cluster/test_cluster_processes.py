@@ -14,6 +14,7 @@ import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, alive_members, process_cluster
 from harness.command import palaver
+from harness.counters import assert_metrics
 from harness.membership_log import MembershipLog, assert_no_false_failures, wait_until_observed
 from harness.operator import ADMIN_TOKEN, ask, metrics
 from harness.ports import free_port
@@ -50,7 +51,7 @@ def has_told_of_all(node: ClusterNode, cluster: ProcessCluster) -> bool:
 
 @pytest.fixture
 def eight(whole: ProcessCluster) -> ProcessCluster:
-    poll_until(whole.is_settled)
+    whole.wait_until_formed()
     assert len(whole.alive) == 8
     return whole
 
@@ -89,9 +90,8 @@ def test_killed_nodes_become_unreachable_then_dead_and_rejoin_with_or_without_th
             assert since.observed_statuses(node, victim) == ["unreachable", "dead"]
     assert_no_false_failures(since, others)
     assert {ready(node) for node in others} == {"ok\n"}
-    same, other = eight.start("h"), eight.start("g", state="another-disk")
+    same, other = eight.start("h", forms=False), eight.start("g", state="another-disk")
     assert (same.node_id, other.node_id != without.node_id) == (with_disk.node_id, True)
-    poll_until(eight.is_settled)
     assert same.view()["incarnation"] > incarnation
     assert all((without.node_id, "dead") in node.member_statuses() for node in others)
 
@@ -110,7 +110,7 @@ def test_node_stalled_for_five_seconds_is_not_declared_dead_and_suspects_no_heal
     poll_until(lambda: time.monotonic() >= goes_on)
     victim.process.send_signal(signal.SIGCONT)
     wait_until_observed(since, others, victim, "alive")
-    poll_until(eight.is_settled)
+    eight.wait_until_formed()
     for node in others:
         assert since.observed_statuses(node, victim) == ["unreachable", "alive"]
         assert not {"unreachable", "dead"}.intersection(since.observed_statuses(victim, node))
@@ -127,7 +127,6 @@ def test_rolling_cluster_restart_causes_no_false_failure_detections(eight: Proce
         old.running.stop()
         wait_until_observed(since, eight.alive, old, "left")
         assert eight.start(name).node_id == old.node_id
-        poll_until(eight.is_settled)
     assert_no_false_failures(since, eight.alive)
     poll_until(lambda: len({node.view()["root"] for node in eight.alive}) == 1)
 
@@ -137,12 +136,11 @@ def test_node_with_dead_seeds_serves_alone_reports_it_and_retries(tmp_path: Path
         seed = cluster.start("a")
         port = seed.gossip.rpartition(":")[2]
         seed.running.kill()
-        alone = cluster.start("b", "--join", f"127.0.0.1:{port}")
+        alone = cluster.start("b", "--join", f"127.0.0.1:{port}", forms=False)
         assert ready(alone) == "ok: alone, trying seeds\n"
         poll_until(lambda: any(event["kind"] == "alone" for event in alone.events()))
         assert ready(alone) == "ok: alone, trying seeds\n"
         cluster.start("a", "--set", f"cluster.port={port}", join=False)
-        poll_until(cluster.is_settled)
         poll_until(lambda: ready(alone) == "ok\n")
 
 
@@ -154,7 +152,6 @@ def test_node_that_is_its_own_only_seed_does_not_report_itself_as_isolated(tmp_p
         first = cluster.start("a", "--set", f"cluster.port={port}", *seed, join=False)
         assert ready(first) == "ok\n"
         cluster.start("b", *seed, join=False)
-        poll_until(cluster.is_settled)
         poll_until(lambda: ready(first) == "ok\n")
         assert first.get("/v1/cluster")["state"] == "member"
 
@@ -203,7 +200,7 @@ def test_force_leave_marks_an_unreachable_member_as_dead(tmp_path: Path) -> None
             each.process.send_signal(signal.SIGCONT)
         poll_until(lambda: alive_members(node) == set("abcdfgh"))
         cluster.nodes["e"].process.send_signal(signal.SIGCONT)
-        poll_until(cluster.is_settled)
+        cluster.wait_until_formed()
 
 
 def test_cluster_forms_over_ipv6(tmp_path: Path) -> None:
@@ -216,7 +213,6 @@ def test_cluster_forms_over_ipv6(tmp_path: Path) -> None:
         for name in "abc":
             node = cluster.start(name, "--set", "cluster.host=::1")
             assert node.gossip.startswith("[::1]:")
-        poll_until(cluster.is_settled)
         cluster.nodes["c"].running.kill()
         for name in "ab":
             node = cluster.nodes[name]
@@ -231,9 +227,12 @@ def test_metrics_and_member_list_show_the_health_of_all_members(tmp_path: Path) 
         assert (member["sessions"], member["draining"], member["self"]) == (0, False, False)
         cluster.nodes["b"].post("/v1/drain", {"deadlineS": 3600})
         poll_until(lambda: node.get("/v1/cluster/members/b")["draining"])
-        figures = metrics(node.http)
-        assert figures['palaver_cluster_members{status="alive"}'] == figures["palaver_cluster_size"] == 2
-        assert figures['palaver_source_up{source="cluster"}'] == 1
+        expected = {
+            'palaver_cluster_members{status="alive"}': 2,
+            "palaver_cluster_size": 2,
+            'palaver_source_up{source="cluster"}': 1,
+        }
+        asyncio.run(assert_metrics(node.http, expected))
         reports = node.get("/v1/cluster/diagnostics")["reports"]
         assert [report["subject"] for report in reports] == ["gossip activity", "failures", "heartbeats"]
 

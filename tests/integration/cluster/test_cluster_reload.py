@@ -38,11 +38,11 @@ def test_config_reload_admits_an_added_node_key_to_the_cluster_and_refuses_a_rem
     }
     with process_cluster(tmp_path) as cluster:
         first = cluster.start("a", more=listed("keys", [public["a"]], by_keys))
-        second = cluster.start("b", more=listed("keys", public.values(), by_keys))
+        second = cluster.start("b", more=listed("keys", public.values(), by_keys), forms=False)
         poll_until(lambda: refused(first, second.node_id))
         assert alive_members(first) == {"a"}
         reload(cluster, first, listed("keys", public.values(), by_keys))
-        poll_until(cluster.is_settled)
+        cluster.wait_until_formed()
         reload(cluster, first, listed("keys", [public["a"]], by_keys))
         second.running.kill()
         again = cluster.start("b", more=listed("keys", public.values(), by_keys))
@@ -67,12 +67,12 @@ def test_config_reload_admits_nodes_of_an_added_cluster_authority_and_refuses_th
     with process_cluster(tmp_path) as cluster:
         first = cluster.invite("a", tmp_path / "ours", more=both)
         reload(cluster, first, listed("authorities", []))
-        second = cluster.invite("b", tmp_path / "theirs", first.gossip, more=both)
+        second = cluster.invite("b", tmp_path / "theirs", first.gossip, more=both, forms=False)
         poll_until(lambda: refused(first, second.node_id))
         assert alive_members(first) == {"a"}
         reload(cluster, first, listed("authorities", [keys["theirs"]]))
-        poll_until(cluster.is_settled)
+        cluster.wait_until_formed()
         reload(cluster, first, listed("authorities", []))
-        third = cluster.invite("c", tmp_path / "theirs", first.gossip, more=both)
+        third = cluster.invite("c", tmp_path / "theirs", first.gossip, more=both, forms=False)
         poll_until(lambda: any(event["kind"] == "alone" for event in third.events()))
         assert alive_members(first) == {"a", "b"}

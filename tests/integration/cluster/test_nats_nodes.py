@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, asynccontextmanager
@@ -11,9 +10,12 @@ from typing import Any
 
 import pytest
 
+from harness.barrier import catch_up
+from harness.counters import assert_metrics
+from harness.formation import poll_until_formed, wait_until_formed
 from harness.nats import NatsServer, nats_server, needs_nats
 from harness.node import RunningNode, running_node
-from harness.operator import ADMIN_TOKEN, metrics
+from harness.operator import ADMIN_TOKEN
 from harness.process import NodeProcess, serving_process
 from harness.raw_client import RawClient, joined_client
 from harness.waiting import TIMEOUT_SECONDS, wait_until
@@ -33,15 +35,10 @@ def node_at(server: NatsServer, name: str, **rooms: Any) -> AbstractAsyncContext
     return running_node(rooms=rooms, **parts)
 
 
-def linked(*nodes: RunningNode) -> bool:
-    """Whether each knows where clients reach all of them."""
-    return all(each.node.rooms and len(each.node.rooms.router.roster.client_urls) == len(nodes) for each in nodes)
-
-
 @asynccontextmanager
 async def two_nodes(server: NatsServer, **rooms: Any) -> AsyncIterator[tuple[RunningNode, RunningNode]]:
     async with node_at(server, "a", **rooms) as a, node_at(server, "b", **rooms) as b:
-        await wait_until(lambda: linked(a, b))
+        await wait_until_formed(a.node, b.node)
         yield a, b
 
 
@@ -82,8 +79,7 @@ async def test_nats_cluster_lists_members_with_their_machines_and_refuses_gossip
             assert (view["state"], view["members"], view["address"]) == ("member", 2, server.url)
             found = (await b.ask("/v1/cluster/reachability")).json["findings"]
             assert found == ["all 2 members can be reached"]
-            traffic = await asyncio.to_thread(metrics, a.http)
-            assert (traffic["palaver_cluster_size"], traffic["palaver_links_open"]) == (2, 1)
+            await assert_metrics(a.http, {"palaver_cluster_size": 2, "palaver_links_open": 1})
             machines = b.node.rooms.router.media.placement.machines
             assert [*machines.values()] == 2 * [Path("/proc/sys/kernel/random/boot_id").read_text().strip()]
             refused = await a.ask("/v1/cluster/leave", "POST", {})
@@ -105,7 +101,9 @@ async def test_nats_outage_keeps_local_rooms_available(tmp_path: Path) -> None:
         async with two_nodes(server) as nodes, AsyncExitStack() as people:
             own = [await rooms_of(node, people) for node in nodes]
             server.stop()
-            await wait_until(lambda: not any(linked(*nodes) or each.node.rooms.links.figures() for each in nodes))
+            await wait_until(
+                lambda: not any(each.node.rooms.has_other_nodes or each.node.rooms.links.figures() for each in nodes)
+            )
             for node, (room, first, second) in zip(nodes, own, strict=True):
                 for one in (first, second):
                     await one.call("roomInfo")
@@ -116,7 +114,7 @@ async def test_nats_outage_keeps_local_rooms_available(tmp_path: Path) -> None:
                 status, why = await node.ask("/readyz")
                 assert status == 200 and "NATS cannot be reached" in why
             server.start()
-            await wait_until(lambda: linked(*nodes))
+            await wait_until_formed(*(each.node for each in nodes))
             for node, (room, first, second) in zip(nodes, own, strict=True):
                 await wait_until(lambda room=room: sum(has(each, room) for each in nodes) == 1)
                 assert has(node, room)
@@ -131,7 +129,7 @@ async def test_all_nodes_refuse_clients_during_a_nats_outage_if_set_to_refuse_in
     with nats_server(tmp_path) as server:
         async with AsyncExitStack() as stack:
             nodes = [await stack.enter_async_context(node_at(server, name, partition="refuse")) for name in "abc"]
-            await wait_until(lambda: linked(*nodes))
+            await wait_until_formed(*(each.node for each in nodes))
             await wait_until(lambda: all(len(each.node.rooms.majority().voter_names) == 3 for each in nodes))
             alice = await stack.enter_async_context(joined_client(nodes[0], "alice"))
             server.stop()
@@ -140,7 +138,7 @@ async def test_all_nodes_refuse_clients_during_a_nats_outage_if_set_to_refuse_in
                 async with joined_client(nodes[1], "bob"):
                     pass
             server.start()
-            await wait_until(lambda: linked(*nodes))
+            await wait_until_formed(*(each.node for each in nodes))
             async with joined_client(nodes[1], "bob"):
                 pass
 
@@ -153,14 +151,6 @@ def example(server: NatsServer, keys: list[str]) -> str:
     for place, key in zip(("first", "second"), keys, strict=True):
         settings = settings.replace(f"the key of the {place} node", key)
     return settings
-
-
-async def names_both(node: NodeProcess) -> None:
-    """Waits until the node tells newcomers of the other one."""
-    async with connect(node.url, node.token("visitor")) as visitor, asyncio.timeout(TIMEOUT_SECONDS):
-        await visitor.join("lobby")
-        while len((await visitor.call("join", room="lobby", token=node.token("visitor"))).get("nodes", ())) < 2:
-            await asyncio.sleep(0.05)
 
 
 @pytest.mark.default_timeouts
@@ -178,8 +168,7 @@ async def test_documented_nats_cluster_keeps_sessions_when_a_node_is_killed(tmp_
         with ThreadPoolExecutor(2) as pool:
             one, two = pool.map(start, directories)
         assert one.where["nats"] == server.url
-        for node in (one, two):
-            await names_both(node)
+        poll_until_formed(lambda: [one, two])
         async with connect(one.url, one.token("alice")) as alice, connect(two.url, two.token("bob")) as bob:
             await alice.join("room")
             await bob.join("room")
@@ -195,10 +184,12 @@ async def test_worker_processes_share_rooms_over_a_nats_server(tmp_path: Path) -
         nats_server(tmp_path) as server,
         serving_process(tmp_path, cluster.format(server.url), "--workers", "2") as node,
     ):
+        poll_until_formed(lambda: [node])
         async with AsyncExitStack() as people:
             clients = []
             for worker in node.where["workers"]:  # one at each
                 url, identity = worker["ownGateway"], f"at {worker['worker']}"
                 clients.append(await people.enter_async_context(connect(url, node.token(identity))))
                 await clients[-1].join("room")
-            await wait_until(lambda: [len(each.room.peers) for each in clients] == [1, 1])
+            await catch_up(*clients)
+            assert [len(each.room.peers) for each in clients] == [1, 1]

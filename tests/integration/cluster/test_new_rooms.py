@@ -7,7 +7,7 @@ from collections.abc import Callable
 from itertools import count
 from pathlib import Path
 
-from harness.cluster import JOIN_PAUSE_SECONDS, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster
 from harness.nats import nats_server, needs_nats
 from harness.operator import metrics
 from harness.process import serving_process
@@ -15,6 +15,8 @@ from harness.raw_client import connected_client
 from harness.waiting import wait_until
 from integration.cluster.test_nats_nodes import two_nodes
 
+JOIN_PAUSE_SECONDS = 0.05
+"""Time between joins, in seconds, which keeps the client within its rate limit."""
 ASKED_ONE = 'palaver_rooms_claims_total{asked="one"}'
 
 
@@ -34,7 +36,6 @@ async def join_until_each_node_asks_one_member(url: str, token: Callable[[str], 
 
 async def test_new_rooms_ask_one_member_of_a_gossip_cluster(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab") as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         home = cluster.nodes["a"].running
         await join_until_each_node_asks_one_member(home.url, home.token, [node.http for node in cluster.alive])
 

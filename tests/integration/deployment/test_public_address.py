@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import wait_until_clients_know_all_nodes
 from harness.command import run
 from harness.coturn import coturn, fixed_user_options, needs_coturn
 from harness.host_cluster import HostCluster, host_cluster
@@ -71,7 +70,6 @@ async def test_call_from_outside_crosses_a_pipe_and_is_recorded_behind_nat(
         await asyncio.to_thread(cluster.launch_all, (1, 2))
         first, second = cluster.nodes[1], cluster.nodes[2]
         with network.inside(OUTSIDE):
-            await wait_until_clients_know_all_nodes(cluster)
             join = partial(joined_client, addresses=[public_address(OUTSIDE)])
             async with join(second, "bob") as bob, join(first, "alice") as alice:
                 await exchange_video({"alice": alice, "bob": bob})

@@ -18,7 +18,6 @@ from harness.host_cluster import host_cluster
 from harness.host_network import HostNetwork, needs_hosts
 from harness.media_room import subscribe_and_wait
 from harness.process import NodeProcess, serving_process
-from harness.waiting import poll_until
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture
 
@@ -114,8 +113,6 @@ def test_cluster_node_bound_to_all_interfaces_is_reached_at_its_advertised_secon
         cluster.network.add(NODE)
         floating = cluster.network.add_secondary_address(NODE)
         cluster.flags[NODE] = ("--set", "cluster.host=0.0.0.0", "--set", f"cluster.advertise={floating}")
-        cluster.prepare(NODE)
-        cluster.launch(NODE)
-        poll_until(cluster.is_settled)
+        cluster.launch_all([NODE])
         addresses = {member["address"] for member in cluster.nodes[1].members()}
         assert f"{floating}:7882" in addresses

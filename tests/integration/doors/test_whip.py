@@ -10,7 +10,7 @@ from urllib.parse import urljoin
 
 import pytest
 
-from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster
 from harness.encoder import encoder
 from harness.media import LOOPBACK, Sink
 from harness.node import RunningNode, running_node
@@ -309,7 +309,6 @@ async def test_draining_the_only_node_ends_its_whip_sessions() -> None:
 
 async def test_any_node_serves_requests_for_a_whip_session_until_its_media_node_stops(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "ab", "--set", "doors.whip=true", *NATIVE) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         first, second = (node.running for node in cluster.nodes.values())
         token = first.token("encoder")
         for room in ("garden", "studio", "stage"):  # some are owned by the other node

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster
 from harness.encoder import encoder
 from harness.livekit.server_api import owner_and_other, two_nodes
 from harness.node import running_node
@@ -56,7 +56,6 @@ async def test_whip_stream_survives_the_loss_of_any_node_but_its_media_node_wher
     ) as cluster:
         media = cluster.nodes["a"]
         home, owner = (cluster.start(name, "--set", "media.embedded=false") for name in "bc")
-        await wait_until_clients_know_all_nodes(cluster)
         room, token = await open_room_at(owner), media.running.token
         whep = endpoint_url(home.running, f"/whep/{room}?publisher=main&backup=spare")
         async with player(whep, token("viewer")) as watching:

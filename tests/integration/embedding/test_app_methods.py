@@ -12,7 +12,7 @@ import msgspec
 import pydantic
 import pytest
 
-from harness.operator import ask
+from harness.counters import assert_metrics
 from harness.raw_client import connected_client
 from harness.settings import node_settings
 from harness.waiting import wait_until
@@ -309,10 +309,14 @@ async def test_calls_share_the_rate_limit_and_the_metrics_of_built_in_requests()
         refusals = [
             reply["error"]["data"]["reason"] for reply in await client.socket.receive_json() if "error" in reply
         ]
-        metrics = (await asyncio.to_thread(ask, node.http_url, "/metrics")).text
+        await assert_metrics(
+            node.http_url,
+            {
+                'palaver_signaling_requests_total{method="app.count"}': 20,
+                'palaver_signaling_handler_seconds_count{method="app.count"}': len(calls),
+            },
+        )
     assert 3 <= len(calls) < 20 and refusals == ["rate_limited"] * (20 - len(calls))
-    assert 'palaver_signaling_requests_total{method="app.count"} 20.0' in metrics
-    assert f'palaver_signaling_handler_seconds_count{{method="app.count"}} {len(calls)}.0' in metrics
 
 
 async def test_unknown_and_forbidden_calls_close_no_socket_and_count_towards_the_rate_limit():

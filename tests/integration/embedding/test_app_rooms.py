@@ -14,6 +14,7 @@ import pydantic
 import pytest
 
 from harness.embedding import NO_MEDIA, recording_app
+from harness.formation import wait_until_formed
 from harness.waiting import wait_until
 from integration.embedding.test_embedded_node import member_settings, raw_joined
 from palaver.admin import room_state
@@ -53,7 +54,7 @@ async def two_nodes(app=None):
         owner = await owner_stack.enter_async_context(embed(app, member_settings("owner")))
         await owner.admin.call("POST", "rooms/room/open")
         other = await stack.enter_async_context(embed(app, member_settings("other", owner)))
-        await wait_until(lambda: len(owner._node.rooms.statuses()) == len(other._node.rooms.statuses()) == 2)
+        await wait_until_formed(owner._node, other._node)
         ada = await stack.enter_async_context(raw_joined(other, "ada"))
         await wait_until(lambda: owner._node.rooms.replicated)
         yield owner, other, ada, owner_stack

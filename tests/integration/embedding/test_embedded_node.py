@@ -23,6 +23,7 @@ from fastapi.testclient import TestClient
 
 from harness.embedding import NO_MEDIA, health_issues, joined, recording_app
 from harness.entrances import LIVEKIT, WORKER, entered
+from harness.formation import wait_until_formed
 from harness.raw_client import connected_client
 from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET, node_settings
 from harness.waiting import TIMEOUT_SECONDS, wait_until
@@ -324,7 +325,7 @@ async def join_at_second_node(stack, app, owner):
     """Open a room at a node that is alone, start a second node, and join the room there. Return that node and its client."""
     await stack.enter_async_context(raw_joined(owner, "alice"))
     staying = await stack.enter_async_context(embed(app, member_settings("staying", owner)))
-    await wait_until(lambda: len(owner._node.rooms.statuses()) == len(staying._node.rooms.statuses()) == 2)
+    await wait_until_formed(owner._node, staying._node)
     bob = await stack.enter_async_context(raw_joined(staying, "bob"))
     await wait_until(lambda: owner._node.rooms.replicated)
     await staying.admin.update("room", attributes={"topic": "teeth"})

@@ -13,6 +13,7 @@ from aiohttp import web
 from starlette.responses import Response
 
 from harness.embedding import NO_MEDIA
+from harness.formation import wait_until_formed
 from harness.mounted import SECRET, cookie, login_app, site, web_server
 from harness.raw_client import connected_client
 from harness.waiting import wait_until
@@ -176,6 +177,7 @@ async def test_private_data_reaches_the_owner_at_another_node_and_its_successor(
         await bob.call("join", room="room")
         home = app.asgi(cluster | {"cluster.seeds": [rtc.node._node.cluster.advertised]})
         host = await stack.enter_async_context(web_server(site(home)))
+        await wait_until_formed(rtc.node._node, home.node._node)
         await wait_until(lambda: rtc.node._node.rooms.replicated)
         ada = await stack.enter_async_context(connected_client(f"ws://{host}/rtc/v1", headers=cookie("ada")))
         assert not (await ada.call("join", room="room")).get("nodes")  # the nodes' own ports are of no use

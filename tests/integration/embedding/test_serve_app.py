@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster
 from harness.process import serving_process
 from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.app.loading import load_app
@@ -38,7 +38,6 @@ async def test_the_next_owner_repeats_a_running_call_and_has_its_earlier_changes
     with process_cluster(tmp_path, "", *APP) as cluster:
         for name in "abc":
             await asyncio.to_thread(cluster.start, name, PYTHONPATH=TESTS)
-        await wait_until_clients_know_all_nodes(cluster)
         home = cluster.nodes["a"].running
         async with connect(home.url, home.token("ada")) as client:
             await client.join("visit")

@@ -14,6 +14,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
+from harness.barrier import catch_up
 from harness.embedding import NO_MEDIA
 from harness.media import LOOPBACK
 from harness.ports import free_port
@@ -90,7 +91,7 @@ class Lessons:
 async def hear(speaker, listener):
     """Publish a tone, and wait until the listener hears it."""
     publication = await speaker.publish(TestTone())
-    await wait_until(lambda: publication.id in listener.room.producers)
+    await catch_up(listener)
     subscription = await listener.subscribe(publication.id)
     async with asyncio.timeout(TIMEOUT_SECONDS):
         while max(memoryview((await subscription.track.recv()).planes[0]).cast("h")) < 1000:
@@ -150,7 +151,8 @@ async def test_rooms_outlast_a_killed_worker_and_new_rooms_open_after_most_are_k
         await server.wait_for_workers(3, without=victims)
         async with visitor(server, "ada", "new") as ada, visitor(server, "bob", "new") as bob:
             await ada.call("app.note", topic="fractions")
-            await wait_until(lambda: bob.room.attributes == {"topic": "fractions"})
+            await catch_up(bob)
+            assert bob.room.attributes == {"topic": "fractions"}
         assert len(lock_files(tmp_path)) <= 3 + 2  # one for each worker, "first" and "turn"
 
 

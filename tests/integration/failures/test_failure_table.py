@@ -11,8 +11,7 @@ import pytest
 import trustme
 
 from harness.browser import chromium_path
-from harness.cluster import wait_until_clients_know_all_nodes
-from harness.failure_table import DRAIN, HOME, KILL, MEDIA, OUTCOMES, OWNER, POWER_LOSS, STALL, UNNOTICED
+from harness.failure_table import DRAIN, HOME, KILL, MEDIA, OUTCOMES, OWNER, POWER_LOSS, ROWS, STALL, UNNOTICED
 from harness.host_network import needs_hosts
 from harness.mixed_call import CLIENT_HOST, mixed_call
 from harness.tls import trusting
@@ -25,13 +24,14 @@ pytestmark = [
 ]
 needs_chromium = pytest.mark.skipif(chromium_path() is None, reason="needs Chromium: apt-get install chromium")
 
-IN_CI = ((OWNER,), POWER_LOSS)
+IN_CI = {(row.roles, row.failures[index % len(row.failures)]) for index, row in enumerate(ROWS)}
+"""One case of each row. Rows with several failures contribute different ones."""
 CASES = [
     pytest.param(
         roles,
         failure,
         id=f"{failure} of {'+'.join(roles)}".replace(" ", "_"),
-        marks=() if (roles, failure) == IN_CI else pytest.mark.release,
+        marks=() if (roles, failure) in IN_CI else pytest.mark.release,
     )
     for roles, failure in OUTCOMES
 ]
@@ -47,7 +47,6 @@ async def test_clients_notice_what_the_table_says(tmp_path: Path, roles: tuple[s
             await call.assert_outcomes(UNNOTICED)
 
 
-@pytest.mark.release
 async def test_clients_outlast_their_first_token_and_certificate_and_can_still_resume(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -91,7 +90,6 @@ async def test_all_clients_have_media_again_after_each_step_of_a_rolling_restart
     monkeypatch.setattr("palaver.client.reconnector.STAGGER_SECONDS", 5.0)
     async with mixed_call(tmp_path, [OWNER, HOME, MEDIA]) as (call, _):
         await asyncio.to_thread(call.cluster.start_all, [2])
-        await wait_until_clients_know_all_nodes(call.cluster)
         await call.add_browser()
         near = call.cluster.nodes[2].running.url
         await wait_until(lambda: near in call.otto._session._nodes._cluster, "a heartbeat tells otto of the new node")

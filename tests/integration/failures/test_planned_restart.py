@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from livekit import api
 
+from harness.formation import wait_until_formed
 from harness.livekit.balancer import balancer
 from harness.livekit.client import python_client
 from harness.livekit.scenarios import ROOM, join, livekit_url
@@ -117,7 +118,7 @@ async def test_sigterm_ends_each_room_once_and_any_number_of_workers_reopens_it(
 
 async def test_room_that_is_handed_to_a_stopping_node_keeps_its_lock(tmp_path: Path) -> None:
     async with member(tmp_path / "a") as one, member(tmp_path / "b", one.node.cluster.address) as two:
-        await wait_until(lambda: all(len(each.node.rooms.router.roster.eligible) == 2 for each in (one, two)))
+        await wait_until_formed(one.node, two.node)
         async with joined_client(one, "mona", role="moderator") as mona:
             await mona.call("lockRoom")
         owner, other = (one, two) if one.node.plane.sessions.rooms else (two, one)

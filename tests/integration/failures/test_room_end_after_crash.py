@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from harness.formation import wait_until_formed
 from harness.live_files import copy_live_folder
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
@@ -41,8 +42,7 @@ async def test_restarted_node_emits_no_room_finished_event_for_a_room_that_ended
         assert first.node.cluster is not None
         async with member(tmp_path / "other", first.node.cluster.address) as other:
             assert other.node.cluster is not None
-            assert other.node.rooms is not None
-            await wait_until(lambda: len(other.node.rooms.router.roster.client_urls) >= 2)
+            await wait_until_formed(first.node, other.node)
             for number in range(100):
                 async with joined_client(other, "alice", f"room{number}") as alice:
                     if f"room{number}" in first.node.plane.sessions.rooms:

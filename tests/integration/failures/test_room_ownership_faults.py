@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from harness.cluster import ClusterNode, process_cluster, wait_for_voters, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster
 from harness.nats import also_over_nats_for_release, nats_server, needs_nats
 from harness.operator import ADMIN_TOKEN, ask
 from harness.raw_client import connected_client
@@ -33,8 +33,6 @@ async def test_partitioned_minority_node_refuses_joins_with_retry_elsewhere(
     with process_cluster(
         tmp_path, "abc", *transport, "--set", "rooms.partition=refuse", tolerates_stalls=False
     ) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
-        await asyncio.to_thread(wait_for_voters, cluster)
         alone, *others = cluster.nodes.values()
         for each in others:
             each.process.send_signal(signal.SIGSTOP)
@@ -64,7 +62,6 @@ async def test_requests_queued_at_a_stalled_owner_undo_neither_a_later_ban_nor_a
     transport: tuple[str, ...],
 ) -> None:
     with process_cluster(tmp_path, "abc", *transport, tolerates_stalls=False) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         a, b, c = cluster.nodes.values()
         async with joined_client(a, "alice"), joined_client(b, "bob"), joined_client(c, "carol"):
             (owner,) = await asyncio.to_thread(cluster.owners, ROOM)
@@ -102,7 +99,6 @@ async def test_stalled_owner_keeps_its_room_within_a_raised_link_timeout(tmp_pat
 
         # The witness has no part in the room. Its link ends after twice the default timeout, and so ends the stall.
         nodes, witness = [start("a", 60, 1), start("b", 60, 1)], start("witness", 3, 0)
-        await asyncio.to_thread(poll_until, lambda: all(len(linked(node)) == 2 for node in cluster.alive))
         async with joined_client(nodes[0], "alice") as alice, joined_client(nodes[1], "bob") as bob:
             (owner,) = await asyncio.to_thread(cluster.owners, ROOM)
             (other,) = (node for node in nodes if node is not owner)
@@ -137,7 +133,6 @@ async def test_cluster_member_without_inter_node_links_does_not_disturb_rooms_th
         await old.start()
         try:
             await asyncio.to_thread(cluster.start, "b")
-            await wait_until_clients_know_all_nodes(cluster)
             async with (
                 joined_client(cluster.nodes["a"], "alice") as alice,
                 joined_client(cluster.nodes["b"], "bob") as bob,

@@ -11,7 +11,7 @@ import pytest
 import trustme
 
 from harness.clock import Clock
-from harness.cluster import open_room_at, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import open_room_at, process_cluster
 from harness.nats import also_over_nats_for_release
 from harness.node import running_node
 from harness.tls import trusting
@@ -118,7 +118,6 @@ async def test_clients_of_other_nodes_keep_their_sockets_when_the_owner_freezes(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:
     with process_cluster(tmp_path, "abc", *transport, tolerates_stalls=False) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         owner, *homes = cluster.nodes.values()
         room = await asyncio.to_thread(open_room_at, owner)
         async with (

@@ -57,7 +57,6 @@ async def test_livekit_voice_agent_keeps_its_conversation_through_failures_of_wo
             media = (*NATIVE, "--set", "cluster.weight=0")
             nodes = [("owner",), ("media-1", *media), ("media-2", *media)]
             await asyncio.gather(*(asyncio.to_thread(cluster.start, *node) for node in nodes))
-            await asyncio.to_thread(poll_until, cluster.is_settled)
             await asyncio.to_thread(
                 poll_until, lambda: count_workers(entry.running, "tone") == 2, seconds=AGENT_TIMEOUT_SECONDS
             )

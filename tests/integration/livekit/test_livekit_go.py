@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from harness.cluster import process_cluster, wait_for_node_list
+from harness.cluster import process_cluster
 from harness.encoder import encoder
 from harness.livekit.client import LiveKitClient, process_client, python_client
 from harness.livekit.go_sdk import build_go_participant, needs_go
@@ -252,10 +252,8 @@ async def test_livekit_go_sdk_renegotiates_with_a_dedicated_media_node_after_the
     with process_cluster(tmp_path, "", "--set", "doors.livekit=true") as cluster:
         cluster.start("media", *NATIVE, "--set", "cluster.weight=0")
         owner = cluster.start("a")
-        await wait_for_node_list(owner.running, {owner.running.url}, None)
         owner.post(f"/v1/rooms/{ROOM}/open", {"waitS": 300})
         successor = cluster.start("b")
-        await wait_for_node_list(successor.running, {owner.running.url, successor.running.url}, None)
         async with joined_client(successor, "otto") as otto:
             token = mint(KEY_ID, SECRET, identity="gus", room=ROOM, now=time.time())
             await gus.join(f"ws://{urlsplit(successor.running.url).netloc}", token)

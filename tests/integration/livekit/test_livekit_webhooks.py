@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster
 from harness.encoder import encoder
 from harness.livekit.client import python_client
 from harness.livekit.server_sdks import SERVER_SDKS, with_each_sdk
@@ -80,7 +80,6 @@ async def test_livekit_webhooks_name_the_loss_of_a_media_node_as_the_reason_of_a
 
         with process_cluster(tmp_path, "a", *(f"--set={setting}" for setting in settings), *NATIVE) as cluster:
             home = cluster.start("b", "--set", "media.embedded=false").running
-            await wait_until_clients_know_all_nodes(cluster)
             await lena.join(home.url.removesuffix("/v1"), make_token(KEY_ID, SECRET, "lena", "room"))
             async with encoder(
                 endpoint_url(cluster.nodes[entrance].running, "/whip/room"), home.token("stage"), tmp_path

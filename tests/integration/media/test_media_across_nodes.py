@@ -15,7 +15,7 @@ import av
 import numpy as np
 import pytest
 
-from harness.cluster import ClusterNode, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode
 from harness.encoder import encoder
 from harness.host_cluster import host_cluster
 from harness.host_network import needs_hosts
@@ -249,9 +249,7 @@ async def test_call_falls_back_to_one_media_node_if_a_firewall_blocks_media_betw
         network, (owner, other) = cluster.network, cluster.alive
         network.add(3)
         network.block_udp(1, 2, except_port=7882)
-        await asyncio.to_thread(poll_until, cluster.is_settled)
         with network.inside(3):
-            await wait_until_clients_know_all_nodes(cluster)
             join = partial(joined_client, addresses=[network.address(3)])
             async with join(owner, "alice") as alice, join(other, "bob") as bob:
                 failures: list[str] = []

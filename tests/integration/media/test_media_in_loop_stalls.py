@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.cluster import ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
+from harness.barrier import catch_up
+from harness.cluster import ProcessCluster, process_cluster
 from harness.loop_stall import LoopStall
 from harness.media import Sink
-from harness.media_room import subscribe_and_wait, wait_for_producer
+from harness.media_room import subscribe_and_wait
 from harness.spanning_rooms import media_nodes
 from harness.video_measurements import NATIVE, ROOM, joined_client, without_ice_timeout
 from harness.waiting import wait_until
@@ -37,7 +38,7 @@ class Call:
         for sender, receivers in ((first, others), (others[-1], [first])):
             tone = await sender.publish(TestTone(), source="microphone")
             for receiver in receivers:
-                await wait_for_producer(receiver, tone.id)
+                await catch_up(receiver)
                 self.sinks.append(await subscribe_and_wait(receiver, tone))
 
     async def listen(self, seconds: float) -> None:
@@ -58,8 +59,6 @@ async def call_at(
             await asyncio.to_thread(cluster.start, name, "--set", f"node.region=region-{name}", **stall.environ)
             if name == "a":
                 cluster.nodes["a"].post(f"/v1/rooms/{ROOM}/open", {"waitS": 300})
-        if len(names) > 1:
-            await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as stack:
             joins = (joined_client(cluster.nodes[home], f"{home}{number}") for number, home in enumerate(homes))
             call = Call(cluster, [await stack.enter_async_context(join) for join in joins])

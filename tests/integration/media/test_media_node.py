@@ -10,6 +10,7 @@ from aiortc import RTCSessionDescription
 from aiortc.rtp import RtcpByePacket
 
 from harness import media
+from harness.counters import Above, assert_counters
 from harness.media import (
     LOOPBACK,
     Peer,
@@ -47,12 +48,11 @@ async def test_media_node_forwards_video_and_audio_to_two_subscribers() -> None:
         ]
         for sink in sinks:
             await sink.wait_for_frames(10)
-        stats = node.stats()
-        assert (stats["transports"], stats["producers"], stats["consumers"]) == (3, 2, 3)
-        assert stats["framesForwarded"] >= 30
+        stats = await assert_counters(
+            node.stats, {"transports": 3, "producers": 2, "consumers": 3, "framesForwarded": Above(29)}
+        )
         if media.ENGINE == "native":
-            assert stats["bytesSent"] > stats["framesForwarded"]
-            assert stats["busyMicros"] > 0
+            await assert_counters(node.stats, {"bytesSent": Above(stats["framesForwarded"]), "busyMicros": Above(0)})
 
 
 async def test_video_frame_forwarded_by_the_media_node_matches_a_published_frame() -> None:
@@ -268,8 +268,7 @@ async def test_media_node_keeps_the_media_that_a_new_room_owner_adopts_and_close
         node.keep_only("r", [alice.send, bob.recv, lost], ["camera"], ["c1"])
         await wait_until(lambda: states.states_of(lost) == ["failed"], "what is not there has failed")
         await wait_until(lambda: states.states_of(bob.recv)[before:] == ["connected"], "the state is told")
-        counts = node.stats()
-        assert (counts["transports"], counts["producers"], counts["consumers"]) == (2, 1, 1)
+        await assert_counters(node.stats, {"transports": 2, "producers": 1, "consumers": 1})
         await sink.wait_for_frames()
 
 
@@ -289,7 +288,7 @@ async def test_media_node_closes_the_transport_of_a_client_that_closes_its_peer_
         await send_video(alice, bob)
         await bob.receiving.close()
         await wait_until(lambda: states.states_of(bob.recv)[-1] == "closed", "the end is told")
-        assert node.stats()["transports"] == 1
+        await assert_counters(node.stats, {"transports": 1})
 
 
 async def test_media_node_reports_active_speakers() -> None:
@@ -431,7 +430,7 @@ async def test_media_node_ignores_unknown_transport_producer_and_consumer_ids() 
         node.close_consumer("r", "x")
         node.close_transport(nobody)
         await node.accept_answer(nobody, ANSWER)
-        assert not any(count for name, count in node.stats().items() if name not in ("busyMicros", "shards"))
+        await assert_counters(node.stats, dict.fromkeys(node.stats().keys() - {"busyMicros", "shards"}, 0))
 
 
 async def test_closed_media_node_refuses_requests() -> None:

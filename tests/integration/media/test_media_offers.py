@@ -7,6 +7,7 @@ import re
 import pytest
 from aiortc import RTCRtpSender, RTCRtpTransceiver
 
+from harness.counters import assert_counters
 from harness.media import LOOPBACK, Peer, RecordedMediaEvents, connected_peers, media_node, wait_until_connected
 from harness.node import running_node
 from harness.offers import TRANSPORT, data_channel, media, offer, section_summaries
@@ -139,7 +140,7 @@ async def test_transport_can_be_used_again_after_all_its_sdp_sections_were_stopp
         await wait_until_connected(alice.sending)
         ended = offer(media("VP8", port=0), bundle=None)
         assert section_summaries((await node.accept_offer(alice.send, "send", ended)).sdp) == section_summaries(ended)
-        assert node.stats()["transports"] == 0
+        await assert_counters(node.stats, {"transports": 0})
         await wait_until(lambda: states.states_of(alice.send)[-1] == "new", "the transport is new again")
         await alice.sending.close()
         again = Peer(node, "alice")

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator
 
 from aiortc import RTCRtpSender, RTCRtpTransceiver
 
+from harness.counters import assert_counters
 from harness.media import LOOPBACK, Peer, RecordedMediaEvents, send_video
 from harness.waiting import wait_until
 from palaver.media.native import NativeMediaNode
@@ -36,8 +37,8 @@ class TwoNodes:
         )
         self.origin.send_track("r", producer, PipeEnd(id, key, "edge", self.edge.pipe_addresses))
 
-    def pipe_counts(self) -> tuple[int, int]:
-        return self.origin.stats()["pipes"], self.edge.stats()["pipes"]
+    def pipe_counts(self) -> dict[str, int]:
+        return {"origin": self.origin.stats()["pipes"], "edge": self.edge.stats()["pipes"]}
 
 
 @contextlib.asynccontextmanager
@@ -62,7 +63,7 @@ async def test_inter_node_media_pipes_carry_video_and_audio_through_a_pause_and_
         await asyncio.gather(picture.wait_for_frames(), sound.wait_for_frames())
         # An engine's thread publishes its counters after it has sent, so the receiver's can be ahead for a moment.
         await wait_until(lambda: 0 < edge.stats()["pipeBytesReceived"] <= origin.stats()["pipeBytesSent"])
-        assert edge.stats()["producers"] == 0
+        await assert_counters(edge.stats, {"producers": 0})
 
         origin.pause_producer("r", "microphone", True)  # the publisher's node enforces a mute by itself
         await sound.assert_no_frames(picture, 4)
@@ -73,13 +74,13 @@ async def test_inter_node_media_pipes_carry_video_and_audio_through_a_pause_and_
         edge.keep_only("r", [bob.recv], ["camera"], ["c1"])
         nodes.open_pipe(3, "camera", "video")
         origin.close_pipe("r", 2)
-        await wait_until(lambda: nodes.pipe_counts() == (1, 1), "the new pipe has replaced the old one")
+        await assert_counters(nodes.pipe_counts, {"origin": 1, "edge": 1})
         await picture.wait_for_frames()
         assert nodes.events.spoken == []
 
         origin.keep_only("r", [], [], [])
         edge.keep_only("r", [], [], [])
-        assert nodes.pipe_counts() == (0, 0)
+        await assert_counters(nodes.pipe_counts, {"origin": 0, "edge": 0})
         assert not edge._producers
 
 
@@ -92,9 +93,9 @@ async def test_consumer_continues_when_its_source_switches_between_a_local_publi
         await picture.wait_for_frames(10)
 
         await nodes.bob.publish(camera=TestPicture())
-        assert nodes.pipe_counts() == (1, 0)
+        await assert_counters(nodes.pipe_counts, {"origin": 1, "edge": 0})
         nodes.origin.close_producer("r", "camera")
-        assert nodes.pipe_counts() == (0, 0)
+        await assert_counters(nodes.pipe_counts, {"origin": 0, "edge": 0})
         await picture.wait_for_frames(10)
 
 
@@ -134,7 +135,8 @@ async def test_inter_node_media_pipes_are_reported_as_lost_after_an_engine_crash
         picture = await nodes.bob.subscribe("video", "camera", "c1")
         await picture.wait_for_frames()
         nodes.edge.close_transport(nodes.bob.recv)
-        assert (nodes.edge.stats()["pipes"], nodes.edge._producers) == (0, {})
+        await assert_counters(nodes.edge.stats, {"pipes": 0})
+        assert not nodes.edge._producers
 
 
 async def test_data_channel_backlog_at_one_node_can_throttle_the_sender_at_another() -> None:

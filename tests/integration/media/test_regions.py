@@ -6,7 +6,7 @@ import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
 
-from harness.cluster import process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import process_cluster
 from harness.nats import also_over_nats_for_release
 from harness.video_measurements import NATIVE
 from harness.waiting import poll_until, wait_until
@@ -23,7 +23,6 @@ async def test_rooms_open_in_the_region_of_their_client_and_survive_the_loss_of_
     with process_cluster(tmp_path, "", *transport) as cluster:
         for name, (region, zone) in LOCATIONS.items():
             cluster.start(name, "--set", f"node.region={region}", "--set", f"cluster.zone=zone-{zone}")
-        await wait_until_clients_know_all_nodes(cluster)
         near, other_zone, abroad = cluster.nodes.values()
         rooms = [f"call-{number}" for number in range(8)]
         for room in rooms:
@@ -47,7 +46,6 @@ async def test_node_at_its_limits_places_new_rooms_of_whip_encoders_and_operator
     with process_cluster(tmp_path, "", "--set", "doors.whip=true", *NATIVE) as cluster:
         small = cluster.start("a", "--set", "node.region=eu", "--set", "limits.sessions=2", "--set", "limits.rooms=3")
         cluster.start("b", "--set", "node.region=us")
-        await wait_until_clients_know_all_nodes(cluster)
         node = small.running
         replies = await asyncio.gather(
             *(

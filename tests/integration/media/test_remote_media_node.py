@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from harness.barrier import catch_up
 from harness.failover_calls import call_over_media_servers, room_on_loopback, select_media_node
 from harness.media import LOOPBACK, Sink
 from harness.nats import also_over_nats_for_release
@@ -45,7 +46,7 @@ async def test_killing_the_room_owner_node_causes_no_video_loss_at_a_separate_me
         joined_client(other, "bob") as bob,
     ):
         bob.answer_calls(lambda call: [TestPicture()])
-        await wait_until(lambda: bob.room.you.id in alice.room.peers, "alice hears of bob")
+        await catch_up(alice)
         direct = await alice.call_peer(bob.room.you.id, [TestPicture()])
         await direct.connected()
         sink = await send_numbered_video(alice, bob)

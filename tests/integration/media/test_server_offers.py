@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from aiortc import RTCPeerConnection, RTCSessionDescription
 
+from harness.barrier import catch_up
 from harness.media import LOOPBACK, Sink, wait_until_connected
-from harness.media_room import room_with_clients, wait_for_producer
+from harness.media_room import room_with_clients
 from palaver.client import Client
 from palaver.rtc import peer_connection
 from palaver.rtc.patterns import TestPicture
@@ -17,7 +18,7 @@ async def test_client_receives_media_by_answering_a_server_offer() -> None:
         await answer_offer(bob, pc)
         await wait_until_connected(pc)
         camera = await alice.publish(TestPicture())
-        await wait_for_producer(bob, camera.id)
+        await catch_up(bob)
         await bob.call("createConsumer", id="c", producer=camera.id, transport="offered", paused=False)
         mid = (await answer_offer(bob, pc))["c"]
         transceiver = next(each for each in pc.getTransceivers() if each.mid == mid)

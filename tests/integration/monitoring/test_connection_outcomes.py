@@ -14,7 +14,9 @@ import pytest
 from aioice import Connection, stun
 from msgspec.structs import replace
 
+from harness.barrier import catch_up
 from harness.doctor import doctor
+from harness.formation import wait_until_formed
 from harness.media import LOOPBACK, Sink
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
@@ -159,7 +161,7 @@ async def test_media_node_reports_the_failures_in_a_room_that_another_node_owns(
         await owner.ask("/v1/rooms/room/open", "POST", {"waitS": 300})
         cluster = {"enabled": True, "seeds": (owner.node.cluster.address,)}
         async with node_with_doors(cluster=cluster, node={"name": "media"}) as media, AsyncExitStack() as stack:
-            await wait_until(lambda: owner.node.plane.streams.nodes)
+            await wait_until_formed(owner.node, media.node)
             await stack.enter_async_context(joined_client(owner, "host"))
             await give_up(owner, "anna")
             await give_up(owner, "anna")
@@ -195,7 +197,7 @@ async def test_peers_that_cannot_reach_each_other_are_told_and_the_node_names_th
         events = []
         anna.on("mediaBlocked", events.append)
         ben.answer_calls(lambda call: [])
-        await wait_until(lambda: ben.room.you.id in anna.room.peers)
+        await catch_up(anna)
         call = await anna.call_peer(ben.room.you.id, [TestTone()])
         await wait_until(lambda: issues(node) and anna.media.is_blocked and ben.media.is_blocked)
         assert "no STUN or TURN server: set turn.enabled" in issues(node)[0]
@@ -239,7 +241,7 @@ async def test_blocked_call_recovers_when_failures_make_the_node_learn_its_new_p
         media = {"stun_server": f"stun:127.0.0.1:{server.server_address[1]}"}
         async with running_node(media=media) as node, joined(node, "anna") as anna, joined(node, "ben") as ben:
             microphone = await anna.publish(TestTone())
-            await wait_until(lambda: microphone.id in ben.room.producers)
+            await catch_up(ben)
             sink = Sink((await ben.subscribe(microphone.id)).track)
             await wait_until(lambda: anna.media.is_blocked and ben.media.is_blocked)
             server.reported = LOOPBACK[0]
@@ -274,7 +276,7 @@ async def test_calls_that_all_need_the_turn_relay_work_and_raise_an_issue(monkey
     parts = {"media": {"advertise": (UNBOUND,)}, "turn": {"enabled": True, "port": 0, "advertise": LOOPBACK[0]}}
     async with running_node(**parts) as node, joined(node, "anna") as anna, joined(node, "ben") as ben:
         microphone = await anna.publish(TestTone())
-        await wait_until(lambda: microphone.id in ben.room.producers)
+        await catch_up(ben)
         await Sink((await ben.subscribe(microphone.id)).track).wait_for_frames()
         assert {path for outcome, path in await counts(node) if outcome == "connected"} == {"relay"}
         (issue,) = issues(node)

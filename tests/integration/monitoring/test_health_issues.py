@@ -24,6 +24,7 @@ from aiohttp import WSServerHandshakeError
 from harness import tls
 from harness.alerts import RULES, firing_alerts, needs_promtool
 from harness.cluster import kill_together
+from harness.counters import assert_metrics
 from harness.doctor import doctor
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN
@@ -173,7 +174,7 @@ async def overload(directory: Path) -> AsyncIterator[RunningNode]:
         async with watched() as node, overloaded(node):
             yield node
             assert (await node.ask("/readyz")).text.startswith("ok: the node is overloaded (memory")
-            assert 'palaver_node_overload{cause="memory"} 1.0' in (await node.ask("/metrics")).text
+            await assert_metrics(node.http, {'palaver_node_overload{cause="memory"}': 1})
 
 
 @asynccontextmanager

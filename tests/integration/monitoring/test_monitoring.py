@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
 from harness.alerts import RULES, needs_promtool
 from harness.alerts import promtool as run_promtool
+from harness.counters import Above, assert_metrics
 from harness.node import running_node
 from harness.settings import KEY_ID
 from harness.unreachable_addresses import UNUSED_ADDRESS
@@ -109,22 +109,23 @@ def test_dashboard_queries_are_valid_promql(tmp_path: Path) -> None:
 async def test_prometheus_metrics_count_the_room_participant_and_requests_of_a_joined_client() -> None:
     async with running_node() as node, Client(node.url, node.token("alice", room="room")) as client:
         await client.join("room")
-        families = text_string_to_metric_families((await node.ask("/metrics")).text)
-    shown = {(each.name, *each.labels.values()): each.value for family in families for each in family.samples}
-    assert shown["palaver_signaling_participants",] == 1
-    assert shown["palaver_signaling_rooms",] == 1
-    assert shown["palaver_signaling_requests_total", "join"] == 1
-    assert shown["palaver_signaling_handler_seconds_count", "join"] == 1
-    assert shown["palaver_signaling_join_seconds_count",] == 1
-    assert 0 < shown["palaver_signaling_join_seconds_sum",] < 10
-    assert shown["palaver_signaling_tokens_total", "accepted"] >= 1
-    assert shown["palaver_gateway_connections",] == 1
-    assert shown["palaver_gateway_queued_bytes",] == 0
-    assert shown["palaver_gateway_slow_readers_total",] == 0
-    assert shown["palaver_node_loop_lag_seconds",] >= 0
-    assert shown["palaver_node_draining",] == 0
+        expected = {
+            "palaver_signaling_participants": 1,
+            "palaver_signaling_rooms": 1,
+            'palaver_signaling_requests_total{method="join"}': 1,
+            'palaver_signaling_handler_seconds_count{method="join"}': 1,
+            "palaver_signaling_join_seconds_count": 1,
+            'palaver_signaling_tokens_total{outcome="accepted"}': Above(0),
+            "palaver_gateway_connections": 1,
+            "palaver_gateway_queued_bytes": 0,
+            "palaver_gateway_slow_readers_total": 0,
+            "palaver_node_draining": 0,
+        }
+        shown = await assert_metrics(node.http, expected)
+    assert 0 < shown["palaver_signaling_join_seconds_sum"] < 10
+    assert shown["palaver_node_loop_lag_seconds"] >= 0
     for source in ("gateway", "signaling", "media", "node"):
-        assert shown["palaver_source_up", source] == 1
+        assert shown[f'palaver_source_up{{source="{source}"}}'] == 1
 
 
 async def test_every_metric_has_a_handwritten_help_text(numbers: str) -> None:

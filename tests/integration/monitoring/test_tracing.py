@@ -12,6 +12,7 @@ from aiohttp import web
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
+from harness.counters import Above, assert_metrics
 from harness.node import running_node
 from harness.raw_client import joined_client
 from harness.unreachable_addresses import UNUSED_ADDRESS
@@ -63,7 +64,7 @@ async def test_tracing_spans_are_exported_while_the_node_runs_and_flushed_at_shu
             await alice.call("heartbeat", t=1)
             async with asyncio.timeout(TIMEOUT_SECONDS):
                 await one.changed.wait()
-            assert "palaver_tracing_spans_exported_total" in (await node.ask("/metrics")).text
+            await assert_metrics(node.http, {"palaver_tracing_spans_exported_total": Above(0)})
             await alice.call("roomInfo")
         assert [span.name for span in one.spans] == ["join", "heartbeat", "roomInfo"]
         assert one.services == {"palaver"}

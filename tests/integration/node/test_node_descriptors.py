@@ -7,8 +7,7 @@ import os
 import resource
 from pathlib import Path
 
-import aiohttp
-
+from harness.counters import Above, assert_counters
 from harness.operator import operator_of
 from harness.process import NodeProcess, serving_process
 from harness.waiting import TIMEOUT_SECONDS, wait_until
@@ -18,12 +17,6 @@ from unit.gateway.raw_websocket import request
 
 SEATS = 10
 """How many clients more than those who are there the process may have."""
-
-
-async def metric(http: aiohttp.ClientSession, name: str) -> float:
-    async with http.get("/metrics") as answer:
-        lines = (await answer.text()).splitlines()
-    return next(float(line.split()[-1]) for line in lines if line.startswith(f"{name} "))
 
 
 def limit_descriptors(node: NodeProcess, free: int) -> None:
@@ -48,8 +41,11 @@ async def test_file_descriptor_exhaustion_delays_new_clients_and_keeps_calls(tmp
             await wait_until(lambda: "out of file desc" in str(node.logs), "it says so")
             assert (await alice.call("roomInfo"))["counts"]["peers"] == 1, "calls go on"
             assert await operator.readiness() == (503, "the node is out of file descriptors\n")
-            assert await metric(operator.http, "palaver_gateway_accept_pauses_total") >= 1
-            assert await metric(operator.http, 'palaver_node_attention{kind="descriptors"}') == 1
+            expected = {
+                "palaver_gateway_accept_pauses_total": Above(0),
+                'palaver_node_attention{kind="descriptors"}': 1,
+            }
+            await assert_counters(operator.metrics, expected)
             await wait_until(lambda: sum(task.done() for task in answers) >= SEATS - 5, "some were served")
             assert sum(task.done() for task in answers) <= SEATS + 1, "the others wait"
             assert [task for task in answers if task.done() and task.exception()] == []

@@ -18,7 +18,7 @@ import pytest
 import trustme
 from livekit import api
 
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.media import LOOPBACK, Reports
 from harness.node import running_node
 from harness.settings import KEY_ID, SECRET
@@ -80,7 +80,6 @@ async def recorded_call(directory: Path, *authorities: trustme.CA) -> AsyncItera
             file = certificate(directory / name, authorities[0])["tls_certificate"]
             cluster.start(name, "--set", f"gateway.tls_certificate={file}", "--set", f"gateway.tls_key={file}")
         home, tls = cluster.nodes["a"].running, trusting(*authorities)
-        await wait_until_clients_know_all_nodes(cluster, tls)
         token = home.token("alice")
         async with connect(home.url, token, addresses=LOOPBACK, tls=tls) as alice:
             await alice.join("r", call="node")

@@ -11,7 +11,6 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from livekit import api
 
-from harness.cluster import wait_until_clients_know_all_nodes
 from harness.host_cluster import HostNode, host_cluster
 from harness.host_network import needs_hosts
 from harness.mp4 import Mp4
@@ -77,7 +76,6 @@ async def test_recording_through_a_rolling_restart_ends_with_one_event_whose_fil
                     )
                     cluster.flags[host] = ("--port", "7880", *(word for each in settings for word in ("--set", each)))
                 cluster.launch_all(NODES)
-                await wait_until_clients_know_all_nodes(cluster)
                 home = cluster.nodes[1].running
                 async with (
                     connect(home.url, home.token("alice"), addresses=(network.address(OUTSIDE),)) as alice,
@@ -93,8 +91,7 @@ async def test_recording_through_a_rolling_restart_ends_with_one_event_whose_fil
                     began = time.time()
                     for node in (first, *cluster.others(first)):
                         await asyncio.to_thread(node.running.stop)
-                        await asyncio.to_thread(cluster.launch, node.host)
-                        await wait_until_clients_know_all_nodes(cluster)
+                        await asyncio.to_thread(cluster.restart, node.host)
                         await recording_owner()
                     ended = time.time()
                     await server.egress.stop_egress(api.StopEgressRequest(egress_id=egress.egress_id))

@@ -24,7 +24,7 @@ def test_retry_and_deletion_reach_all_nodes_over_their_links(tmp_path: Path) -> 
             mixes = [mix for node in (a, b) for mix in node.get("/v1/mixes?unmixed=true")["mixes"]]
             return [(mix["state"], mix.get("retries", 0)) for mix in mixes]
 
-        poll_until(lambda: len(b.get("/v1/mixes?cluster=true")["nodes"]) == len(statuses()) == 2, "both nodes answer")
+        poll_until(lambda: len(statuses()) == 2, "both nodes have found the recording")
         b.post("/v1/recordings/monday/retry")
         poll_until(lambda: statuses() == [("complete", 1)] * 2, "both nodes have the result")
         assert b.delete("/v1/recordings/monday") == {"deleted": "monday", "unreached": []}

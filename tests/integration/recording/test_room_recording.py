@@ -19,7 +19,7 @@ import pytest
 from aiortc import RTCPeerConnection, RTCRtpReceiver, RTCRtpSender, RTCRtpTransceiver
 from aiortc.rtp import RtpPacket
 
-from harness.cluster import ClusterNode, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, process_cluster
 from harness.failing_disk import FailingDisk
 from harness.host_cluster import HostNode, host_cluster
 from harness.host_network import needs_hosts
@@ -452,7 +452,6 @@ async def test_recording_survives_killed_and_stopped_nodes_and_the_loss_of_its_r
         await wait_until(lambda: seconds() > before + 2, "there is more of it")
 
     with process_cluster(tmp_path, "abc", *flags, *long_drain, "--set", f"recording.folder={folder}") as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         running = cluster.nodes["a"].running
         async with connect(running.url, running.token("alice", role="owner"), addresses=LOOPBACK) as alice:
             ends: list[Event] = []
@@ -522,7 +521,6 @@ async def test_recording_continues_when_its_room_moves_away_from_a_draining_or_f
     with process_cluster(
         tmp_path, "abc", *flags, "--set", f"recording.folder={folder}", tolerates_stalls=False
     ) as cluster:
-        await wait_until_clients_know_all_nodes(cluster)
         home = cluster.nodes["a"].running
         async with connect(home.url, home.token("alice", role="owner"), addresses=LOOPBACK) as alice:
             ends: list[Event] = []
@@ -570,9 +568,7 @@ async def test_recording_continues_during_and_after_a_partition(tmp_path: Path) 
         def owners() -> list[HostNode]:
             return [node for node in cluster.alive if "r" in node.rooms()]
 
-        await wait_until(cluster.is_settled, "the nodes know each other")
         with network.inside(people):
-            await wait_until_clients_know_all_nodes(cluster)
             home = cluster.nodes[1].running
             async with connect(home.url, home.token("alice", "owner"), addresses=(network.address(people),)) as alice:
                 ends: list[Event] = []

@@ -10,16 +10,18 @@ import pytest
 import trustme
 from msgspec import to_builtins
 
-from harness.cluster import open_room_at, process_cluster, wait_until_clients_know_all_nodes
+from harness.barrier import catch_up
+from harness.cluster import open_room_at, process_cluster
+from harness.counters import assert_metrics
 from harness.host_cluster import host_cluster
 from harness.host_network import needs_hosts
 from harness.media import LOOPBACK, Sink
 from harness.node import running_node
-from harness.operator import ADMIN_SETTINGS, metrics
+from harness.operator import ADMIN_SETTINGS
 from harness.process import serving_process
 from harness.tls import certificate, trusting
 from harness.turn_allocation import TLS, UDP, allocated, can_allocate, url_of
-from harness.waiting import poll_until, wait_until
+from harness.waiting import wait_until
 from palaver.client import connect
 from palaver.client import media as client_media
 from palaver.rtc import IceServer
@@ -53,7 +55,7 @@ async def join(stack, process, identity, room, url=None, **options):
 
 async def listen(speaker, listener):
     publication = await speaker.publish(TestTone())
-    await wait_until(lambda: publication.id in listener.room.producers)
+    await catch_up(listener)
     sink = Sink((await listener.subscribe(publication.id)).track)
     await sink.wait_for_frames()
     return sink
@@ -68,7 +70,6 @@ async def test_calls_are_relayed_across_nodes_and_continue_after_their_node_is_k
         cluster.start("engine", *UNREACHABLE_ENGINE)
         a, b = await asyncio.gather(*(asyncio.to_thread(cluster.start, name, *TURN) for name in "ab"))
         engine = cluster.nodes["engine"]
-        await wait_until_clients_know_all_nodes(cluster)
         room = await asyncio.to_thread(open_room_at, a)
         async with AsyncExitStack() as stack:
             ann, at_a = await join(stack, a.running, "ann", room)
@@ -87,8 +88,7 @@ async def test_calls_are_relayed_across_nodes_and_continue_after_their_node_is_k
             await asyncio.to_thread(a.running.kill)
             await wait_until(lambda: ann.room.ice_servers[-1]["urls"] == at_b["urls"], "ann has a living server")
             assert await can_allocate(at_a, url_of(at_b, UDP)), "credentials outlive their issuer"
-            allocations = 'palaver_turn_allocations{protocol="udp"}'
-            await asyncio.to_thread(poll_until, lambda: metrics(b.http)[allocations] == 2)
+            await assert_metrics(b.http, {'palaver_turn_allocations{protocol="udp"}': 2})
             await sink.wait_for_frames(25)
 
 
@@ -103,7 +103,6 @@ async def test_packets_pass_to_the_engine_and_the_turn_server_of_another_host(tm
         cluster.tolerates_stalls = True
         cluster.flags = {1: turn, 2: turn + engine + flags(f"turn.advertise={network.address(2)}")}
         await asyncio.to_thread(cluster.start_all, [1, 2])
-        await asyncio.to_thread(poll_until, cluster.is_settled)
         network.add(3)
         with network.inside(3):
             async with AsyncExitStack() as stack:

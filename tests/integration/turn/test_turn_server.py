@@ -15,6 +15,8 @@ import trustme
 from livekit.protocol.rtc import SignalResponse
 from msgspec.structs import replace
 
+from harness.barrier import catch_up
+from harness.counters import assert_counters, assert_metrics
 from harness.doctor import DoctorSetup, doctor
 from harness.entrances import DOORS, LIVEKIT, PARTICIPANT, WHIP, exchange, frame, raw_connection
 from harness.media import LOOPBACK, Sink
@@ -56,13 +58,6 @@ async def join(stack, node, identity, room="garden", **options):
     )
     await stack.enter_async_context(client)
     return client, (await client.join(room, **options)).ice_servers[-1]
-
-
-async def wait_for_metric(node, name, value):
-    async def has_value():
-        return (await asyncio.to_thread(metrics, node.http))[name] == value
-
-    await wait_until(has_value, f"{name} is {value}")
 
 
 @pytest.mark.parametrize("library", ["rustls", "ssl"])
@@ -120,10 +115,10 @@ async def test_python_client_allocates_only_if_it_cannot_reach_the_media_node(tm
         async with turn_node(tmp_path, media=media) as node, AsyncExitStack() as stack:
             (ann, _), (ben, _) = await join(stack, node, "ann"), await join(stack, node, "ben")
             publication = await ann.publish(TestTone())
-            await wait_until(lambda: ben.room.producers)  # noqa: B023
+            await catch_up(ben)
             await Sink((await ben.subscribe(publication.id)).track).wait_for_frames()
-            stats = node.node._parts.turn._service.server._native.stats()
-            assert stats["allocations"] == {"udp": 0, "tls": allocations}
+            stats = node.node._parts.turn._service.server._native.stats
+            await assert_counters(stats, {"allocations": {"udp": 0, "tls": allocations}})
 
 
 async def test_python_clients_call_each_other_with_relayed_candidates_and_restart_ice_with_credentials(tmp_path):
@@ -253,7 +248,7 @@ async def test_reload_changes_the_limits_and_a_refusal_reaches_metrics_and_repor
             await wait_until(is_refused)
             await wait_until(lambda: node.node.gateway.table.refusal_log.recent_warnings())
             assert "the TURN server is full" in (await node.ask("/v1/node")).json["refused"][0]
-            await wait_for_metric(node, ALLOCATIONS % "udp", 1)
+            await assert_metrics(node.http, {ALLOCATIONS % "udp": 1})
 
 
 async def test_server_starts_again_after_its_thread_has_ended(tmp_path):

@@ -11,9 +11,10 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import set_machine_id, wait_for_node_list
+from harness.cluster import set_machine_id
+from harness.formation import poll_until_formed
 from harness.nats import needs_nats
-from harness.operator import ADMIN_SETTINGS, ask, metrics
+from harness.operator import ADMIN_SETTINGS, ask
 from harness.process import NodeProcess, serving_process
 from harness.suites import for_release
 from harness.waiting import wait_until
@@ -32,10 +33,6 @@ def rooms(machine: NodeProcess) -> list[dict[str, Any]]:
 def placements(machine: NodeProcess) -> list[str]:
     """Return the machines of owner and successor of each room, such as "ab", or "a" for a room without a replica."""
     return ["".join(room[role]["name"][0] for role in ("node", "successor") if role in room) for room in rooms(machine)]
-
-
-def total(machine: NodeProcess, metric: str) -> float:
-    return sum(metrics(worker["http"])[metric] for worker in machine.where["workers"])
 
 
 @pytest.mark.parametrize("transport", [*for_release("gossip"), pytest.param("nats", marks=needs_nats)], indirect=True)
@@ -68,9 +65,8 @@ async def test_rooms_survive_the_drain_of_one_machine_and_the_loss_of_the_other(
         a = start("a")
         seeds = () if transport else ("--join", a.where["workers"][0]["gossip"])
         b = start("b", "--set", "gateway.worker_replicas=false", *seeds)
-        await wait_until(lambda: total(a, "palaver_links_open") == total(b, "palaver_links_open") == 6, pause=0.05)
-        await wait_for_node_list(a, {a.url, b.url})
-        await wait_until(lambda: ask(a.http, "/v1/cluster").json["voters"] == voters, pause=0.05)
+        poll_until_formed(lambda: [a, b])
+        assert ask(a.http, "/v1/cluster").json["voters"] == voters
         hosts = [await join(a, f"host-{number}", f"room-{number}") for number in range(ROOM_COUNT)]
         peers = [host.room.you.id for host in hosts]
         await wait_for_placements("ab", "ba")

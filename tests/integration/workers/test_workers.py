@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from contextlib import AsyncExitStack, ExitStack
 from functools import partial
-from itertools import count, cycle, product
+from itertools import cycle, product
 from pathlib import Path
 from typing import Any
 
@@ -23,10 +23,13 @@ from aiohttp import ClientSession, WSServerHandshakeError
 from prometheus_client.parser import text_string_to_metric_families
 
 from harness.alerts import firing_alerts, needs_promtool, promtool
+from harness.barrier import catch_up
 from harness.cluster import ClusterNode, process_cluster
 from harness.command import palaver, palaver_in_process
+from harness.counters import Above, assert_metrics
+from harness.formation import poll_until_formed
 from harness.livekit import raw_client as livekit
-from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask, metrics
+from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask
 from harness.process import NodeProcess, serving_process
 from harness.raw_client import RawClient, connected_client
 from harness.settings import KEY_ID, SECRET
@@ -43,6 +46,7 @@ pytestmark = [pytest.mark.timeout(180)]
 
 ROOMS = [f"room-{number}" for number in range(20)]
 """As many that each of two workers has one, but for one time in half a million."""
+UPGRADES = "palaver_gateway_connections_accepted_total"
 AGAIN = "a worker has been replaced and accepts clients"
 
 
@@ -67,7 +71,8 @@ async def joined_through_each(stack: AsyncExitStack, node: NodeProcess, room: st
     """One client of a room at each worker's own port, and one at the port of all. They meet."""
     urls = [node.url, *(worker["ownGateway"] for worker in node.where["workers"])]
     clients = [await joined(stack, node, room, f"{room}-{number}", url) for number, url in enumerate(urls)]
-    await wait_until(lambda: all(len(client.room.peers) == len(urls) - 1 for client in clients), "all of them meet")
+    await catch_up(*clients)
+    assert all(len(client.room.peers) == len(urls) - 1 for client in clients)
     assert [client.url for client in clients] == urls, "nobody has to go anywhere else"
     return clients
 
@@ -85,30 +90,22 @@ async def test_clients_join_the_same_room_through_any_worker_process(tmp_path: P
             for room in ROOMS:
                 await joined_through_each(stack, node, room)
             workers = node.where["workers"]
-            assert all(metrics(worker["http"])["palaver_rooms_decided"] > 0 for worker in workers)
-            away = [metrics(worker["http"])["palaver_rooms_departed"] for worker in workers]
-            assert away == [0, 0], "each client's socket is where its room is"
-
-            def upgrades() -> float:
-                return sum(metrics(worker["http"])["palaver_gateway_connections_accepted_total"] for worker in workers)
-
-            before = upgrades()
+            for side_port in node.side_ports:
+                await assert_metrics(side_port, {"palaver_rooms_decided": Above(0)})
+            # Each client's socket is where its room is.
+            before = await assert_metrics(node.side_ports, {"palaver_rooms_departed": 0})
             for worker in workers:  # A socket that moves after its handshake counts at both workers.
                 await joined(stack, node, ROOMS[0], worker["ownGateway"], f"{worker['ownGateway']}?room={ROOMS[0]}")
                 grants = {"roomJoin": True, "room": ROOMS[1]}
                 token = mint(KEY_ID, SECRET, identity=worker["http"], ttl_seconds=600, grants=grants, now=time.time())
                 await (await stack.enter_async_context(connect(worker["ownGateway"], token))).join(ROOMS[1])
-            assert upgrades() - before == 4
+            await assert_metrics(node.side_ports, {UPGRADES: before[UPGRADES] + 4})
             await stack.enter_async_context(connect(f"{node.url}?room=unused", node.token("hint")))
-            assert sum(metrics(worker["http"])["palaver_rooms_decided"] for worker in workers) == len(ROOMS)
+            await assert_metrics(node.side_ports, {"palaver_rooms_decided": len(ROOMS)})
 
 
 def tls_flags(directory: Path) -> list[str]:
     return [f"--set=gateway.{name}={path}" for name, path in certificate(directory, trustme.CA()).items()]
-
-
-def total(node: NodeProcess, metric: str) -> float:
-    return sum(metrics(worker["http"])[metric] for worker in node.where["workers"])
 
 
 async def test_sockets_with_tls_1_3_move_to_the_worker_of_their_room_and_others_are_forwarded(tmp_path: Path) -> None:
@@ -116,24 +113,23 @@ async def test_sockets_with_tls_1_3_move_to_the_worker_of_their_room_and_others_
     old.maximum_version = ssl.TLSVersion.TLSv1_2
     settings = f"{ADMIN_SETTINGS}[doors]\nlivekit = true\n"
     with serving_process(tmp_path, settings, "--workers", "2", *tls_flags(tmp_path)) as node:
-        await wait_until_both_workers_own_rooms(node)
         async with AsyncExitStack() as stack:
             urls, clients = [worker["ownGateway"] for worker in node.where["workers"]], []
 
-            async def join_at_both(query: str, tls: ssl.SSLContext) -> tuple[float, float]:
-                """Return the numbers of new upgrades and of all forwarded clients. A socket that moves later has two upgrades."""
-                before = total(node, "palaver_gateway_connections_accepted_total")
+            async def join_at_both(query: str, tls: ssl.SSLContext) -> None:
                 for url in urls:
                     client = connect(url + query, node.token(f"{len(clients)}"), tls=tls)
                     clients.append(await stack.enter_async_context(client))
                     await client.join("room")
-                await wait_until(lambda: all(len(client.room.peers) == len(clients) - 1 for client in clients))
-                upgrades = total(node, "palaver_gateway_connections_accepted_total") - before
-                return upgrades, total(node, "palaver_rooms_visitors")
+                await catch_up(*clients)
+                assert all(len(client.room.peers) == len(clients) - 1 for client in clients)
 
-            assert await join_at_both("?room=", current) == (3, 0)
-            assert await join_at_both("?room=room", current) == (2, 0)
-            assert await join_at_both("?room=room", old) == (2, 1)
+            await join_at_both("?room=", current)  # a socket that moves after its handshake has two upgrades
+            await assert_metrics(node.side_ports, {UPGRADES: 3, "palaver_rooms_visitors": 0})
+            await join_at_both("?room=room", current)
+            await assert_metrics(node.side_ports, {UPGRADES: 5, "palaver_rooms_visitors": 0})
+            await join_at_both("?room=room", old)
+            await assert_metrics(node.side_ports, {UPGRADES: 7, "palaver_rooms_visitors": 1})
 
             http = await stack.enter_async_context(ClientSession())
             for number, (url, in_header) in enumerate(product(urls, (False, True))):
@@ -148,7 +144,7 @@ async def test_sockets_with_tls_1_3_move_to_the_worker_of_their_room_and_others_
                     http.ws_connect(url.replace("/v1", "/rtc"), ssl=current, **credentials)
                 )
                 assert (await livekit.receive(socket, "join")).join.room.name == "room"
-            assert total(node, "palaver_rooms_visitors") == 1
+            await assert_metrics(node.side_ports, {"palaver_rooms_visitors": 1})
             assert not [line for line in node.logs if line["level"] == "error"]
 
 
@@ -215,7 +211,8 @@ async def test_global_ban_applies_at_all_workers_and_survives_a_restart(tmp_path
             owners = [await joined(stack, node, room, "owner-" + room, role="owner") for room in ROOMS]
             guests = [await joined(stack, node, room, "guest") for room in ROOMS]
             assert set(homes(node, ROOMS).values()) == {0, 1}
-            await wait_until(lambda: all(len(each.room.peers) == 1 for each in owners), "all see the guest")
+            await catch_up(*owners)
+            assert all(len(each.room.peers) == 1 for each in owners)
             kicked = await owners[0].call("kickUser", identity="guest", ban={"scope": "all", "ttlS": 600})
             await wait_until(lambda: all(each.state == "closed" for each in guests), "the guest is out")
             await wait_until(lambda: all(not each.room.peers for each in owners), "everybody is told")
@@ -321,21 +318,7 @@ async def restart_worker(node: NodeProcess, worker: dict[str, Any], signal_numbe
     restarts = len(node.logged(AGAIN))
     os.kill(worker["pid"], signal_number)
     worker["pid"] = (await wait_until(lambda: node.logged(AGAIN)[restarts:]))[0]["pid"]
-
-
-async def wait_until_both_workers_own_rooms(node: NodeProcess) -> None:
-    """Open and close rooms until each of two workers has placed one at the other."""
-    names = (f"probe-{number}" for number in count())
-
-    def is_placed_elsewhere(worker: dict[str, Any]) -> bool:
-        path = f"/v1/rooms/{next(names)}"
-        ask(worker["http"], f"{path}/open", "POST", {})
-        room = ask(worker["http"], path)
-        ask(worker["http"], path, "DELETE")
-        return room.status == 200 and not room.json["node"]["name"].endswith(f"-{worker['worker']}")
-
-    for worker in node.where["workers"]:
-        await asyncio.to_thread(poll_until, partial(is_placed_elsewhere, worker))
+    await asyncio.to_thread(poll_until_formed, lambda: [node])
 
 
 async def test_without_replicas_a_stopping_worker_hands_its_rooms_over_and_a_crash_restarts_them(
@@ -345,18 +328,16 @@ async def test_without_replicas_a_stopping_worker_hands_its_rooms_over_and_a_cra
     with serving_process(tmp_path, ADMIN_SETTINGS, *flags) as node:
         async with AsyncExitStack() as stack:
             workers = node.where["workers"]
-            await wait_until_both_workers_own_rooms(node)
             host = await joined(stack, node, "room", "host", role="owner")
             peer, lease = host.room.you.id, await host.call("claim", name="floor")
             await host.call("kickUser", identity="guest", ban={"scope": "room", "ttlS": 600})
-            assert [metrics(worker["http"])["palaver_rooms_copies"] for worker in workers] == [0, 0]
+            await assert_metrics(node.side_ports, {"palaver_rooms_copies": 0})
 
             owner = homes(node, ["room"])["room"]
             await restart_worker(node, workers[owner], signal.SIGTERM)
-            await wait_until_both_workers_own_rooms(node)
             assert (await host.call("claim", name="floor"), host.room.you.id) == (lease, peer)
             assert homes(node, ["room"]) == {"room": 1 - owner}
-            assert [metrics(worker["http"])["palaver_rooms_copies"] for worker in workers] == [0, 0]
+            await assert_metrics(node.side_ports, {"palaver_rooms_copies": 0})
 
             await host.call("lockRoom")
             sid = ask(node.http, "/v1/rooms/room/log").json["events"][-1]["room"]["sid"]
@@ -400,7 +381,6 @@ async def test_shared_port_refuses_all_clients_during_a_drain_and_none_while_one
                 await client.call("join", room=room, token=node.token(room))
                 return client
 
-            await wait_until_both_workers_own_rooms(node)
             clients = [await join(url, room) for url, room in zip(cycle(own_urls), ROOMS)]
             drained = ask(node.http, "/v1/drain", "POST", {"deadlineS": 0.1})
             assert drained.json == {"draining": True, "sessions": len(ROOMS)}
@@ -412,7 +392,7 @@ async def test_shared_port_refuses_all_clients_during_a_drain_and_none_while_one
             assert ask(second["http"], "/v1/undrain", "POST").json["draining"] is False
             assert (readiness(), await statuses()) == ([200, 200], {101})
 
-            await wait_until_both_workers_own_rooms(node)
+            await asyncio.to_thread(poll_until_formed, lambda: [node])
             for room in ROOMS[:2]:  # two clients make the drain last
                 await join(second["ownGateway"], room)
             os.kill(second["pid"], signal.SIGTERM)
@@ -431,7 +411,7 @@ def test_supervisor_forwards_os_signals_to_all_workers_and_leaves_no_process_aft
         assert [worker["worker"] for worker in workers] == [1, 2, 3]
         assert node.http == workers[0]["http"]
         for worker in workers:
-            assert "palaver_node_draining" in metrics(worker["http"])
+            asyncio.run(assert_metrics(worker["http"], {"palaver_node_draining": 0}))
         config = tmp_path / "palaver.toml"
         config.write_text(config.read_text().replace("format = 'json'", "format = 'json'\nlevel = 'debug'"))
         node.reload()
@@ -519,7 +499,7 @@ def test_in_a_cluster_workers_and_other_nodes_have_the_same_bans(tmp_path: Path)
         other.mkdir()
         seeds = [part for worker in (first, second) for part in ("--join", worker["gossip"])]
         with serving_process(other, ADMIN_SETTINGS, "--gossip-port", "0", *seeds) as third:
-            poll_until(lambda: ask(third.http, "/v1/cluster/members").text.count('"alive"') == 3)
+            poll_until_formed(lambda: [node, third])
             nodes = [first["http"], second["http"], third.http]
             for number, node_url in enumerate(nodes, start=1):
                 assert ask(node_url, "/v1/bans", "POST", {"identity": f"guest {number}"}).status == 201
@@ -546,7 +526,8 @@ def test_one_invitation_admits_any_number_of_workers_through_a_key_rotation_unti
 
         with serving_process(machine, settings, "--workers", "2") as b:
             first_ids = [worker["nodeId"] for worker in b.where["workers"]]
-            poll_until(lambda: a.statuses() == dict.fromkeys(("a", "b-1", "b-2"), "alive"))
+            poll_until_formed(lambda: [a.running, b])
+            assert a.statuses() == dict.fromkeys(("a", "b-1", "b-2"), "alive")
             token.unlink()
             keys = palaver_in_process(
                 "cluster", "id", "--workers", "auto", "--state-dir", str(machine / "state")
@@ -561,7 +542,8 @@ def test_one_invitation_admits_any_number_of_workers_through_a_key_rotation_unti
         with serving_process(machine, settings, "--workers", "3") as b:
             workers = [ClusterNode("b", b, worker) for worker in b.where["workers"]]
             assert [worker.node_id for worker in workers[:2]] == first_ids
-            poll_until(lambda: a.statuses() == dict.fromkeys(("a", "b-1", "b-2", "b-3"), "alive"))
+            poll_until_formed(lambda: [a.running, b])
+            assert a.statuses() == dict.fromkeys(("a", "b-1", "b-2", "b-3"), "alive")
             said = palaver_in_process("force-leave", "b", *through_a[2:], code=1)
             assert said.splitlines() == [f"b-{number} is alive" for number in (1, 2, 3)]
 

@@ -1,0 +1,48 @@
+"""A cluster that reports itself as formed has agreed on its members, its voters and the list of nodes for clients."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from harness.barrier import catch_up
+from harness.cluster import kill_together, process_cluster
+from harness.counters import assert_metrics
+from harness.formation import FORMED
+from harness.nats import needs_nats
+from harness.raw_client import connected_client
+
+
+@pytest.mark.parametrize(
+    "transport", ["gossip", pytest.param("nats", marks=[needs_nats, pytest.mark.default_timeouts])], indirect=True
+)
+async def test_formed_cluster_needs_no_further_wait(tmp_path: Path, transport: tuple[str, ...]) -> None:
+    with process_cluster(tmp_path, "abc", *transport) as cluster:
+        assert [sorted(node.view()["voters"]) for node in cluster.alive] == [["a", "b", "c"]] * 3
+        for node in cluster.alive:
+            assert node.statuses() == dict.fromkeys("abc", "alive")
+            async with connected_client(node.running.url) as client:
+                joined = await client.call("join", room=node.name, token=node.running.token("ada"))
+            assert {*joined["nodes"]} == {each.running.url for each in cluster.alive}
+
+
+async def test_node_without_a_majority_is_not_formed_until_the_voters_return(tmp_path: Path) -> None:
+    with process_cluster(tmp_path, "abc") as cluster:
+        survivor = cluster.nodes["a"]
+        kill_together([cluster.nodes[name].running for name in "bc"])
+        await assert_metrics(survivor.http, {'palaver_cluster_members{status="alive"}': 1, FORMED: 0})
+        cluster.start_all("bc")
+        assert sorted(survivor.view()["voters"]) == ["a", "b", "c"]
+
+
+async def test_client_at_another_node_has_every_event_after_the_barrier(tmp_path: Path) -> None:
+    with process_cluster(tmp_path, "ab") as cluster:
+        a, b = (node.running for node in cluster.alive)
+        async with connected_client(a.url) as ada, connected_client(b.url) as bob:
+            await ada.call("join", room="room", token=a.token("ada"))
+            await bob.call("join", room="room", token=b.token("bob"))
+            for number, (sender, receiver) in enumerate([(ada, bob), (bob, ada)] * 5):
+                await sender.call("sendMessage", topic="count", data=str(number))
+                await catch_up(receiver)
+                assert str(number) in [event["params"].get("data") for event in receiver.events]
