@@ -180,16 +180,16 @@ cluster-hosts: $(VENV)/.tools ## test a cluster with network failures, in networ
 	HOSTS=$(or $(HOSTS),20) $(BIN)/pytest tests/integration/cluster/test_cluster_hosts.py --durations=0 $(ARGS)
 
 rolling-restart: $(VENV)/.release ## restart three nodes under the full load of `palaver bench mixed` (EARLIER=…/bin/python starts them with an earlier release)
-	$(BIN)/python benches/rolling_restart.py $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
+	$(BIN)/python -m benches.rooms.rolling_restart $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
 # benches/targets.py has the program of each benchmark.
-MEASURE = @$(BIN)/python benches/program.py $@ $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
+MEASURE = @$(BIN)/python -m benches.program $@ $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
 bench: $(VENV)/.release ## measure the rates of the README beside Centrifugo, in about seven minutes once built; writes a table and a chart to target/bench
 	$(MEASURE)
 
 bench-page: $(VENV)/.release ## measure all tables of the manual at one commit, in under an hour (needs root, ip, nft, go, node, chromium; ARGS=bench-rooms repeats one)
-	@$(BIN)/python benches/all_tables.py $(ARGS)
+	@$(BIN)/python -m benches.all_tables $(ARGS)
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
 	$(MEASURE)
@@ -260,7 +260,7 @@ bench-node: $(VENV)/.release ## measure the operations of a ProductionNode with 
 
 sim: $(VENV)/.release ## simulate clusters with many seeds and check their figures
 	cargo build -q --release -p palaver-sim
-	$(BIN)/python benches/simulate.py $(ARGS)
+	$(BIN)/python -m benches.gossip.simulate $(ARGS)
 
 soak: soak-cluster soak-rooms soak-histories soak-sessions soak-media soak-agents soak-doors soak-mix soak-recordings ## run all nine soak tests
 

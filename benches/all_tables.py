@@ -16,9 +16,9 @@ import time
 from pathlib import Path
 from typing import Final
 
-from page import busy_seconds, table
-from program import INTERRUPTED, run_target
-from targets import PUBLISHED, ROOT
+from benches.common.page import busy_seconds, table
+from benches.program import INTERRUPTED, run_target
+from benches.targets import PUBLISHED, ROOT
 
 GENERATED: Final = ("README.md", "docs/benchmarks*", "docs/load-testing.md", "docs/*.svg")
 """Files that the benchmarks write, as pathspecs of git."""

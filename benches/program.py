@@ -1,6 +1,6 @@
 """The time limit of every `make bench` target, the rivals that a benchmark leaves out, and the failure for missing work.
 
-python benches/program.py bench-core OPTION…   # announces how long the target takes, and ends it if it takes too long
+python -m benches.program bench-core OPTION…   # announces how long the target takes, and ends it if it takes too long
 """
 
 from __future__ import annotations
@@ -17,8 +17,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from targets import BENCHMARKS, ROOT
-
+from benches.targets import BENCHMARKS, ROOT
 from palaver.errors import PalaverError
 
 INTERRUPTED: Final = 128 + signal.SIGINT

@@ -37,36 +37,37 @@ class Benchmark(NamedTuple):
 _WITH_CALLERS: Final = "--quick --callers target/debug/palaver-callers"
 BENCHMARKS: Final = {
     "bench": Benchmark(
-        "benches/headline.py", 7, quick=f"{_WITH_CALLERS} --alone --baselines --folder target/release-check/bench"
+        "-m benches.servers.headline",
+        7,
+        quick=f"{_WITH_CALLERS} --alone --baselines --folder target/release-check/bench",
     ),
     "bench-machines": Benchmark(
-        "benches/headline.py --scaling", 11, "--write", "--quick --folder target/release-check/bench-machines"
+        "-m benches.servers.headline --scaling", 11, "--write", "--quick --folder target/release-check/bench-machines"
     ),
-    "bench-servers": Benchmark("benches/compare_servers.py", 2, "--write", quick=None),
-    "bench-web": Benchmark("benches/web_servers.py", 1, "--write", quick=None),
-    "bench-rooms": Benchmark("benches/compare_rooms.py", 1, "--write", "--quick --all"),
-    "bench-overload": Benchmark("benches/overload.py", 7, "--write", _WITH_CALLERS),
-    "bench-broadcasts": Benchmark("benches/broadcasts.py", 2, "--write", quick=None),
-    "bench-media": Benchmark("benches/compare_media.py", 3, "--write", f"{_WITH_CALLERS} --alone --only killed"),
-    "bench-small-calls": Benchmark("benches/small_calls.py", 1, "--write", f"{_WITH_CALLERS} --all"),
-    "bench-recording": Benchmark("benches/recorded_calls.py", 1, "--write"),
-    "bench-people": Benchmark("benches/people.py", 2, "--write"),
-    "bench-turn": Benchmark("benches/turn_relay.py", 1, "--write"),
-    "bench-networks": Benchmark("benches/real_networks.py", 5, "--write", "--quick --only drop,network"),
-    "bench-agents": Benchmark("benches/voice_takeover.py", 2, "--write", quick=None),
-    "bench-cluster": Benchmark("benches/compare_cluster.py", 2, "--write"),
-    "bench-core": Benchmark("benches/compare_core.py", 1, "--write"),
-    "bench-calls": Benchmark("benches/call_setup.py", 2, quick=None),
-    "bench-gateway": Benchmark("benches/compare_gateway.py", 12),
-    "bench-node": Benchmark("benches/node_operations.py", 1, quick=None),
-    "bench-regions": Benchmark("benches/regions.py", 3, quick=_WITH_CALLERS),
+    "bench-servers": Benchmark("-m benches.servers.compare_servers", 2, "--write", quick=None),
+    "bench-web": Benchmark("-m benches.servers.web_servers", 1, "--write", quick=None),
+    "bench-rooms": Benchmark("-m benches.rooms.compare_rooms", 1, "--write", "--quick --all"),
+    "bench-overload": Benchmark("-m benches.overload.overload", 7, "--write", _WITH_CALLERS),
+    "bench-broadcasts": Benchmark("-m benches.broadcasts.broadcasts", 2, "--write", quick=None),
+    "bench-media": Benchmark("-m benches.media.compare_media", 3, "--write", f"{_WITH_CALLERS} --alone --only killed"),
+    "bench-small-calls": Benchmark("-m benches.calls.small_calls", 1, "--write", f"{_WITH_CALLERS} --all"),
+    "bench-recording": Benchmark("-m benches.calls.recorded_calls", 1, "--write"),
+    "bench-people": Benchmark("-m benches.rooms.people", 2, "--write"),
+    "bench-turn": Benchmark("-m benches.media.turn_relay", 1, "--write"),
+    "bench-networks": Benchmark("-m benches.networks.real_networks", 5, "--write", "--quick --only drop,network"),
+    "bench-agents": Benchmark("-m benches.calls.voice_takeover", 2, "--write", quick=None),
+    "bench-cluster": Benchmark("-m benches.gossip.compare_cluster", 2, "--write"),
+    "bench-core": Benchmark("-m benches.gossip.compare_core", 1, "--write"),
+    "bench-calls": Benchmark("-m benches.calls.call_setup", 2, quick=None),
+    "bench-gateway": Benchmark("-m benches.gateway.compare_gateway", 12),
+    "bench-node": Benchmark("-m benches.gossip.node_operations", 1, quick=None),
+    "bench-regions": Benchmark("-m benches.networks.regions", 3, quick=_WITH_CALLERS),
     "bench-signaling": Benchmark(
-        "-m pytest benches --ignore=benches/test_core.py --ignore=benches/test_media.py"
-        " --benchmark-columns=min,median,mean,ops --benchmark-disable-gc",
+        "-m pytest benches/signaling --benchmark-columns=min,median,mean,ops --benchmark-disable-gc",
         3,
         quick="--benchmark-disable",
     ),
-    "bench-start": Benchmark("benches/first_start.py", 5, quick=None),  # every run compiles a new clone
+    "bench-start": Benchmark("-m benches.gateway.first_start", 5, quick=None),  # every run compiles a new clone
 }
 """Benchmarks by target, in the order of `make bench-page`."""
 PUBLISHED: Final = {target: benchmark for target, benchmark in BENCHMARKS.items() if benchmark.write}

@@ -16,12 +16,12 @@ from harness.program_import import ROOT, import_program
 
 release_check, dist = import_program("release_check"), import_program("dist")
 HELPER_PROGRAMS = {
-    "all_tables.py",
-    "broadcast_distance.py",
-    "broadcast_members.py",
-    "impaired_viewer.py",
-    "program.py",
-    "targets.py",
+    "benches.all_tables",
+    "benches.broadcasts.broadcast_distance",
+    "benches.broadcasts.broadcast_members",
+    "benches.networks.impaired_viewer",
+    "benches.program",
+    "benches.targets",
 }
 """Programs in benches/ that only make or a benchmark starts."""
 
@@ -54,10 +54,15 @@ def test_a_benchmark_that_misses_a_part_fails_although_it_ends_normally(
 
 
 def test_the_check_runs_every_benchmark_program_that_compiles_no_clone() -> None:
-    programs = {path.name for path in ROOT.glob("benches/*.py") if '__name__ == "__main__"' in path.read_text()}
-    tested = re.findall(r"\w+\.py", (ROOT / "tests/integration/bench/test_benchmark_report.py").read_text())
-    programs -= {"first_start.py", *tested}
-    assert programs - HELPER_PROGRAMS <= {Path(arguments[0]).name for arguments in release_check.BENCHMARKS.values()}
+    programs = {
+        ".".join(path.relative_to(ROOT).with_suffix("").parts)
+        for path in (*ROOT.glob("benches/*.py"), *ROOT.glob("benches/*/*.py"))
+        if '__name__ == "__main__"' in path.read_text()
+    }
+    tests = (ROOT / "tests/integration/bench/test_benchmark_report.py").read_text()
+    tested = set(re.findall(r'run_benchmark\("([\w.]+)"', tests))
+    checked = {module for _, module, *_ in release_check.BENCHMARKS.values()}
+    assert programs - tested - checked == {"benches.gateway.first_start", *HELPER_PROGRAMS}
 
 
 def test_the_oldest_checked_python_is_the_one_that_the_package_requires() -> None:

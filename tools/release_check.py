@@ -39,10 +39,10 @@ BENCHMARKS: Final = {
         for target, benchmark in runpy.run_path(str(ROOT / "benches/targets.py"))["BENCHMARKS"].items()
         if benchmark.quick
     },
-    "rolling-restart": ("benches/rolling_restart.py", "--quick"),
-    "sim": ("benches/simulate.py", "--quick"),
-    "flood": ("benches/flood.py", "--seconds", "1", "--rate", "1000"),
-    "room-stalls": ("benches/room_stalls.py", "kill", "30"),
+    "rolling-restart": ("-m", "benches.rooms.rolling_restart", "--quick"),
+    "sim": ("-m", "benches.gossip.simulate", "--quick"),
+    "flood": ("-m", "benches.gossip.flood", "--seconds", "1", "--rate", "1000"),
+    "room-stalls": ("-m", "benches.rooms.room_stalls", "kill", "30"),
 }
 """Arguments of Python for a short run of each benchmark. They use the debug build of the tests, so their figures mean nothing."""
 BENCHMARK_SECONDS: Final = 900

@@ -12,14 +12,14 @@ from harness.browser import chromium_path
 
 pytestmark = pytest.mark.measured_gaps
 
-BENCHMARK = Path(__file__).parents[2] / "benches" / "compare_media.py"
+ROOT = Path(__file__).parents[2]
 
 
 @pytest.mark.release
 @pytest.mark.skipif(chromium_path() is None, reason="Chromium is not installed")
 def test_ten_chromium_subscribers_decode_both_video_layers_of_one_publisher() -> None:
     """The benchmark prints its row only after each receiver has shown a frame of the requested layer five times."""
-    command = (sys.executable, BENCHMARK, "--only", "switches", "--quick", "--alone")
-    done = subprocess.run(command, capture_output=True, text=True)
+    command = (sys.executable, "-m", "benches.media.compare_media", "--only", "switches", "--quick", "--alone")
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     assert "| 50 changes of layer in Chromium: freezes |" in done.stdout

@@ -15,9 +15,9 @@ import time
 from contextlib import AsyncExitStack
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parent.parent.parent / "benches"))
+sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from compare_media import CALLERS, TILE_BITRATE, Bench, BenchSize
+from benches.media.compare_media import CALLERS, TILE_BITRATE, Bench, BenchSize
 
 GROWTH_ALLOWED = 0.05
 """Maximum growth of memory after the first third of the test, as a share. A leak of all visitors would exceed this limit."""

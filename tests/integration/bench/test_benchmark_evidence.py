@@ -8,7 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.program_import import ROOT
+from benches.calls import call_setup
+from benches.common.loaded_node import LoadedNode
+from benches.common.pairs import FULL, TIMING, MeasuredServer, measure_rounds
+from benches.media.compare_media import OURS, BurstResult, cost_rows, require_packets
+from benches.program import Skipped, WorkMissing, require_arrival
 from palaver.bench.load_test import LoadTestRun
 from palaver.bench.scenario import RelayStage, Scenario
 from palaver.bench.server_process import ServerProcess
@@ -18,11 +22,6 @@ RELAYS = Scenario([RelayStage(pairs=1, window=20, replies=True)], warm_up=0, sec
 """Scenario of which a node with `LOW_LIMITS` delivers the first messages, and refuses the others."""
 
 
-@pytest.fixture(autouse=True)
-def benches(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(ROOT / "benches")
-
-
 @pytest.fixture
 def stack() -> Iterator[ExitStack]:
     with ExitStack() as stack:
@@ -30,10 +29,6 @@ def stack() -> Iterator[ExitStack]:
 
 
 def test_signaling_benchmarks_fail_if_a_node_refuses_a_part_of_the_messages(stack: ExitStack, tmp_path: Path) -> None:
-    from loaded_node import LoadedNode
-    from pairs import FULL, TIMING, MeasuredServer, measure_rounds
-    from program import WorkMissing
-
     node = LoadedNode(stack, *LOW_LIMITS, log=tmp_path / "log")
     with pytest.raises(WorkMissing, match="rate_limited"):
         node.measure("relay", RELAYS)
@@ -44,24 +39,17 @@ def test_signaling_benchmarks_fail_if_a_node_refuses_a_part_of_the_messages(stac
 
 
 def test_missing_work_is_no_reason_to_skip_a_rival() -> None:
-    from program import Skipped, WorkMissing, require_arrival
-
     with pytest.raises(WorkMissing, match="only 90 of 100 packets arrived"), Skipped().unless_possible("rival"):
         require_arrival("packets", 90, 100)
 
 
 def test_quick_run_accepts_losses_but_needs_an_arrival() -> None:
-    from program import WorkMissing, require_arrival
-
     require_arrival("packets", 1, 100, is_strict=False)
     with pytest.raises(WorkMissing):
         require_arrival("packets", 0, 100, is_strict=False)
 
 
 def test_media_benchmark_has_no_cost_for_a_rival_that_loses_packets_and_fails_for_a_node() -> None:
-    from compare_media import OURS, BurstResult, cost_rows, require_packets
-    from program import WorkMissing
-
     complete, lossy = ([BurstResult(cost=10, cores=1, arrived=share, p99=0)] for share in (1, 0.5))
     rows = cost_rows(500, {OURS: complete, "pion": lossy, "Janus": complete}, [5])
     assert [(row.baseline, row.ratio) for row in rows] == [
@@ -74,9 +62,6 @@ def test_media_benchmark_has_no_cost_for_a_rival_that_loses_packets_and_fails_fo
 
 
 def test_call_benchmark_fails_if_a_call_is_not_set_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    import call_setup
-    from program import WorkMissing
-
     def fail(*_: object) -> None:
         raise call_setup.CallFailed("a track is missing")
 

@@ -13,6 +13,13 @@ from xml.etree import ElementTree
 import pytest
 from matplotlib.image import imread
 
+from benches.broadcasts.broadcast_members import MESSAGE_BYTES, Run, Tally, messages
+from benches.common.loaded_node import LoadedNode
+from benches.program import Skipped, WorkMissing, install
+from benches.servers.deployments import Machine
+from benches.servers.load_curve import LoadPoint
+from benches.servers.machine_figures import CENTRIFUGO_1, NODE, Results, find_doubts
+from benches.servers.rival_servers import Side, build_clients
 from harness.go import GO, QUICK_BUILD
 from harness.host_network import needs_hosts
 from harness.readme import WITHOUT_BUILDS, commands, terminal
@@ -20,7 +27,6 @@ from harness.suites import for_release
 from palaver.core import BroadcastReceived
 
 ROOT = Path(__file__).parents[3]
-PROGRAM = ROOT / "benches" / "program.py"
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 pytestmark = pytest.mark.timeout(600)
 FIGURES = (
@@ -47,6 +53,11 @@ FIGURES = (
     "join",
     "join",
 )
+
+
+def run_benchmark(module: str, *arguments: str | Path) -> str:
+    """Run the program of a benchmark, and return its output."""
+    return subprocess.check_output([sys.executable, "-m", module, *arguments], cwd=ROOT, text=True)
 
 
 @pytest.mark.skipif(GO is None, reason="needs Go")
@@ -85,8 +96,7 @@ def test_benchmark_report_has_the_rates_of_the_readme_first_and_every_figure_in_
 
 @pytest.mark.release
 def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None:
-    command = [sys.executable, ROOT / "benches" / "broadcasts.py", "--quick", "--all"]
-    output = subprocess.check_output(command, text=True)
+    output = run_benchmark("benches.broadcasts.broadcasts", "--quick", "--all")
     for size in ("100 B", "1 KiB", "64 KiB"):
         rows = re.findall(rf"CPU per delivery of {size} +\| [\d,.]+ µs +\| (\w+)[^|]+ µs +\| \d", output)
         assert rows == ["Zenoh", "pyzmq", "plain"], output
@@ -96,20 +106,19 @@ def test_gossip_broadcast_benchmark_prints_a_row_for_every_measurement() -> None
 
 @pytest.mark.release
 def test_web_benchmark_prints_a_ratio_for_a_call_and_for_a_push() -> None:
-    output = subprocess.check_output([sys.executable, ROOT / "benches" / "web_servers.py", "--quick"], text=True)
+    output = run_benchmark("benches.servers.web_servers", "--quick")
     assert len(re.findall(r"one worker \| \d+ µs \| python-socketio: \d+ µs \| \d", output)) == 2, output
 
 
 @pytest.mark.release
 def test_node_benchmark_prints_a_ratio_for_every_operation() -> None:
-    command = [sys.executable, ROOT / "benches" / "node_operations.py", "--quick", "--earlier", sys.executable]
-    output = subprocess.check_output(command, text=True)
+    output = run_benchmark("benches.gossip.node_operations", "--quick", "--earlier", sys.executable)
     assert len(re.findall(r"µs \| (?:60 members|earlier release): [\d,.]+ µs \| \d", output)) == 8, output
 
 
 @pytest.mark.release  # like the other benchmarks besides `make bench`
 def test_call_benchmark_fills_a_call_by_every_protocol_and_measures_the_wait_of_another_room() -> None:
-    output = subprocess.check_output([sys.executable, ROOT / "benches" / "call_setup.py", "--quick"], text=True)
+    output = run_benchmark("benches.calls.call_setup", "--quick")
     assert len(re.findall(r"CPU for a call of [24]: [^|]+(?:\| [\d,]+ ms ){3}\| [1-9]\d* \| [\d.]+ MB", output)) == 6
     assert re.search(r"longest wait of another room[^|]+\| [\d,]+ ms", output)
 
@@ -119,7 +128,7 @@ def test_call_benchmark_fills_a_call_by_every_protocol_and_measures_the_wait_of_
 @pytest.mark.timeout(1800)  # the first run compiles Centrifugo and LiveKit's SDK
 def test_server_benchmark_measures_every_part_beside_centrifugo_and_an_earlier_release() -> None:
     arguments = ("--quick", "--earlier", sys.executable, "--callers", CALLERS)
-    output = subprocess.check_output([sys.executable, ROOT / "benches" / "compare_servers.py", *arguments], text=True)
+    output = run_benchmark("benches.servers.compare_servers", *arguments)
 
     def baselines(what: str) -> list[str]:
         return re.findall(rf"^\| {what} \|[^|]+\| ([\w ]+): ", output, re.MULTILINE)
@@ -138,13 +147,8 @@ def test_server_benchmark_measures_every_part_beside_centrifugo_and_an_earlier_r
 @pytest.mark.skipif(GO is None, reason="needs Go")
 @pytest.mark.parametrize("command", [("send", 10_000, 100), ("talk", 10_000, 1)], ids=lambda command: command[0])
 def test_server_benchmark_fails_if_a_node_refuses_messages(
-    command: tuple[str, *tuple[int, ...]], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    command: tuple[str, *tuple[int, ...]], tmp_path: Path
 ) -> None:
-    monkeypatch.syspath_prepend(PROGRAM.parent)
-    from loaded_node import LoadedNode
-    from program import WorkMissing
-    from rival_servers import Side, build_clients
-
     with ExitStack() as stack:
         limits = ("--set=limits.requests_per_second=5", "--set=limits.request_burst=5")
         node = LoadedNode(stack, *limits, tls=True, log=tmp_path / "log")
@@ -161,7 +165,7 @@ def test_server_benchmark_fails_if_a_node_refuses_messages(
 def test_machine_benchmark_compares_every_deployment_with_its_baselines_and_an_earlier_release(tmp_path: Path) -> None:
     parts = ("--only", "burst", "workers", "cluster", "calls")
     arguments = ("--scaling", "--quick", "--earlier", sys.executable, "--folder", tmp_path, *parts)
-    output = subprocess.check_output([sys.executable, ROOT / "benches" / "headline.py", *arguments], text=True)
+    output = run_benchmark("benches.servers.headline", *arguments)
 
     def baselines(what: str) -> list[str]:
         return re.findall(rf"^\| {what} \|[^|]+\| ([\w ,]+): ", output, re.MULTILINE)
@@ -185,12 +189,8 @@ def test_machine_benchmark_compares_every_deployment_with_its_baselines_and_an_e
     ],
 )
 def test_published_rate_is_the_highest_within_the_bound_and_is_marked_if_the_clients_were_busy(
-    rival_delay_ms: int, client_load: float, cells: tuple[str, ...], note: str, monkeypatch: pytest.MonkeyPatch
+    rival_delay_ms: int, client_load: float, cells: tuple[str, ...], note: str
 ) -> None:
-    monkeypatch.syspath_prepend(PROGRAM.parent)
-    from load_curve import LoadPoint
-    from machine_figures import CENTRIFUGO_1, NODE, Results, find_doubts
-
     def curve(*points: tuple[int, int], doubt: str = "") -> list[LoadPoint]:
         return [LoadPoint([rate], [delay_ms], [1], doubt) for rate, delay_ms in points]
 
@@ -218,11 +218,7 @@ def test_machine_benchmark_imitates_cores_unless_servers_and_clients_have_four_p
     server_cpus: list[int],
     client_cpus: set[int],
     core_share: float,
-    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.syspath_prepend(PROGRAM.parent)
-    from deployments import Machine
-
     machine = Machine.of(cores)
     assert (machine.server_cpus, machine.client_cpus, machine.core_share(4)) == (server_cpus, client_cpus, core_share)
 
@@ -230,19 +226,15 @@ def test_machine_benchmark_imitates_cores_unless_servers_and_clients_have_four_p
 @pytest.mark.release  # test_livekit_agents.py has the same takeovers
 @pytest.mark.timeout(900)  # the first run installs LiveKit's Agents SDK
 def test_voice_agent_benchmark_reports_the_audio_gap_after_a_worker_is_killed_or_frozen() -> None:
-    output = subprocess.check_output([sys.executable, ROOT / "benches" / "voice_takeover.py", "--quick"], text=True)
+    output = run_benchmark("benches.calls.voice_takeover", "--quick")
     for failure in ("SIGKILL", "SIGSTOP"):
         assert re.search(rf"\({failure}\) \| \d+\.\d\d s", output)
 
 
 @pytest.mark.parametrize("indexes", [(0, 2), (0, 2, 1), (0, 1, 1)], ids=["missing", "reordered", "repeated"])
 def test_gossip_broadcast_benchmark_fails_unless_all_messages_arrive_once_and_in_order(
-    indexes: tuple[int, ...], monkeypatch: pytest.MonkeyPatch
+    indexes: tuple[int, ...],
 ) -> None:
-    monkeypatch.syspath_prepend(PROGRAM.parent)
-    from broadcast_members import MESSAGE_BYTES, Run, Tally, messages
-    from program import WorkMissing
-
     sent, reader = list(messages(3, MESSAGE_BYTES)), Tally()
     reader.count(BroadcastReceived("origin", False, sent[index]) for index in indexes)
     with pytest.raises(WorkMissing, match="of 3 broadcasts"):
@@ -253,11 +245,10 @@ def test_a_benchmark_that_takes_too_long_is_interrupted_and_keeps_its_output() -
     waits = "import sys, time\ntry: time.sleep(3600)\nexcept KeyboardInterrupt: print('the table so far')"
     run = f"""
 import sys
-sys.path.insert(0, {str(PROGRAM.parent)!r})
-from program import run_with_limit
+from benches.program import run_with_limit
 sys.exit(run_with_limit("bench-example", [sys.executable, "-c", {waits!r}], 0.01, 0.02))
 """
-    done = subprocess.run([sys.executable, "-c", run], capture_output=True, text=True)
+    done = subprocess.run([sys.executable, "-c", run], cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 1
     assert done.stdout == "the table so far\n"
     assert "bench-example takes about 0.01 minutes" in done.stderr
@@ -272,11 +263,8 @@ sys.exit(run_with_limit("bench-example", [sys.executable, "-c", {waits!r}], 0.01
     ],
 )
 def test_benchmark_skips_a_competitor_that_cannot_be_installed_and_gives_the_reason(
-    command: tuple[str, ...], reason: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    command: tuple[str, ...], reason: str, tmp_path: Path
 ) -> None:
-    monkeypatch.syspath_prepend(PROGRAM.parent)
-    from program import Skipped, install
-
     skipped = Skipped()
     with skipped.unless_possible("rival"):
         install(*command, folder=tmp_path)

@@ -11,10 +11,9 @@ from xml.etree import ElementTree
 
 import pytest
 
-from harness.program_import import import_program
+from benches.overload import overload
 
 ROOT = Path(__file__).parents[3]
-PROGRAM = ROOT / "benches" / "overload.py"
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 
 
@@ -22,8 +21,9 @@ CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 @pytest.mark.timeout(600)
 @pytest.mark.skipif(os.geteuid() != 0 or shutil.which("node") is None, reason="needs root and Node.js")
 def test_quick_run_reports_a_row_for_each_case():
-    command = [sys.executable, PROGRAM, "--quick", "--callers", CALLERS, "loss:sfu", "rush:2", "media", "stall:fsync"]
-    done = subprocess.run(command, capture_output=True, text=True)
+    cases = ("loss:sfu", "rush:2", "media", "stall:fsync")
+    command = [sys.executable, "-m", overload.__name__, "--quick", "--callers", CALLERS, *cases]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     assert "Skipped" not in done.stdout, done.stdout
     rows = [line.strip("| ").split(" | ") for line in done.stdout.splitlines() if line.endswith(("met |", "missed |"))]
@@ -36,9 +36,7 @@ def test_quick_run_reports_a_row_for_each_case():
 
 
 def test_write_replaces_the_whole_table_and_names_rows_that_the_generator_has_limited(tmp_path, monkeypatch):
-    monkeypatch.syspath_prepend(PROGRAM.parent)
-    overload = import_program("overload", "benches")
-    monkeypatch.setattr("page.has_debug_build", lambda: False)
+    monkeypatch.setattr("benches.common.page.has_debug_build", lambda: False)
     page = tmp_path / "benchmarks.md"
     page.write_text("<!-- overload-rush -->\n<!-- /overload-rush -->\n")
 

@@ -1,4 +1,4 @@
-"""CPU time of unrelated processes during a gateway comparison (`benches/pairs.py`)."""
+"""CPU time of unrelated processes during a gateway comparison (`benches/common/pairs.py`)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness.program_import import ROOT, import_program
+from benches.common.pairs import other_processes_ticks
 
 PARENT = """
 import subprocess, sys
@@ -21,19 +21,17 @@ TICKS = 25
 """Half of what the child used, so that little else of the parent's is in doubt."""
 
 
-def test_benchmark_does_not_charge_cpu_time_of_a_reaped_child_process_to_its_parent(monkeypatch) -> None:
-    monkeypatch.syspath_prepend(ROOT / "benches")
-    others = import_program("pairs", "benches").other_processes_ticks
+def test_benchmark_does_not_charge_cpu_time_of_a_reaped_child_process_to_its_parent() -> None:
     with subprocess.Popen((sys.executable, "-c", PARENT), stdin=-1, stdout=-1, text=True) as parent:
         assert parent.stdin and parent.stdout
         child = int(parent.stdout.readline())
         state = Path(f"/proc/{child}/stat")
         while state.read_text().rpartition(")")[2].split()[0] != "Z":
             pass
-        before = others(set())[parent.pid]
+        before = other_processes_ticks(set())[parent.pid]
         parent.stdin.write("\n")
         parent.stdin.flush()
         assert parent.stdout.readline() == "reaped\n"
-        assert others(set())[parent.pid] - before < TICKS
+        assert other_processes_ticks(set())[parent.pid] - before < TICKS
         parent.stdin.write("\n")
         parent.stdin.flush()

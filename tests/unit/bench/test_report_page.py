@@ -1,19 +1,17 @@
-"""Reports of benchmarks (`benches/page.py`)."""
+"""Reports of benchmarks (`benches/common/page.py`)."""
 
 from __future__ import annotations
 
 import re
 import signal
-import sys
 from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
-from harness.program_import import import_program
+from benches import all_tables, targets
+from benches.common import page
 from palaver.core import _native
-
-page = import_program("page", "benches")
 
 ROWS = [
     page.Row("CPU per packet", "8 µs", "pion: 32 µs", "0.25", page.check_bars(0.25, (0.3, 0.1))),
@@ -113,26 +111,24 @@ def test_manual_contains_no_benchmark_thresholds_or_verdicts(path: Path) -> None
 
 
 def test_every_section_that_a_benchmark_writes_is_on_a_page_of_the_manual() -> None:
-    programs = "".join(path.read_text("utf-8") for path in (page.ROOT / "benches").glob("*.py"))
+    programs = "".join(path.read_text("utf-8") for path in (page.ROOT / "benches").glob("*/*.py"))
     names = set(re.findall(r'Section\(\s*"([\w-]+)"', programs))
     assert {page.find_page(name) for name in names} == set(page.BENCHMARK_PAGES)
 
 
 def test_make_bench_page_runs_every_benchmark_that_the_manual_reports() -> None:
     manual = "".join(path.read_text("utf-8") for path in page.BENCHMARK_PAGES)
-    assert set(re.findall(r"-->\n`make (bench[\w-]*)", manual)) == set(import_program("targets", "benches").PUBLISHED)
+    assert set(re.findall(r"-->\n`make (bench[\w-]*)", manual)) == set(targets.PUBLISHED)
 
 
 def test_make_bench_page_continues_after_a_failure_and_names_the_benchmarks_to_repeat(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.syspath_prepend(page.ROOT / "benches")
-    all_tables = import_program("all_tables", "benches")
     monkeypatch.setattr(all_tables, "IDLE_SECONDS", 0.001)
     for target, code in (("first", "exit(2)"), ("second", "exit(0)")):
         benchmark = all_tables.PUBLISHED["bench-web"]._replace(command="-c", write=code)
         monkeypatch.setitem(all_tables.PUBLISHED, target, benchmark)
-        monkeypatch.setitem(sys.modules["program"].BENCHMARKS, target, benchmark)
+        monkeypatch.setitem(targets.BENCHMARKS, target, benchmark)
     monkeypatch.setattr(signal, "signal", lambda *_: None)  # keeps the handlers of pytest
     assert all_tables.measure(["first", "second"]) == 1
     output = capsys.readouterr().out

@@ -1,30 +1,20 @@
-"""Rows of the comparison with other servers (`benches/server_figures.py`)."""
+"""Rows of the comparison with other servers (`benches/servers/server_figures.py`)."""
 
 from __future__ import annotations
 
-from pathlib import Path
-
-import pytest
+from benches.servers.server_figures import Figure
 
 
-@pytest.fixture
-def figures(monkeypatch):
-    monkeypatch.syspath_prepend(Path(__file__).parents[3] / "benches")
-    import server_figures
-
-    return server_figures
-
-
-def test_ratio_pairs_the_rounds_and_only_the_rival_is_published(figures):
+def test_ratio_pairs_the_rounds_and_only_the_rival_is_published():
     values = {"Palaver": [1, 8], "earlier release": [2, 16], "Rival": [1, 2]}
-    earlier, rival = figures.Figure("CPU", "{:.1f} µs", values, bars=(1, 0.5), earlier_bars=(0.6, 0.3)).rows()
+    earlier, rival = Figure("CPU", "{:.1f} µs", values, bars=(1, 0.5), earlier_bars=(0.6, 0.3)).rows()
     assert rival.cells == ("CPU", "4.5 µs", "Rival: 1.5 µs", "2.00 (1.75 to 3.25)")
     assert (rival.check.verdict, rival.is_published) == ("missed", True)
     assert (earlier.check.verdict, earlier.is_published) == ("met", False)
 
 
-def test_figure_without_a_rival_is_published_alone(figures):
-    rows = figures.Figure("time", "{} s", {"Palaver": [1, 3], "earlier release": [6, 2]}, summary=max).rows()
+def test_figure_without_a_rival_is_published_alone():
+    rows = Figure("time", "{} s", {"Palaver": [1, 3], "earlier release": [6, 2]}, summary=max).rows()
     assert [(*row.cells, row.is_published) for row in rows] == [
         ("time", "3 s", "", "", True),
         ("time", "3 s", "earlier release: 6 s", "0.50", False),

@@ -1,0 +1,1 @@
+"""Benchmarks of whole calls: their set-up, cost, recording and voice agents."""

@@ -1,0 +1,1 @@
+"""Parts that many benchmarks share: servers under load, alternating bursts, and reports."""

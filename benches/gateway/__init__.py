@@ -1,0 +1,1 @@
+"""Benchmarks of one node's WebSocket gateway."""

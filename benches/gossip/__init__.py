@@ -1,0 +1,1 @@
+"""Benchmarks and simulations of the gossip core and of cluster membership."""

@@ -1,0 +1,1 @@
+"""Benchmarks of the media engine and of the TURN server."""

@@ -1,0 +1,1 @@
+"""Benchmarks of calls over slow, lossy and distant links."""

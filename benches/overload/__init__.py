@@ -1,0 +1,1 @@
+"""Benchmarks of nodes at and beyond their capacity."""

@@ -1,0 +1,1 @@
+"""Benchmarks of rooms that span nodes, also while nodes fail or restart."""

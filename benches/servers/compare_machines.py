@@ -1,0 +1,281 @@
+"""Measurements of `make bench`: one core, four workers and three nodes, beside Centrifugo and separate nodes.
+
+Each deployment gets a series of loads, which differ in the number of requests in flight. A machine with fewer than eight cores
+imitates them with CPU quotas. docs/benchmarks/machines.md describes the method.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack
+from functools import cached_property, partial
+from itertools import islice
+from pathlib import Path
+from statistics import median
+from typing import Final, NamedTuple, TypeVar
+
+from benches.common.loaded_node import PROGRAM, print_progress
+from benches.program import Skipped, WorkMissing, reason_of
+from benches.servers.deployments import SERVER_CORES, Launcher, Machine, Servers
+from benches.servers.load_curve import LoadPoint
+from benches.servers.machine_figures import (
+    CENTRIFUGO_1,
+    CENTRIFUGO_4,
+    CENTRIFUGO_CLUSTER,
+    CLUSTER,
+    EARLIER_SUFFIX,
+    FOUR_SEPARATE,
+    NODE,
+    RANDOM_CLUSTER,
+    THREE_SEPARATE,
+    WORKERS,
+    Results,
+    find_doubts,
+)
+from benches.servers.rival_servers import (
+    CALL_FLAGS,
+    Side,
+    Step,
+    build_clients,
+    find_centrifugo,
+    isolated_network,
+    module_version,
+)
+from benches.servers.server_turns import CALLERS_PER_SECOND, CENTRIFUGO, SET_UP_PAUSE_MS
+
+ROOM_PARTS: Final = {
+    "node": (NODE, CENTRIFUGO_1),
+    "workers": (WORKERS, CENTRIFUGO_4, FOUR_SEPARATE),
+    "cluster": (CLUSTER, CENTRIFUGO_CLUSTER, THREE_SEPARATE, RANDOM_CLUSTER),
+}
+"""Deployments that take turns. The parts run one after the other, because an idle node uses 1 % of a core."""
+ROOM_SIZE: Final = 4
+LANES: Final = 12
+"""Number of groups of rooms that the clients give equal shares of the messages in flight."""
+UNPACED: Final = 1_000_000
+"""Leaves a second at which the clients never wait for the clock."""
+
+T = TypeVar("T")
+Steps = Mapping[str, Sequence[Step]]
+"""Results of one command in each round, by the name of the deployment."""
+
+
+class Effort(NamedTuple):
+    rounds: int = 4
+    rooms: int = 250
+    """Number of rooms for each real core. Imitated cores get the share of rooms that they have of a core."""
+    join_loads: Sequence[float] = (0.1, 0.3, 0.9)
+    """Numbers of joins in flight, as multiples of the number of rooms."""
+    message_loads: Sequence[float] = (0.25, 0.5, 1, 1.5, 2, 3, 4, 6, 16, 64)
+    """Numbers of messages in flight, as multiples of the number of rooms. The highest ones let a server batch many."""
+    message_ms: int = 600
+    calls: int = 12
+    """Number of calls of a turn, which all workers can share evenly, and also all but the first."""
+    idle_seconds: float = 2
+    """Time for which the CPU use of event loops without calls is measured."""
+
+
+QUICK: Final = Effort(1, rooms=12, join_loads=(0.2,), message_loads=(1, 2), message_ms=100, calls=4, idle_seconds=0.2)
+
+
+class Deployment(NamedTuple):
+    servers: Servers
+    clients: Side
+
+    def join(self, rooms: int, *arguments: int) -> Step:
+        """Fill new rooms. `arguments` follow the number of rooms in the command of the clients."""
+        return self.clients.run("join", rooms, *arguments, *islice(self.servers.room_numbers, rooms))
+
+
+class MachineRun:
+    """One run of the benchmark. Each public method measures a part, and adds to `results`.
+
+    All nodes get `settings`, and `earlier` is the Python of another checkout that takes turns with this one. The deployments in
+    `omitted` are not started.
+    """
+
+    def __init__(
+        self,
+        effort: Effort,
+        machine: Machine,
+        *,
+        settings: Sequence[str],
+        earlier: Path | None,
+        omitted: Collection[str],
+    ) -> None:
+        self.effort, self.machine = effort, machine
+        self.results = Results()
+        self.versions: list[str] = []
+        self.skipped = Skipped()
+        self._omitted = omitted
+        self._flags = [f"--set={setting}" for setting in settings]
+        self._programs = {"": PROGRAM}
+        """Command `palaver` of each checkout, by the suffix of the names of its deployments."""
+        if earlier:
+            self._programs[EARLIER_SUFFIX] = earlier.absolute().with_name(PROGRAM.name)
+
+    def rooms(self, part: str) -> None:
+        """Measure joins, messages, leaves and memory at the deployments of one of `ROOM_PARTS`."""
+        clients, effort = build_clients("rooms"), self.effort
+        cores = {"node": 1, "workers": SERVER_CORES, "cluster": 3}[part]
+        share = self.machine.core_share(cores)
+        rooms = in_whole_lanes(effort.rooms * cores * share)
+        joins = [("join", max(1, round(load * rooms))) for load in effort.join_loads]
+        talks = [("talk", in_whole_lanes(load * rooms)) for load in effort.message_loads]
+        # The rooms of the last joins carry the messages.
+        schedule = [command for join in joins for command in (join, ("leave", 0))]
+        schedule[-1:-1] = talks
+
+        def run(command: str, in_flight: int, deployment: Deployment) -> Step:
+            if command == "join":
+                return deployment.join(rooms, ROOM_SIZE, in_flight)
+            arguments = (effort.message_ms, in_flight) if command == "talk" else (rooms, UNPACED)
+            return deployment.clients.run(command, *arguments)
+
+        with isolated_network(), ExitStack() as stack:
+            launcher = Launcher(stack, self.machine, self._flags)
+            deployments = dict(self._deploy_rooms(launcher, part, clients))
+            growth = {name: run_named(name, warm_up, deployment, rooms) for name, deployment in deployments.items()}
+            for deployment in deployments.values():
+                launcher.limit(deployment.servers, share)
+            measured = self._take_turns(deployments, [partial(run, *command) for command in schedule])
+        for name in deployments:
+            by_command: dict[str, list[Sequence[Step]]] = {"join": [], "talk": [], "leave": []}
+            for (command, _), steps in zip(schedule, measured, strict=True):
+                by_command[command].append(steps[name])
+            curves = {"messages": by_command["talk"], "joins": by_command["join"], "leaves": by_command["leave"][-1:]}
+            for operation, loads in curves.items():
+                self.results.curves[operation][name] = [load_point(steps, share) for steps in loads]
+            self.results.memory[name] = [growth[name] / 1024]
+
+    def calls(self) -> None:
+        """Calculate the rate of set-ups from the CPU time of the busiest event loop, because the clients cannot saturate it."""
+        clients, effort = build_clients("calls"), self.effort
+        with isolated_network() as address, ExitStack() as stack:
+            if address is None:
+                raise OSError("WebRTC clients need root or a network interface besides loopback")
+            launcher = Launcher(stack, self.machine, [*CALL_FLAGS, f"--set=media.addresses={address}", *self._flags])
+            deployments = {}
+            for suffix, palaver in self._programs.items():
+                for name, servers in (NODE, launcher.separate_nodes(palaver, 1)), (WORKERS, launcher.workers(palaver)):
+                    side = launcher.connect(servers, clients, servers.urls[0].removesuffix("/v1"))
+                    deployments[name + suffix] = Deployment(servers, side)
+
+            def turn(deployment: Deployment, calls: int = effort.calls, size: int = ROOM_SIZE) -> Step:
+                step = deployment.join(calls, size, CALLERS_PER_SECOND, SET_UP_PAUSE_MS)
+                deployment.clients.run("leave")
+                return step
+
+            for name, deployment in deployments.items():  # the first call of each worker imports modules
+                run_named(name, turn, deployment, SERVER_CORES, 2)
+            idle = idle_loads(deployments, effort.idle_seconds)
+            (joins,) = self._take_turns(deployments, [turn])
+        for name, steps in joins.items():
+            self.results.set_ups[name] = [1 / max(loop_seconds(step, idle[name])) for step in steps]
+            self.results.set_up_millis[name] = [step.cpu / step.units * 1e3 for step in steps]
+
+    @cached_property
+    def _centrifugo(self) -> Path | None:
+        with self.skipped.unless_possible(CENTRIFUGO):
+            program = find_centrifugo()
+            self.versions.append(f"{CENTRIFUGO} {module_version(program)}.")
+            return program
+        return None
+
+    def _deploy_rooms(self, launcher: Launcher, part: str, clients: Path) -> Iterator[tuple[str, Deployment]]:
+        """Start the deployments with their clients, and skip those of Centrifugo that this machine cannot run."""
+        cluster = partial(launcher.cluster, size=3)
+        nodes: dict[str, Callable[[Path], Servers]] = {
+            NODE: lambda palaver: launcher.separate_nodes(palaver, 1),
+            WORKERS: launcher.workers,
+            FOUR_SEPARATE: lambda palaver: launcher.separate_nodes(palaver, 4),
+            THREE_SEPARATE: lambda palaver: launcher.separate_nodes(palaver, 3),
+            CLUSTER: cluster,
+            RANDOM_CLUSTER: cluster,
+        }
+        rivals: dict[str, Callable[[Path], Servers]] = {
+            CENTRIFUGO_1: partial(launcher.centrifugo, cores=1),
+            CENTRIFUGO_4: partial(launcher.centrifugo, cores=SERVER_CORES),
+            CENTRIFUGO_CLUSTER: partial(launcher.centrifugo_cluster, size=3),
+        }
+        for name in ROOM_PARTS[part]:
+            if name in self._omitted:
+                continue
+            started = {}
+            if name in nodes:
+                suffixes = self._programs if name in (NODE, WORKERS, CLUSTER) else [""]
+                started = {name + suffix: nodes[name](self._programs[suffix]) for suffix in suffixes}
+            elif self._centrifugo is not None:
+                with self.skipped.unless_possible(name):
+                    started = {name: rivals[name](self._centrifugo)}
+            for label, servers in started.items():
+                flags = ["-random"] if name == RANDOM_CLUSTER else []
+                side = launcher.connect(servers, clients, *flags, servers.protocol, ",".join(servers.urls))
+                yield label, Deployment(servers, side)
+
+    def _take_turns(
+        self, deployments: Mapping[str, Deployment], schedule: Sequence[Callable[[Deployment], Step]]
+    ) -> list[Steps]:
+        """Run the schedule in each round, and return the results of each of its steps.
+
+        The deployments take turns at every step, so that a change of the machine's speed affects all of them. The pauses also
+        keep the nodes of a cluster from counting as full, which would change the placement of rooms.
+        """
+        results: list[dict[str, list[Step]]] = [{name: [] for name in deployments} for _ in schedule]
+        for number in range(self.effort.rounds):
+            print_progress(f"round {number + 1} of {self.effort.rounds}")
+            for step, steps in zip(schedule, results, strict=True):
+                for name in list(deployments)[:: -1 if number % 2 else 1]:
+                    steps[name].append(run_named(name, step, deployments[name]))
+        return [*results]
+
+
+def in_whole_lanes(count: float) -> int:
+    return LANES * max(1, round(count / LANES))
+
+
+def load_point(steps: Sequence[Step], core_share: float) -> LoadPoint:
+    """Return the point of one load from its step in each round. Leaves have no delay."""
+    return LoadPoint(
+        rates=[step.reply.get("served", step.units / step.seconds) / core_share for step in steps],
+        delays_ms=[step.reply.get("p99Milliseconds", 0) for step in steps],
+        cpu_micros=[step.cpu / step.units * 1e6 for step in steps],
+        doubt=find_doubts(median(step.client_load for step in steps), median(step.foreign_load for step in steps)),
+    )
+
+
+def run_named(name: str, work: Callable[..., T], *arguments: object) -> T:
+    """Return the result of a deployment's work. Raise WorkMissing with the name of the deployment."""
+    try:
+        return work(*arguments)
+    except WorkMissing as error:
+        raise WorkMissing(f"{name}: {reason_of(error)}") from error
+
+
+def warm_up(deployment: Deployment, rooms: int) -> float:
+    """Run a turn at full speed, and return the growth of the servers' memory per session, in bytes.
+
+    Only new processes grow. The first rooms stay open meanwhile, so that later sessions do not reuse their memory.
+    """
+    first_rooms = max(1, rooms // 4)
+    deployment.join(first_rooms, ROOM_SIZE, first_rooms)
+    joins = deployment.join(rooms, ROOM_SIZE, first_rooms)
+    deployment.clients.run("talk", 100, rooms)
+    deployment.clients.run("leave", first_rooms + rooms, UNPACED)
+    return joins.memory / joins.units
+
+
+def idle_loads(deployments: Mapping[str, Deployment], seconds: float) -> dict[str, list[float]]:
+    """Return the share of a core that each event loop of each deployment uses without clients."""
+    before = {name: deployment.clients.main_thread_seconds() for name, deployment in deployments.items()}
+    time.sleep(seconds)
+    after = {name: deployment.clients.main_thread_seconds() for name, deployment in deployments.items()}
+    return {
+        name: [(end - start) / seconds for start, end in zip(before[name], after[name], strict=True)] for name in before
+    }
+
+
+def loop_seconds(step: Step, idle: Sequence[float]) -> list[float]:
+    """Return the CPU time of each event loop per person, without the periodic work that a saturated loop would hardly notice."""
+    return [(used - load * step.seconds) / step.units for used, load in zip(step.main_thread_cpu, idle, strict=True)]

@@ -1,0 +1,203 @@
+"""The rates of the README on this machine: one core, four cores and three nodes beside Centrifugo, with their chart.
+
+    make bench                                             # writes target/bench/report.md, with the chart
+    make bench-machines                                    # also compares workers and the cluster with separate nodes
+    make bench-machines ARGS=--write                       # and puts the tables and the chart into the manual
+    make bench ARGS=--alone                                # builds no rival
+    make bench ARGS="--only workers --rounds 3"            # one part, with fewer rounds
+    make bench ARGS=--baselines                            # also costs beside plain baselines in C and Python
+    make bench ARGS=--all                                  # also those of fan-outs, workers, large rooms and small broadcasts
+    make bench-machines EARLIER=../old/.venv/bin/python    # adds the deployments of another checkout
+
+The clients need Go. Without Go, the program measures the costs beside plain baselines. Several cores need a machine with eight,
+root or a delegated cgroup, and Centrifugo's cluster needs `redis-server`. The program names what it leaves out, and exits with 1
+if a server refuses a request, or if a message, event or track does not arrive.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import signal
+import sys
+import time
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from benches.common.loaded_node import print_progress
+from benches.common.page import (
+    ROOT,
+    Section,
+    busy_seconds,
+    describe_origin,
+    has_debug_build,
+    options,
+    other_processes_share,
+    report,
+    terminal_table,
+)
+from benches.common.pairs import LOAD_CORE
+from benches.media.compare_media import CALLERS
+from benches.program import Skipped, WorkMissing, reason_of
+from benches.servers import baselines
+from benches.servers.compare_machines import QUICK, ROOM_PARTS, Effort, MachineRun
+from benches.servers.deployments import Machine, physical_cores, quota_obstacle
+from benches.servers.load_curve import BOUNDS_MS, draw_curves
+from benches.servers.machine_figures import (
+    FOUR_SEPARATE,
+    MACHINES_HEAD,
+    RANDOM_CLUSTER,
+    RATES_HEAD,
+    RIVALS,
+    THREE_SEPARATE,
+)
+from palaver.bench.load_test import raise_file_limit
+
+REPORT: Final = ROOT / "target" / "bench"
+"""Directory of the tables and the charts. Git ignores it."""
+CHART: Final = "load.svg"
+PARTS: Final = {**{part: part for part in (*ROOM_PARTS, "calls")}, "burst": "node"}
+"""Parts by their names for `--only`. The highest loads of the part `node` are bursts."""
+RULE: Final = (
+    f"Each rate is the highest measured with a p99 delay below {BOUNDS_MS['messages']} ms for messages,"
+    f" and {BOUNDS_MS['joins']} ms for joins."
+)
+INTERRUPTED: Final = "ended before it was measured"
+QUICK_RUN: Final = "**This is a run with `--quick`**, whose figures mean nothing."
+DEBUG_BUILD: Final = "**This is a debug build**, whose figures mean nothing. `make bench` installs the optimized one."
+BUSY_SHARE: Final = 0.1
+"""Share of the processors that other processes may use while a machine counts as quiet."""
+
+
+def describe_disturbance(began: float, busy: float) -> str:
+    """Return a warning if other processes have been busy since `began`, or else an empty string."""
+    if (share := other_processes_share(began, busy)) <= BUSY_SHARE:
+        return ""
+    return (
+        f"**This machine was busy**: other processes used {share:.0%} of its processors. Run it again on a quiet one."
+    )
+
+
+def measure_baselines(callers: Path, amount: baselines.WorkAmount, folder: Path) -> str:
+    """Print the costs beside plain baselines, draw their chart, and return their part of the report."""
+    os.sched_setaffinity(0, {LOAD_CORE})
+    began, busy, skipped = time.monotonic(), busy_seconds(), Skipped()
+    figures = list(baselines.measure_all(callers, amount, skipped))
+    text = f"{baselines.describe(figures, skipped)}\n\n{describe_disturbance(began, busy)}".strip()
+    print(f"\n{text}")
+    baselines.draw_chart(figures, describe_origin("bench").replace("`", ""), folder / "report.png")
+    return f"\n## Costs beside plain baselines\n\n{text}\n\n![ratios](report.png)\n"
+
+
+def measure_parts(run: MachineRun, parts: list[str]) -> list[str]:
+    """Measure the parts, and return a sentence for each one whose work did not arrive.
+
+    A part that this machine cannot run is skipped, and so are those after Ctrl-C or the time limit.
+    """
+    failures = []
+    for index, part in enumerate(parts):
+        print_progress(f"part {index + 1} of {len(parts)}: {part}")
+        try:
+            with run.skipped.unless_possible(part):
+                (run.calls if part == "calls" else partial(run.rooms, part))()
+        except WorkMissing as error:
+            failures.append(f"**Failed**: {part} ({reason_of(error)}).")
+            print_progress(failures[-1])
+        except KeyboardInterrupt:
+            run.skipped |= dict.fromkeys(parts[index:], INTERRUPTED)
+            break
+    return failures
+
+
+def publish(run: MachineRun, chosen: argparse.Namespace, notes: list[str], *, is_complete: bool) -> tuple[int, str]:
+    """Print the tables, draw the chart, and write both to the manual if asked. Return the exit status and the report."""
+    results = run.results
+    is_imitated = run.machine.core_share(1) < 1
+    method = f"{'Imitated' if is_imitated else 'Real'} cores. Rounds: {run.effort.rounds}."
+    origin = " ".join([describe_origin("bench-machines" if chosen.scaling else "bench"), *run.versions, method])
+    (rates, rate_doubts), (others, other_doubts) = results.rates_table(), results.machines_table()
+    sections = [
+        Section("rates", origin, rates, "\n\n".join(filter(None, [RULE, rate_doubts, *notes])), RATES_HEAD),
+        Section("machines", origin, others, other_doubts, MACHINES_HEAD),
+    ]
+    status, text = 0, f"# Benchmark\n\n{origin}\n"
+    for section in sections:
+        if section.rows:
+            print()
+            status = max(status, report(section, chosen, is_complete=is_complete))
+            text += f"\n{terminal_table(section.rows, section.head)}\n\n{section.notes}\n"
+    if not rates:
+        print(remarks := "\n\n".join(filter(None, notes)))
+        text += f"\n{remarks}\n"
+    if panels := results.panels():
+        draw_curves(panels, chosen.folder / CHART)
+        text += f"\n![delay against served rate]({CHART})\n"
+        if chosen.write and is_complete and not chosen.quick:
+            shutil.copy(chosen.folder / CHART, ROOT / "docs" / CHART)
+    return status, text
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = options(__doc__)
+    parser.add_argument("--alone", action="store_true", help="measure the rates without Centrifugo")
+    parser.add_argument("--scaling", action="store_true", help="also measure separate nodes, as bench-machines does")
+    parser.add_argument("--baselines", action="store_true", help="also measure costs beside plain baselines")
+    parser.add_argument("--all", action="store_true", help="as --baselines, with fan-outs, workers and large rooms")
+    parser.add_argument(
+        "--only", nargs="+", choices=PARTS, help="measure these parts; `calls` runs only if it is named"
+    )
+    parser.add_argument("--rounds", type=int, metavar="N", help=f"number of rounds (default: {Effort().rounds})")
+    parser.add_argument("--earlier", type=Path, metavar="PYTHON", help="Python of another checkout, which takes turns")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="setting of all nodes")
+    parser.add_argument("--folder", type=Path, default=REPORT, help="directory for the tables and the charts")
+    parser.add_argument("--callers", type=Path, default=CALLERS, help="path of the WebRTC clients of --baselines")
+    chosen = parser.parse_args()
+    if chosen.rounds is not None and chosen.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    chosen.scaling |= chosen.write  # both tables of the manual are from one run
+    return chosen
+
+
+def main() -> int:
+    chosen = parse_arguments()
+    folder: Path = chosen.folder
+    folder.mkdir(parents=True, exist_ok=True)
+    effort, machine = QUICK if chosen.quick else Effort(), Machine.of(physical_cores())
+    raise_file_limit(20_000 if machine.has_real_cores else 10_000)
+    obstacle = "" if machine.has_real_cores else quota_obstacle()
+    omitted = {rival for _, rival in RIVALS.values() if chosen.alone}
+    if not chosen.scaling:
+        omitted |= {FOUR_SEPARATE, THREE_SEPARATE, RANDOM_CLUSTER}
+    run = MachineRun(
+        effort._replace(rounds=chosen.rounds or effort.rounds),
+        machine._replace(has_quotas=not obstacle),
+        settings=chosen.set,
+        earlier=chosen.earlier,
+        omitted=omitted,
+    )
+    parts = [*dict.fromkeys(PARTS[name] for name in chosen.only or ROOM_PARTS)]
+    if obstacle:
+        run.skipped |= {part: obstacle for part in parts if part in ("workers", "cluster")}
+    began, busy = time.monotonic(), busy_seconds()
+    os.sched_setaffinity(0, machine.client_cpus)
+    failures = measure_parts(run, [part for part in parts if part not in run.skipped])
+    warnings = [describe_disturbance(began, busy), QUICK_RUN * chosen.quick, DEBUG_BUILD * has_debug_build()]
+    is_complete = not (chosen.only or chosen.set or chosen.alone or failures or run.skipped)
+    status, text = publish(run, chosen, [*failures, str(run.skipped), *warnings], is_complete=is_complete)
+    (folder / "report.md").write_text(text, "utf-8")
+    was_interrupted = INTERRUPTED in run.skipped.values()
+    lacks_clients = not chosen.only and "node" in run.skipped
+    if (chosen.baselines or chosen.all or lacks_clients) and not was_interrupted:
+        amount = (baselines.QUICK if chosen.quick else baselines.WorkAmount())._replace(has_all_figures=chosen.all)
+        (folder / "report.md").write_text(text + measure_baselines(chosen.callers, amount, folder), "utf-8")
+    print(f"\nThe report is {folder / 'report.md'}")
+    if was_interrupted:
+        return 128 + signal.SIGINT
+    lacks_requested_part = (chosen.write and run.skipped) or (chosen.only and run.skipped.keys() & {*parts})
+    return 1 if failures or lacks_requested_part else status
+
+
+if __name__ == "__main__":
+    sys.exit(main())

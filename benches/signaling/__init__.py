@@ -1,0 +1,1 @@
+"""Microbenchmarks of the steps of a signaling message (pytest-benchmark)."""
