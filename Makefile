@@ -298,8 +298,8 @@ soak-recordings: $(VENV)/.tools ## record calls into SeaweedFS under systemd, th
 test-pipecat: $(VENV)/.tools ## test the Pipecat agent of docs/agents.md with the real package (installs 750 MB)
 	$(BIN)/pytest tests/soak/pipecat_agent.py $(ARGS)
 
-upgrade-test: $(VENV)/.tools ## upgrade a cluster from an earlier release during calls (FROM=94d276f2)
-	FROM=$(FROM) $(BIN)/pytest tests/soak/upgrade.py tests/soak/upgrade_core.py tests/soak/upgrade_recordings.py tests/soak/upgrade_rooms.py $(ARGS)
+upgrade-test: $(VENV)/.tools ## upgrade a cluster from an earlier release during calls (FROM=b02dfdc9)
+	FROM=$(FROM) $(BIN)/pytest tests/integration/cluster/test_rolling_upgrade.py tests/soak/upgrade_core.py tests/soak/upgrade_recordings.py tests/soak/upgrade_rooms.py $(ARGS)
 
 autobahn: $(VENV)/.tools ## run the Autobahn fuzzing client against the gateway (skips without Python 2.7)
 	@$(BIN)/python tests/autobahn/run.py $(CASES)

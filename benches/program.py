@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from benches.targets import BENCHMARKS, ROOT
+from harness.namespaces import machine_network
 from palaver.errors import PalaverError
 
 INTERRUPTED: Final = 128 + signal.SIGINT
@@ -120,15 +121,16 @@ def install(
     """
     print(*command, file=sys.stderr, flush=True)  # some take minutes
     try:
-        done = subprocess.run(
-            command,
-            cwd=folder,
-            env={**os.environ, **(environment or {})},
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=seconds,
-        )
+        with machine_network():  # a test may have started the benchmark
+            done = subprocess.run(
+                command,
+                cwd=folder,
+                env={**os.environ, **(environment or {})},
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                timeout=seconds,
+            )
     except FileNotFoundError:
         tool = TOOLS.get(str(command[0]), command[0])
         raise OSError(f"{tool} is not installed, or not on the PATH") from None

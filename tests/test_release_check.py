@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.earlier_release import LAST_RELEASE
 from harness.program_import import ROOT, import_program
 
 release_check, dist = import_program("release_check"), import_program("dist")
@@ -63,6 +64,10 @@ def test_the_check_runs_every_benchmark_program_that_compiles_no_clone() -> None
     tested = set(re.findall(r'run_benchmark\("([\w.]+)"', tests))
     checked = {module for _, module, *_ in release_check.BENCHMARKS.values()}
     assert programs - tested - checked == {"benches.gateway.first_start", *HELPER_PROGRAMS}
+
+
+def test_the_check_and_ci_upgrade_from_the_same_release() -> None:
+    assert release_check.LAST_RELEASE == LAST_RELEASE
 
 
 def test_the_oldest_checked_python_is_the_one_that_the_package_requires() -> None:

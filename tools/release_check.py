@@ -30,8 +30,8 @@ ROOT: Final = Path(__file__).resolve().parent.parent
 BIN: Final = Path(sys.executable).parent
 OUTPUT: Final = ROOT / "target/release-check"
 PACKAGES: Final = OUTPUT / "dist"
-LAST_RELEASE: Final = "94d276f2"
-"""Commit of release 0.5.0, from which the upgrade tests start."""
+LAST_RELEASE: Final = "b02dfdc9"
+"""Commit of release 0.6.0, from which the upgrade tests start."""
 
 BENCHMARKS: Final = {
     **{

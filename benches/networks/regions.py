@@ -435,7 +435,7 @@ def main() -> int:
     chosen = parser.parse_args()
     if missing := missing_requirement():
         sys.exit(f"bench-regions: {missing}")
-    earlier = earlier_python(chosen_release()) if chosen.earlier else None
+    earlier = earlier_python(chosen_release(), is_optimized=True) if chosen.earlier else None
     rows = []
     for part in [chosen.only] if chosen.only else PARTS:
         for row in measure(part, chosen.callers, earlier, chosen.quick):

@@ -1,7 +1,7 @@
-"""Installation of the third-party packages that slow tests use, so that no test waits for a download or a compiler.
+"""Installation of the packages and programs that slow tests use, so that no test waits for a download or a compiler.
 
     PYTHONPATH=tests python -m harness.prepare packages    # npm projects and LiveKit's Agents SDK
-    PYTHONPATH=tests python -m harness.prepare programs    # Go programs, which take minutes to compile
+    PYTHONPATH=tests python -m harness.prepare programs    # Go programs and the last release, which take minutes to compile
 
 A test that runs without this step installs what it needs itself.
 """
@@ -12,6 +12,7 @@ import shutil
 import sys
 from pathlib import Path
 
+from harness.earlier_release import LAST_RELEASE, earlier_python, missing_history
 from harness.go import GO, TLS_TUNNEL, go_program
 from harness.npm import installed
 from harness.venvs import python_with
@@ -32,6 +33,8 @@ def build_programs() -> None:
     if GO is not None:
         for module in (HERE / "helm", HERE / "livekit/go", TLS_TUNNEL):
             go_program(module)
+    if not missing_history():
+        earlier_python(LAST_RELEASE)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,9 @@
 """A `ClusterDriver` of an earlier release, in its own process, in one cluster with drivers of this release.
 
-    pytest tests/soak/upgrade_core.py                 # release 0.5
+    pytest tests/soak/upgrade_core.py                 # the last release
     FROM=f638f1e6 pytest tests/soak/upgrade_core.py   # release 0.2, which the gossip core still accepts
 
-The test is not part of `make test-all`, because building the earlier release takes minutes. `EARLIER_CORE=…/bin/python` names
-an existing build instead.
+`make upgrade-test` runs these tests. `EARLIER_CORE=…/bin/python` names an existing build of the earlier release.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Rooms in a cluster with a node of an earlier release: a large one, many in several zones and regions, and calls across nodes.
 
-    pytest tests/soak/upgrade_rooms.py                 # release 0.5
+    pytest tests/soak/upgrade_rooms.py                 # the last release
     FROM=94be713f pytest tests/soak/upgrade_rooms.py   # release 0.3, or any later commit
 
-The test is not part of `make test-all`, because building the earlier release takes minutes.
+`make upgrade-test` runs these tests, which take too long for CI.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster, wait_until_clients_know_all_nodes
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.earlier_release import chosen_release, earlier_python, is_refused
 from harness.media import LOOPBACK, Sink
 from harness.spanning_rooms import FPS, exchange_video, media_nodes, wait_for_video
@@ -62,7 +62,6 @@ async def test_a_large_room_loses_no_message_in_a_mixed_version_cluster(
         for name in "ab":
             cluster.start(name, *listed, more=SETTINGS)
         cluster.start("c", *listed, more=SETTINGS, python=earlier)
-        await wait_until_clients_know_all_nodes(cluster)
         room = open_room(cluster, owner, successor)
         async with AsyncExitStack() as stack:
 
@@ -94,7 +93,6 @@ async def test_a_lease_and_a_lock_hold_throughout_a_rolling_upgrade(tmp_path: Pa
     with process_cluster(tmp_path, "", "--set", f"rooms.partition={partition}") as cluster:
         for name in "abc":
             cluster.start(name, more=SETTINGS, python=earlier_python(RELEASE))
-        await wait_until_clients_know_all_nodes(cluster)
         a, b, c = (node.running for node in cluster.nodes.values())
 
         def upgrade_all() -> None:
@@ -102,7 +100,6 @@ async def test_a_lease_and_a_lock_hold_throughout_a_rolling_upgrade(tmp_path: Pa
                 before.running.stop()
                 gateway, gossip = urlsplit(before.running.url).port, before.gossip.rpartition(":")[2]
                 cluster.start(name, "--port", str(gateway), "--set", f"cluster.port={gossip}", more=SETTINGS)
-                poll_until(cluster.is_settled)
 
         async with connect(a.url, a.token("host", role="owner")) as host, connect(b.url, b.token("rival")) as rival:
             await host.join("cockpit")
@@ -178,7 +175,6 @@ def owner_names(cluster: ProcessCluster) -> dict[str, str]:
 async def test_240_rooms_survive_the_loss_of_one_of_two_zones_in_a_mixed_version_cluster(tmp_path: Path) -> None:
     with process_cluster(tmp_path) as cluster:
         start_located(cluster, {"a": "eu/west", "b": "eu/west", "c": "eu/east", "d": "eu/east"}, earlier="d")
-        await wait_until_clients_know_all_nodes(cluster)
         a, b, c, d = cluster.nodes.values()
         async with AsyncExitStack() as stack:
             calls = Calls(stack)
@@ -199,7 +195,6 @@ async def test_240_rooms_survive_the_loss_of_one_of_two_zones_in_a_mixed_version
 async def test_rooms_stay_in_their_region_in_a_mixed_version_cluster(tmp_path: Path) -> None:
     with process_cluster(tmp_path) as cluster:
         start_located(cluster, {"a": "eu/west", "b": "eu/east", "c": "us/west", "d": "us/east"}, earlier="d")
-        await wait_until_clients_know_all_nodes(cluster)
         a, b, c, d = cluster.nodes.values()
         async with AsyncExitStack() as stack:
             calls = Calls(stack)
@@ -218,7 +213,6 @@ async def test_mixed_version_cluster_admits_600_joins_although_one_node_allows_o
         new = cluster.start("a", more=SETTINGS)
         small = cluster.start("b", "--set", "limits.sessions=20", more=SETTINGS)
         earlier = cluster.start("c", more=SETTINGS, python=earlier_python(RELEASE))
-        await wait_until_clients_know_all_nodes(cluster)
         async with AsyncExitStack() as stack:
             calls = Calls(stack)
             for start in range(0, 300, 30):
@@ -244,7 +238,6 @@ async def test_call_across_nodes_survives_the_loss_of_the_room_owner_in_a_mixed_
             *(asyncio.to_thread(cluster.start, name, "--set", f"node.region=region-{name}") for name in "xy"),
             asyncio.to_thread(cluster.start, "c", *earlier_region, python=earlier_python(RELEASE)),
         )
-        await wait_until_clients_know_all_nodes(cluster)
         room = open_room(cluster, "a", successor)
         async with AsyncExitStack() as stack:
             clients: dict[str, Client] = {}

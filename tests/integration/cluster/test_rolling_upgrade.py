@@ -1,11 +1,11 @@
 """Test of an upgrade during calls: a cluster with nodes of an earlier release and of this one, whose nodes are replaced in turn.
 
-    make upgrade-test                       # from release 0.5, as in `make release-check`
+    make upgrade-test                       # from the last release, as in CI
     make upgrade-test FROM=94be713f         # from release 0.3
     make upgrade-test FROM=f638f1e6         # release 0.2, whose nodes are refused
     make upgrade-test FROM=HEAD~50
 
-The test is not part of `make test-all`, because building the earlier release takes minutes.
+That target also runs the longer tests of mixed clusters, tests/soak/upgrade_*.py.
 """
 
 from __future__ import annotations
@@ -18,16 +18,26 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlsplit
 
 import pytest
 
 from harness import caller
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.command import palaver, run
-from harness.earlier_release import chosen_release, earlier_python, has_file, is_refused
+from harness.earlier_release import (
+    RELEASE_0_4,
+    chosen_release,
+    earlier_python,
+    has_file,
+    is_older,
+    is_refused,
+    missing_history,
+)
 from harness.operator import ADMIN_TOKEN
-from harness.video_measurements import joined_client, longest_freeze, send_video
+from harness.ports import free_port
+from harness.process import TOLERATES_STALLS
+from harness.spanning_rooms import wait_for_video
+from harness.video_measurements import joined_client, longest_freeze, send_video, without_ice_timeout
 from harness.waiting import poll_until
 from palaver.cli.local_node import OLDER_RELEASE
 
@@ -41,12 +51,21 @@ COMMANDS = (
     *("members", "rooms", "rooms call", "top --once", "monitor --no-follow", "rtt", "reachability"),
     *("invite call", "invite call --list", "leave"),
 )
-pytestmark = [pytest.mark.timeout(1_800), pytest.mark.default_timeouts]
+LOAD_FIELDS = {"lag_seconds", "causes"}
+"""Fields of the warnings about a lagging event loop and about overload, which tests in other processes can cause."""
+HAS_LINK_TIMEOUT = not is_older(FROM, RELEASE_0_4)
+"""Whether the earlier release has the setting with which its nodes tolerate a busy machine."""
+
+pytestmark = [pytest.mark.timeout(1_800)]  # the first test may have to build the earlier release
+if not HAS_LINK_TIMEOUT:
+    pytestmark.append(pytest.mark.default_timeouts)
 needs_shared_rooms = pytest.mark.skipif(is_refused(FROM), reason="nodes of that release are refused")
 
 
 @pytest.fixture(scope="module")
 def earlier() -> Path:
+    if reason := missing_history():
+        pytest.skip(reason)
     return earlier_python(FROM)
 
 
@@ -57,28 +76,30 @@ class Site:
         self.cluster = cluster
         self.authority = ("--authority", str(directory / "authority"))
         self._stack = stack
+        self._port_flags: dict[str, tuple[str, ...]] = {}
         self._started: list[tuple[ClusterNode, Path]] = []
 
-    def invite(self, name: str, python: Path) -> ClusterNode:
+    def invite(self, name: str, python: Path, *, forms: bool = True) -> ClusterNode:
         invitation = self.cluster.directory / f"{name}.invitation"
         invitation.write_text(palaver("cluster", "invite", "--name", name, *self.authority, python=python))
-        return self._start(name, python)
+        self._port_flags[name] = ("--port", str(free_port()), "--set", f"cluster.port={free_port()}")
+        return self._start(name, python, forms=forms)
 
     def replace(self, name: str, python: Path) -> ClusterNode:
         """Stop a node as an operator does, and start another release with the same state directory and ports."""
         before = self.cluster.nodes[name]
         before.running.stop()
-        gateway, gossip = urlsplit(before.running.url).port, before.gossip.rpartition(":")[2]
-        node = self._start(name, python, "--port", str(gateway), "--set", f"cluster.port={gossip}")
+        node = self._start(name, python)
         assert node.node_id == before.node_id
-        poll_until(self.cluster.is_settled)
         return node
 
-    def _start(self, name: str, python: Path, *flags: str) -> ClusterNode:
+    def _start(self, name: str, python: Path, *, forms: bool = True) -> ClusterNode:
         invitation = f"cluster.invitation=file:{self.cluster.directory / name}.invitation"
         has_media_port = python == TODAY or has_file(FROM, "rust/media/Cargo.toml")
         media = ("--set", "media.port=0") if has_media_port else ()
-        node = self.cluster.start(name, "--set", invitation, *media, *flags, python=python)
+        flags = ("--set", invitation, *media, *self._port_flags[name])
+        variables = TOLERATES_STALLS if HAS_LINK_TIMEOUT else {}
+        node = self.cluster.start(name, *flags, python=python, forms=forms, **variables)
         self._started.append((node, python))
         return node
 
@@ -100,6 +121,7 @@ class Site:
             for entry in node.running.logs
             if entry["level"] in ("warning", "error") and not entry["event"].startswith(NO_BALANCER)
             if python == TODAY or not entry["event"].startswith(EARLY_LINK)
+            if LOAD_FIELDS.isdisjoint(entry)
         ]
 
 
@@ -120,7 +142,6 @@ def banned(node: ClusterNode) -> set[str]:
 def test_a_rolling_upgrade_keeps_calls_running(site: Site, earlier: Path) -> None:
     cluster = site.cluster
     a, b, c = site.invite("a", earlier), site.invite("b", earlier), site.invite("c", TODAY)
-    poll_until(cluster.is_settled)
     for python in (earlier, TODAY):  # each release's command works with nodes of both releases
         for node in (a, c):
             shown = palaver("members", "--json", "--url", node.http, "--admin-token", ADMIN_TOKEN, python=python)
@@ -144,7 +165,7 @@ def test_a_rolling_upgrade_keeps_calls_running(site: Site, earlier: Path) -> Non
         process.terminate()
         met = json.loads(process.communicate()[0])
         assert met["refused"] == []
-        assert met["joined"] < 2.0, "nobody has waited for links that a node never has"
+        assert met["afresh"] == 0, "no client has lost its session"
     assert site.said == []
 
 
@@ -161,11 +182,23 @@ def test_each_cli_command_works_against_a_node_of_the_earlier_release(site: Site
     process.terminate()
 
 
+@needs_shared_rooms
+@without_ice_timeout
+async def test_video_continues_after_each_step_of_a_rolling_upgrade(site: Site, earlier: Path) -> None:
+    a, _, c = (site.invite(name, earlier) for name in "abc")
+    async with joined_client(a, "alice") as alice, joined_client(c, "bob") as bob:
+        there, back = await send_video(alice, bob), await send_video(bob, alice)
+        for name in "abc":
+            await asyncio.to_thread(site.replace, name, TODAY)
+            await wait_for_video([there, back])
+        assert site.said == []
+
+
+@pytest.mark.release
 @pytest.mark.measured_gaps(seconds=5)
 @needs_shared_rooms
-async def test_video_recovers_automatically_during_a_rolling_upgrade(site: Site, earlier: Path) -> None:
+async def test_video_freezes_for_less_than_five_seconds_during_a_rolling_upgrade(site: Site, earlier: Path) -> None:
     a, _, c = site.invite("a", earlier), site.invite("b", earlier), site.invite("c", TODAY)
-    await asyncio.to_thread(poll_until, site.cluster.is_settled)
     async with joined_client(a, "alice") as alice, joined_client(c, "bob") as bob:
         there, back = await send_video(alice, bob), await send_video(bob, alice)
         for name in "ab":
@@ -180,16 +213,16 @@ async def test_video_recovers_automatically_during_a_rolling_upgrade(site: Site,
 def test_a_node_keeps_its_bans_across_a_downgrade_and_an_upgrade(site: Site, earlier: Path) -> None:
     a = site.invite("a", TODAY)
     site.invite("b", TODAY)
-    poll_until(site.cluster.is_settled)
     a.post("/v1/bans", {"identity": "mallory"})
     assert banned(site.replace("a", earlier)) == {"mallory"}
     assert banned(site.replace("a", TODAY)) == {"mallory"}
     assert site.said == []
 
 
+@pytest.mark.release  # needs FROM, and CI accepts no skip
 @pytest.mark.skipif(not is_refused(FROM), reason="nodes of that release are accepted")
 def test_a_node_before_release_0_3_is_refused_until_it_is_upgraded(site: Site, earlier: Path) -> None:
-    new, old = site.invite("new", TODAY), site.invite("old", earlier)
+    new, old = site.invite("new", TODAY), site.invite("old", earlier, forms=False)
     advice = f"stop old ({old.node_id}) and start it with this release"
     poll_until(lambda: any(advice in entry["event"] for entry in new.running.logs))
     diagnosis = run("doctor", "--state-dir", str(site.cluster.directory / "new" / "state")).stdout
