@@ -304,8 +304,15 @@ class RoomRouter:
 
     @property
     def has_recent_loss(self) -> bool:
-        """Whether another node became unreachable within the resume grace period, so a client's session may still be there."""
+        """Whether another node became unreachable within the resume grace period, so a client's session may still be there.
+
+        A node that is added during a partition has seen no loss, and counts from its start. A restarted node does not, because
+        the clients of a cluster that starts machine by machine would wait for sessions that no longer exist.
+        """
         since = self._clock() - self._plane.sessions.settings.rooms.grace_ms / 1000
+        is_new = self.started_at > since and not self.majority.voter.stored
+        if is_new and self.majority.has_unreachable_voter:
+            return True
         return any(lost_at > since for lost_at in self.roster.lost_at.values())
 
     @property

@@ -519,6 +519,20 @@ def test_partition_merge_keeps_the_webinar_decisions_of_either_side(side: str, h
     assert heckler not in parted.roster()
 
 
+def test_node_that_is_added_during_a_partition_sends_resumes_elsewhere_for_the_grace_period() -> None:
+    cluster = Cluster("a", "b", "c")
+    alice = cluster.enter_at("a", "alice")
+    side = cluster.owner(), cluster.successor()
+    (alone,) = cluster.others(*side)
+    cluster.partition(side, [alone])
+    cluster.start_on_side("d", alone)
+    cluster.nodes[alone].router.roster.set_status(weight=0)  # so that the new node answers for the room
+    for seconds, reason in (CUT_SECONDS, "unavailable"), (cluster.settings.rooms.grace_ms / 1000, "not_found"):
+        cluster.advance(seconds)
+        with pytest.raises(Refusal, match=reason):
+            cluster.connect_at("d", cluster.token("alice")).resume(alice)
+
+
 @pytest.mark.parametrize("has_started_late", [False, True], ids=["at a cut-off node", "at a new node"])
 def test_partition_merge_delivers_messages_that_a_reopened_room_has_seen_acknowledged(has_started_late: bool) -> None:
     cluster = Cluster("a", "b", "c")
