@@ -16,7 +16,9 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from harness.history import Grant, History, Seen
-from harness.history_workload import FAULTS, RENEW_SECONDS, REQUEST_SECONDS, Failed, Scenario, record_histories
+from harness.history_faults import FAULTS
+from harness.history_testbed import RENEW_SECONDS, REQUEST_SECONDS, Failed, Scenario
+from harness.history_workload import record_histories
 from harness.host_cluster import HostCluster
 from harness.host_network import HostNetwork
 from harness.operator import metrics
@@ -40,10 +42,10 @@ CLUSTERS: Final = 24
 
 
 def real_scenario_of(seed: int) -> Scenario:
-    """Return a cell of the matrix. Each `CLUSTERS` seeds have every cluster and every fault, and 288 have every pair of them."""
+    """Return a cell of the matrix. Each `CLUSTERS` seeds have every cluster and every fault, and 432 have every pair of them."""
     turn, cell = divmod(seed, CLUSTERS)
     shape, partition = divmod(cell, 2)
-    fault = FAULTS[(shape + 5 * turn) % len(FAULTS)]
+    fault = FAULTS[(cell + turn) % len(FAULTS)]
     has_workers, over_nats = shape // 4 == 1, shape // 4 == 2
     return Scenario(seed, 2 + shape % 4, ("serve", "refuse")[partition], (fault,), has_workers, over_nats, calls=3)
 
@@ -93,7 +95,6 @@ class HostTestbed:
         for host in hosts:
             self._add_host(host)
         await asyncio.to_thread(self._cluster.launch_all, hosts)
-        await self._wait_for_links()
         self._began = time.monotonic()
 
     async def close(self) -> None:
@@ -131,6 +132,13 @@ class HostTestbed:
         if seen is not None:
             self.spawn(session.record_events(identity, seen))
         return session
+
+    async def find_owner(self, room: str) -> str:
+        for host, node in self._cluster.nodes.items():
+            if room in await asyncio.to_thread(node.rooms):
+                return str(host)
+        (host,) = self._cluster.workers  # only the first worker has listed its rooms
+        return str(host)
 
     def overruled(self, room: str) -> list[dict[str, Any]]:
         events = self._application.taken

@@ -7,20 +7,15 @@ from collections.abc import Callable, Collection, Coroutine, Generator
 from contextlib import suppress
 from functools import partial
 from itertools import count
+from string import ascii_lowercase
 from typing import Any, Final
 
 import msgspec
 
 from harness.history import Grant, History, Seen
-from harness.history_workload import (
-    FAULTS,
-    RENEW_SECONDS,
-    REQUEST_SECONDS,
-    TRANSIENT_FAULTS,
-    Failed,
-    Scenario,
-    record_histories,
-)
+from harness.history_faults import FAULTS
+from harness.history_testbed import RENEW_SECONDS, REQUEST_SECONDS, Failed, Scenario
+from harness.history_workload import record_histories
 from harness.nodes import Cluster, ClusterClient
 from harness.settings import node_settings
 from harness.virtual_time import VirtualTime
@@ -39,16 +34,17 @@ SETTLE_SECONDS: Final = 4.0
 
 
 def scenario_of(seed: int) -> Scenario:
+    """Return a scenario. Consecutive seeds take turns with their first fault."""
     rng = random.Random(f"scenario {seed}")
-    faults = [rng.choice(FAULTS)]
-    if faults[0] in TRANSIENT_FAULTS and rng.random() < 0.3:
-        faults.append(rng.choice(TRANSIENT_FAULTS))
+    faults = [FAULTS[seed % len(FAULTS)]]
+    if rng.random() < 0.3:
+        faults.append(rng.choice(FAULTS))
     return Scenario(seed, rng.randint(2, 5), rng.choice(["serve", "refuse"]), tuple(faults), rng.random() < 0.25)
 
 
-def simulate(scenario: Scenario) -> list[History]:
+def simulate(scenario: Scenario, testbed: SimulatedTestbed | None = None) -> list[History]:
     """Run a scenario, and return the history of each room. The same scenario gives the same histories."""
-    testbed = SimulatedTestbed(scenario)
+    testbed = testbed or SimulatedTestbed(scenario)
     histories: list[History] = []
 
     async def run() -> None:
@@ -189,6 +185,9 @@ class SimulatedTestbed:
             raise Failed("no connection")
         return self.cluster.connect_at(name)
 
+    async def find_owner(self, room: str) -> str:
+        return self.cluster.owner(room)[0]
+
     def overruled(self, room: str) -> list[dict[str, Any]]:
         events = [{"by": event.by, "decision": event.details} for event in self.cluster.overruled if event.room == room]
         return msgspec.to_builtins(events)
@@ -247,7 +246,7 @@ class SimulatedTestbed:
             self.cluster.start(name)
 
     async def add_machine(self, side: Collection[str]) -> str:
-        machine = "abcdefg"[len(self.machines)]
+        machine = ascii_lowercase[len(self.machines)]
         self.machines.append(machine)
         self._sides = [[*other, machine] if {*other} == {*side} else other for other in self._sides]
         self.cluster.start_on_side(machine, self._nodes(next(iter(side)))[0])
@@ -381,6 +380,7 @@ class SimulatedSession:
         if self._reconnects and code not in (4502, 4503):
             self._testbed.spawn(self._reconnect(offline_seconds))
         else:
+            self._see("closed", {"code": int(code)})
             self._end()
 
     async def _join(self, machine: str) -> dict[str, Any]:
@@ -434,6 +434,7 @@ class SimulatedSession:
                 return
             except Failed as failure:
                 if str(failure) == "session_ended":
+                    self._see("closed", {"error": str(failure)})
                     self._end()
                     return
                 machine = testbed.machines[(testbed.machines.index(machine) + 1) % len(testbed.machines)]

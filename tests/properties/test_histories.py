@@ -1,41 +1,76 @@
-"""Tests of the promises about decisions, leases, locks, events and messages, as clients see them during simulated faults.
+"""Tests of the promises about sessions, decisions, leases, locks, events and messages, as clients see them in simulated faults.
 
 `python tests/soak/histories.py --seed N` prints the history of a seed, and `make soak-histories` checks ten thousand.
 """
 
 from __future__ import annotations
 
-from functools import cache
+from collections import Counter
+from collections.abc import Collection
+from itertools import permutations
 
 import pytest
 
-from harness.history import KINDS, Violation, judge
-from harness.history_workload import FAULTS
-from harness.simulated_histories import scenario_of, simulate
+from harness.history_excuses import describe_excuses
+from harness.history_faults import FAULTS
+from harness.history_judge import judge
+from harness.history_testbed import Scenario
+from harness.simulated_histories import SimulatedTestbed, scenario_of, simulate
 
-SEEDS = (*range(30), 37, 59, 63)
-
-
-@cache
-def violations_of(seed: int) -> list[Violation]:
-    return [violation for history in simulate(scenario_of(seed)) for violation in judge(history)]
+QUICK_SEEDS = range(27)
+SLOW_SEEDS = range(27, 90)
 
 
-@pytest.mark.parametrize("kind", KINDS)
-def test_no_history_has_a_violation(kind: str) -> None:
-    assert [(seed, found.detail) for seed in SEEDS for found in violations_of(seed) if found.kind == kind] == []
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param(QUICK_SEEDS, id="quick"),
+        pytest.param(SLOW_SEEDS, id="slow", marks=[pytest.mark.slow, pytest.mark.untimed]),
+    ],
+)
+def test_no_history_has_a_violation(seeds: range) -> None:
+    verdicts = {seed: judge(*simulate(scenario_of(seed))) for seed in seeds}
+    print(describe_excuses(sum((verdict.excuses for verdict in verdicts.values()), Counter())))
+    assert {seed: verdict.violations for seed, verdict in verdicts.items() if verdict.violations} == {}
 
 
-def test_the_seeds_cover_every_fault_and_cluster() -> None:
-    scenarios = [*map(scenario_of, SEEDS)]
+def test_the_quick_seeds_cover_every_fault_and_cluster() -> None:
+    scenarios = [*map(scenario_of, QUICK_SEEDS)]
     assert {fault for scenario in scenarios for fault in scenario.faults} == {*FAULTS}
     assert len({(scenario.machines, scenario.partition) for scenario in scenarios}) == 8
     assert any(scenario.has_workers for scenario in scenarios)
 
 
+def test_both_rooms_are_audited_after_each_fault() -> None:
+    for history in simulate(Scenario(0, 2, "serve", ("pair_off", "cut_power"))):
+        assert len(history.outages) == 2
+        for outage in history.outages:
+            assert any(outage.repaired < audit.sent < outage.ended for audit in history.audits)
+
+
+class ProxiedTestbed(SimulatedTestbed):
+    """Testbed whose links pass a proxy, which closes both ends of a link when the network splits."""
+
+    def split(self, *sides: Collection[str]) -> None:
+        super().split(*sides)
+        for one, other in permutations(self.cluster.nodes.values(), 2):
+            if not any(one.name in side and other.name in side for side in sides):
+                self.cluster.network.end(one.memory_links.ways[other.member.node], is_complete=True)
+
+
+@pytest.mark.slow
+@pytest.mark.untimed
+@pytest.mark.xfail(strict=True, raises=AssertionError, reason="closed links give both halves of a cluster a majority")
+def test_a_lease_has_one_holder_when_a_proxy_closes_the_links() -> None:
+    for seed in range(3):
+        scenario = Scenario(seed, 2, "serve", ("split_brain",))
+        violations = judge(*simulate(scenario, ProxiedTestbed(scenario))).violations
+        assert [violation for violation in violations if violation.kind in ("two holders", "falling number")] == []
+
+
 def test_a_seed_repeats_its_history_in_which_all_clients_have_had_their_turn() -> None:
     call, locked = simulate(scenario_of(0))
     assert [call, locked] == simulate(scenario_of(0))
-    assert {grant.lease for grant in call.grants} == {"wheel", "floor"}
+    assert {grant.lease for grant in call.grants} >= {"wheel", "floor"}
     assert all(any(request.error is None for request in requests) for requests in (call.decisions, call.messages))
     assert any(visit.error == "room_locked" for visit in locked.visits)

@@ -1,13 +1,14 @@
-"""Soak test of decisions, leases and locks: a judge checks what clients saw during faults of 2 to 5 nodes.
+"""Soak test of sessions, decisions, leases and locks: a judge checks what clients saw during faults of 2 to 5 nodes.
 
     make soak-histories                                     # ten thousand simulated histories
     make soak-histories ARGS="--seed 4711"                  # print one history
     make soak-histories ARGS="--count 200 --fault freeze --nodes 3 --partition refuse"
-    make soak-histories ARGS=--real                         # 48 runs with real nodes; --count 288 has all combinations
+    make soak-histories ARGS=--real                         # 48 runs with real nodes; --count 432 has all combinations
     make soak-histories ARGS="--real --seed 0 --nodes 5 --variant nats --fault halve"
 
-Real nodes need root, `ip`, `nft` and `nats-server`. The program prints the seeds of each kind of violation, and exits with 1 if
-there was one. To repeat a seed, pass the same options that choose the cluster and the faults.
+Real nodes need root, `ip`, `nft` and `nats-server`. The program prints the seeds of each kind of violation, and how often the
+judge has used each excuse. It exits with 1 after a violation.
+To repeat a seed, pass the same options that choose the cluster and the faults.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ import sys
 import tempfile
 import time
 import traceback
-from collections import defaultdict
+from collections import Counter, defaultdict
 from contextlib import redirect_stdout
 from dataclasses import replace
 from functools import partial
@@ -30,8 +31,11 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from harness.history import History, Violation, judge
-from harness.history_workload import FAULTS, Scenario
+from harness.history import History
+from harness.history_excuses import Excuse, describe_excuses
+from harness.history_faults import FAULTS
+from harness.history_judge import Verdict, Violation, judge
+from harness.history_testbed import Scenario
 from harness.simulated_histories import scenario_of, simulate
 
 EXAMPLES = 6
@@ -61,38 +65,49 @@ def run(is_real: bool, scenario: Scenario) -> list[History]:
 
 
 def describe(scenario: Scenario, histories: list[History]) -> str:
-    violations = [f"{history.room}: {kind}: {detail}" for history in histories for kind, detail in judge(history)]
-    parts = [str(scenario), *(history.describe() for history in histories), "\n".join(violations) or "no violation"]
+    violations = [
+        f"{history.room}: {kind}: {detail}" for history in histories for kind, detail in judge(history).violations
+    ]
+    excuses = f"excused losses:\n{describe_excuses(judge(*histories).excuses)}"
+    parts = [
+        str(scenario),
+        *(history.describe() for history in histories),
+        excuses,
+        "\n".join(violations) or "no violation",
+    ]
     return "\n\n".join(parts)
 
 
-def check(is_real: bool, scenario: Scenario) -> tuple[Scenario, list[Violation]]:
+def check(is_real: bool, scenario: Scenario) -> tuple[Scenario, Verdict]:
     """Run and judge a scenario. A run with real nodes cannot be repeated exactly, so a violation saves its history and logs."""
     with redirect_stdout(io.StringIO()) as output:
         try:
             histories = run(is_real, scenario)
         except Exception as error:
-            violations = [Violation("exception", repr(error))]
+            verdict = Verdict([Violation("exception", repr(error))], Counter())
             print(traceback.format_exc())
         else:
-            violations = [violation for history in histories for violation in judge(history)]
+            verdict = judge(*histories)
             print(describe(scenario, histories) if is_real else "")
-    if is_real and violations:
+    if is_real and verdict.violations:
         file = Path(__file__).parents[2] / "target" / "histories" / f"{scenario.seed}.txt"
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(output.getvalue())
         print(f"seed {scenario.seed} broke a promise: see {file}", flush=True)
-    return scenario, violations
+    return scenario, verdict
 
 
 def check_all(is_real: bool, scenarios: list[Scenario], processes: int) -> int:
     logging.disable(logging.WARNING)
     began = time.monotonic()
     found: dict[str, dict[Scenario, str]] = defaultdict(dict)
+    excuses: Counter[Excuse] = Counter()
     with Pool(processes) as pool:
-        for scenario, violations in pool.imap(partial(check, is_real), scenarios):
-            for kind, detail in violations:
+        for scenario, verdict in pool.imap(partial(check, is_real), scenarios):
+            excuses += verdict.excuses
+            for kind, detail in verdict.violations:
                 found[kind].setdefault(scenario, detail)
+    print(f"excused losses:\n{describe_excuses(excuses)}")
     for kind, details in found.items():
         print(f"{kind}: {len(details)} histories")
         for scenario, detail in [*details.items()][:EXAMPLES]:
@@ -122,7 +137,7 @@ def main() -> int:
         scenario = choose_scenario(options, options.seed)
         histories = run(options.real, scenario)
         print(describe(scenario, histories))
-        return 1 if any(map(judge, histories)) else 0
+        return 1 if judge(*histories).violations else 0
     seeds = range(options.first, options.first + (options.count or (48 if options.real else 10_000)))
     return check_all(options.real, [choose_scenario(options, seed) for seed in seeds], options.processes)
 

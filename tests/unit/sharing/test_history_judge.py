@@ -3,15 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from harness.history import Crash, Grant, History, Request, Seen, judge
+from harness.history import Audit, Crash, Grant, History, Outage, Request, Seen, Split
+from harness.history_excuses import Excuse
+from harness.history_judge import judge
 
 
-def kinds(history: History | None = None, **parts: Any) -> list[str]:
-    return [violation.kind for violation in judge(replace(history or History("room", final={}), **parts))]
+def findings(history: History | None = None, **parts: Any) -> list[str | Excuse]:
+    """Return the kinds of a history's violations, and then its excuses."""
+    verdict = judge(replace(history or History("room"), **parts))
+    return [*(violation.kind for violation in verdict.violations), *verdict.excuses.elements()]
+
+
+def audit(at: float = 30.0, **values: Any) -> Audit:
+    return Audit(at, at + 0.1, values)
 
 
 def acknowledged(client: str, key: str, value: Any, at: float, home: str = "a") -> Request:
@@ -19,8 +28,17 @@ def acknowledged(client: str, key: str, value: Any, at: float, home: str = "a") 
 
 
 PROMOTION = acknowledged("host", "role", "presenter", 5.0)
-LOST_PROMOTION = History("room", decisions=[PROMOTION], faults=[(3.0, "a fault")], final={"role": "participant"})
-REJOINED = [Seen(9.0, "host", "rejoined", {})]
+CALL = History("room", outages=[Outage(3.0, 15.0, 31.0)], listeners=["host"])
+LOST_PROMOTION = replace(CALL, decisions=[PROMOTION], audits=[audit(role="participant")])
+REJOINED = Seen(9.0, "host", "rejoined", {"at": "b"})
+BOTH_CRASHES = [Crash(6.0, "a"), Crash(7.0, "b")]
+LONE_CRASH = Crash(7.0, "a", is_last=True, side=frozenset("a"), split_at=3.0)
+
+
+@pytest.mark.parametrize("excuse", Excuse, ids=lambda excuse: excuse.name)
+def test_each_excuse_is_a_sentence_of_the_guarantees(excuse: Excuse) -> None:
+    page = (Path(__file__).parents[3] / "docs/guarantees.md").read_text("utf-8")
+    assert excuse.value in " ".join(page.replace("**", "").split())
 
 
 @pytest.mark.parametrize(
@@ -36,50 +54,96 @@ REJOINED = [Seen(9.0, "host", "rejoined", {})]
         (Request("host", "role", "observer", 6.0, 21.0, "timeout"), "presenter", False),
     ],
 )
-def test_the_final_value_is_the_last_acknowledged_one_or_a_concurrent_one(
+def test_the_audited_value_is_the_last_acknowledged_one_or_a_concurrent_one(
     other: Request, final: str, is_lost: bool
 ) -> None:
-    assert kinds(decisions=[PROMOTION, other], final={"role": final}) == ["lost decision"] * is_lost
+    assert findings(decisions=[PROMOTION, other], audits=[audit(role=final)])[:1] == ["lost decision"] * is_lost
 
 
 def test_a_decision_may_be_overruled_only_by_another_author_with_an_event_and_with_serve() -> None:
     demotion = acknowledged("cohost", "role", "observer", 4.0)
     named = [("host", "role", "presenter")]
-    history = History("room", decisions=[demotion, PROMOTION], overruled=named, final={"role": "observer"})
-    assert kinds(history) == []
-    assert kinds(history, overruled=[("host", "mute", True)]) == ["lost decision"]
-    assert kinds(history, partition="refuse") == ["lost decision"]
-    assert kinds(history, decisions=[replace(demotion, client="host"), PROMOTION]) == ["lost decision"]
+    history = History("room", decisions=[demotion, PROMOTION], overruled=named, audits=[audit(role="observer")])
+    assert findings(history) == [Excuse.OVERRULED]
+    assert findings(history, overruled=[("host", "mute", True)]) == ["lost decision"]
+    assert findings(history, partition="refuse") == ["lost decision"]
+    assert findings(history, decisions=[replace(demotion, client="host"), PROMOTION]) == ["lost decision"]
 
 
-def test_a_decision_may_die_with_a_lone_node_only_with_serve() -> None:
-    alone = Crash(7.0, "a", is_last=True, side=frozenset("a"), split_at=3.0)
-    assert kinds(LOST_PROMOTION, crashes=[alone]) == []
-    assert kinds(LOST_PROMOTION, crashes=[alone], partition="refuse") == ["lost decision"]
-    for crash in (alone._replace(split_at=6.0), alone._replace(at=4.0), alone._replace(side=frozenset("b"))):
-        assert kinds(LOST_PROMOTION, crashes=[crash]) == ["lost decision"]
+def test_a_loss_counts_once_even_if_a_later_audit_finds_the_decision_again() -> None:
+    audits = [audit(at, role="participant") for at in (4.0, 5.05, 8.0, 9.0)] + [audit(role="presenter")]
+    assert findings(LOST_PROMOTION, audits=audits) == ["lost decision"]
+    assert findings(LOST_PROMOTION, audits=audits[:2]) == []
 
 
-def test_a_decision_may_die_with_both_copies_of_its_room() -> None:
-    both = [Crash(6.0, "a"), Crash(7.0, "b")]
-    assert kinds(LOST_PROMOTION, crashes=both, seen=REJOINED) == []
-    assert kinds(LOST_PROMOTION, crashes=both) == ["lost decision"]
-    assert kinds(LOST_PROMOTION, crashes=both[:1], seen=REJOINED) == ["lost decision"]
-    assert kinds(LOST_PROMOTION, crashes=[both[0], Crash(12.0, "b")], seen=REJOINED) == ["lost decision"]
+def test_a_decision_may_die_with_a_lone_node_that_may_serve() -> None:
+    assert findings(LOST_PROMOTION, crashes=[LONE_CRASH]) == [Excuse.LONE_NODE_DIED]
+    refusing = replace(LOST_PROMOTION, crashes=[LONE_CRASH], partition="refuse")
+    assert findings(refusing, splits=[Split(3.0, [frozenset("a"), frozenset("b")])]) == [Excuse.LONE_NODE_DIED]
+    assert "lost decision" in findings(refusing, splits=[Split(3.0, [frozenset("a"), frozenset("bc")])])
+    for change in ({"split_at": 6.0}, {"split_at": 4.9}, {"at": 4.0}, {"side": frozenset("b")}):
+        assert findings(LOST_PROMOTION, crashes=[LONE_CRASH._replace(**change)]) == ["lost decision"]
+
+
+def test_a_crash_excuses_no_decision_that_an_audit_has_found_afterwards() -> None:
+    audits = [audit(10.0, role="presenter"), audit(role="participant")]
+    assert findings(LOST_PROMOTION, crashes=[LONE_CRASH], audits=audits) == ["lost decision"]
+
+
+def test_decisions_and_sessions_may_die_with_both_copies_of_their_room() -> None:
+    history = replace(LOST_PROMOTION, crashes=BOTH_CRASHES, seen=[REJOINED])
+    assert findings(history) == [Excuse.BOTH_COPIES_DIED] * 2
+    assert findings(history, seen=[]) == ["lost decision"]
+    assert findings(history, listeners=["host", "survivor"]) == ["lost session", "lost decision"]
+    for crashes in ([Crash(6.0, "a")], [Crash(4.0, "a"), Crash(8.0, "b")]):
+        assert findings(history, crashes=crashes) == ["lost session", "lost decision"]
+
+
+def test_a_session_may_die_with_a_lone_node_that_has_answered_its_resume() -> None:
+    resumed = Seen(5.0, "host", "resumed", {"at": "a"})
+    assert findings(CALL, crashes=[LONE_CRASH], seen=[resumed, REJOINED]) == [Excuse.LONE_NODE_DIED]
+    for other in (resumed._replace(at=2.0), resumed._replace(at=8.0), resumed._replace(params={"at": "b"})):
+        assert findings(CALL, crashes=[LONE_CRASH], seen=[other, REJOINED]) == ["lost session"]
+
+
+def test_a_session_expires_only_in_a_fault_that_lasts_for_its_grace_period() -> None:
+    disconnected, late = Seen(4.0, "host", "disconnected", {}), REJOINED._replace(at=14.0)
+    assert findings(CALL, seen=[disconnected, late]) == [Excuse.SESSION_EXPIRED]
+    assert findings(CALL, seen=[disconnected, REJOINED]) == ["lost session"]
+    assert findings(CALL, seen=[disconnected, Seen(8.0, "host", "resumed", {"at": "a"}), late]) == ["lost session"]
+    assert findings(CALL, seen=[disconnected, late._replace(name="closed")]) == ["lost session"]
+    for outages in ([], [Outage(3.0, 5.0, 31.0)]):
+        assert findings(CALL, seen=[disconnected, late], outages=outages) == ["lost session"]
+
+
+@pytest.mark.parametrize(
+    ("sides", "homes", "is_wrong"),
+    [("ab cde", "c", False), ("ab cde", "a", True), ("ab cd", "ab", False), ("ab cd", "ac", True)],
+)
+def test_with_refuse_only_a_majority_acknowledges_decisions(sides: str, homes: str, is_wrong: bool) -> None:
+    split = Split(4.0, [*map(frozenset, sides.split())], 6.0)
+    history = History("room", "refuse", splits=[split], decisions=[replace(PROMOTION, home=home) for home in homes])
+    assert findings(history) == ["minority decision"] * is_wrong
+    assert findings(history, partition="serve") == []
+    assert findings(history, splits=[replace(split, began=5.05)]) == []
+    assert findings(history, splits=[replace(split, ended=5.05)]) == []
 
 
 def test_no_crash_excuses_the_loss_of_a_lock_from_a_second_before_the_fault() -> None:
     lock, visit = acknowledged("host", "lock", True, 1.0), acknowledged("stranger", "join", None, 8.0)
-    crashes = [Crash(6.0, "a"), Crash(6.0, "b")]
-    history = History("room", crashes=crashes, decisions=[lock], visits=[visit], seen=REJOINED, final={"lock": False})
-    assert kinds(history, faults=[(6.0, "kill")]) == ["lost decision", "stranger"]
-    assert kinds(history, faults=[(1.5, "split")]) == []
-    assert kinds(history, decisions=[lock, acknowledged("host", "lock", False, 2.0)]) == []
-    assert kinds(history, visits=[replace(visit, error="room_locked")], final={"lock": True}) == []
+    history = replace(
+        CALL, crashes=BOTH_CRASHES, decisions=[lock], visits=[visit], seen=[REJOINED], audits=[audit(lock=False)]
+    )
+    session = Excuse.BOTH_COPIES_DIED
+    assert findings(history) == ["lost decision", "stranger", session]
+    assert findings(history, outages=[Outage(1.5)]) == [Excuse.BOTH_COPIES_DIED, session]
+    assert findings(history, decisions=[lock, acknowledged("host", "lock", False, 2.0)]) == [session]
+    assert findings(history, visits=[replace(visit, error="room_locked")], audits=[audit(lock=True)]) == [session]
 
 
 def test_a_room_that_nobody_can_join_has_not_recovered() -> None:
-    assert kinds(final=None) == ["no recovery"]
+    probe = acknowledged("an auditor", "join", None, 30.0)
+    assert findings(probes=[probe, replace(probe, error="unavailable")]) == ["no recovery"]
 
 
 @pytest.mark.parametrize(
@@ -97,29 +161,44 @@ def test_a_room_that_nobody_can_join_has_not_recovered() -> None:
     ],
 )
 def test_holders_follow_each_other_with_rising_numbers(second: Grant, expected: list[str]) -> None:
-    assert kinds(grants=[Grant("ada", "wheel", 7, 1.0, 1.1, 4.0), second]) == expected
+    assert findings(grants=[Grant("ada", "wheel", 7, 1.0, 1.1, 4.0), second]) == expected
 
 
 def test_an_event_id_names_one_event() -> None:
     event = Seen(1.0, "ada", "roomUnlocked", {"by": "p_1"}, (1, 5))
-    assert kinds(seen=[event, event._replace(client="ben"), event._replace(name="roomLocked", id=(2, 5))]) == []
-    assert kinds(seen=[event, event._replace(client="ben", params={"by": "p_2"})]) == ["ambiguous event id"]
+    assert findings(seen=[event, event._replace(client="ben"), event._replace(name="roomLocked", id=(2, 5))]) == []
+    assert findings(seen=[event, event._replace(client="ben", params={"by": "p_2"})]) == ["ambiguous event id"]
 
 
 def test_a_client_that_keeps_its_session_gets_each_acknowledged_message_once() -> None:
     message, received = acknowledged("ada", "m1", None, 5.0), Seen(5.1, "host", "message", {"id": "m1"})
-    history = History("room", messages=[message], listeners=["ada", "host"], final={})
-    assert kinds(history, seen=[received]) == []
-    assert kinds(history, seen=[received, received]) == ["repeated message"]
-    assert kinds(history, seen=[received, Seen(6.0, "host", "resumed", {"snapshot": True}), received]) == []
-    assert kinds(history) == kinds(history, crashes=[Crash(5.2, "a")]) == ["lost message"]
-    assert kinds(history, crashes=[Crash(5.2, "a", is_power_loss=True)]) == []
-    assert kinds(history, seen=REJOINED) == kinds(history, messages=[replace(message, error="timeout")]) == []
+    history = History("room", messages=[message], listeners=["ada", "host"])
+    assert findings(history, seen=[received]) == []
+    assert findings(history, seen=[received, received]) == ["repeated message"]
+    assert findings(history) == findings(history, crashes=[Crash(5.2, "a")]) == ["lost message"]
+    assert findings(history, crashes=[Crash(5.2, "a", is_power_loss=True)]) == [Excuse.RECENT_CHANGE]
+    assert findings(history, crashes=[Crash(6.0, "a", is_power_loss=True)]) == ["lost message"]
+    assert findings(history, messages=[replace(message, error="timeout")]) == []
+
+
+@pytest.mark.parametrize(
+    ("sent", "finding"), [(1.0, "lost message"), (5.0, Excuse.BETWEEN_SESSIONS), (10.0, "lost message")]
+)
+def test_a_lost_session_excuses_only_the_messages_of_its_absence(sent: float, finding: str | Excuse) -> None:
+    assert finding in findings(CALL, seen=[REJOINED], messages=[acknowledged("ada", "m1", None, sent)])
+
+
+def test_a_message_may_repeat_only_behind_a_snapshot_and_not_after_a_kill() -> None:
+    first, copy = (Seen(at, "host", "message", {"id": "m1"}) for at in (5.0, 7.0))
+    history = replace(CALL, seen=[first, Seen(6.0, "host", "resumed", {"snapshot": True}), copy])
+    assert findings(history) == [Excuse.COPY_AFTER_SNAPSHOT]
+    for change in ({"seen": [first, copy]}, {"outages": []}, {"crashes": [Crash(5.5, "a")]}):
+        assert findings(history, **change) == ["repeated message"]
 
 
 def test_with_refuse_a_message_may_die_only_with_a_node_that_had_not_noticed_its_isolation() -> None:
-    history = History("room", "refuse", messages=[acknowledged("ada", "m1", None, 5.0)], listeners=["host"], final={})
+    history = History("room", "refuse", messages=[acknowledged("ada", "m1", None, 5.0)], listeners=["host"])
     alone = Crash(9.0, "a", is_last=True, side=frozenset("a"), split_at=4.0)
-    assert kinds(history, crashes=[alone]) == []
+    assert findings(history, crashes=[alone]) == [Excuse.UNREPLICATED_MESSAGE]
     for crash in (alone._replace(split_at=2.0), alone._replace(split_at=6.0), alone._replace(side=frozenset("b"))):
-        assert kinds(history, crashes=[crash]) == ["lost message"]
+        assert findings(history, crashes=[crash]) == ["lost message"]

@@ -1,0 +1,113 @@
+"""Mutation tests: each safeguard of a cluster is removed in turn, and the judge must notice from what the clients saw.
+
+No test depends on one seed. Each names an ordinary fault and cluster, in which at least half of the seeds must show the bug.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, NamedTuple, NoReturn
+
+import pytest
+
+from harness.history import Partition
+from harness.history_judge import judge
+from harness.history_testbed import Scenario
+from harness.simulated_histories import simulate
+from palaver.protocol.errors import ProtocolError
+
+pytestmark = [pytest.mark.slow, pytest.mark.untimed]
+
+SEEDS = range(8)
+
+
+def do_nothing(*arguments: Any) -> None:
+    pass
+
+
+def refuse_resume(*arguments: Any) -> NoReturn:
+    raise ProtocolError("not_found", "the ticket is unknown")
+
+
+def confirm_at_once(*arguments: Any) -> None:
+    (confirmed,) = filter(callable, arguments)
+    confirmed()
+
+
+class Bug(NamedTuple):
+    """Replacement of a function, with the scenario that needs the function and the violation that must follow."""
+
+    target: str
+    replacement: Callable[..., object]
+    violation: str
+    fault: str
+    machines: int = 3
+    partition: Partition = "serve"
+
+    def violations_of(self, seed: int) -> set[str]:
+        histories = simulate(Scenario(seed, self.machines, self.partition, (self.fault,)))
+        return {violation.kind for violation in judge(*histories).violations}
+
+
+BUGS = {
+    "every resume fails": Bug(
+        target="palaver.rooms.session_manager.SessionManager.resume",
+        replacement=refuse_resume,
+        violation="lost session",
+        fault="cut_power",
+    ),
+    "decisions do not wait for the successor": Bug(
+        target="palaver.sharing.replica.replica_sender.ReplicaSender.confirm",
+        replacement=confirm_at_once,
+        violation="lost decision",
+        fault="cut_power_unsent",
+    ),
+    "with refuse, decisions do not wait for the majority": Bug(
+        target="palaver.sharing.majority.Majority.confirm",
+        replacement=confirm_at_once,
+        violation="minority decision",
+        fault="pair_off",
+        machines=5,
+        partition="refuse",
+    ),
+    "a restarted node votes at once": Bug(
+        target="palaver.rooms.reservations.LeaseReservations.mark_restarted",
+        replacement=do_nothing,
+        violation="two holders",
+        fault="blackout",
+    ),
+    "decisions are not merged": Bug(
+        target="palaver.rooms.decision_kinds.DecisionMerger.merge",
+        replacement=do_nothing,
+        violation="lost decision",
+        fault="split_brain",
+    ),
+    "messages are not merged": Bug(
+        target="palaver.rooms.merge._RoomMerger.send_missing_messages",
+        replacement=do_nothing,
+        violation="lost message",
+        fault="split_brain",
+    ),
+    "locks have no records": Bug(
+        target="palaver.signaling.room_locks.RoomLocks._write",
+        replacement=do_nothing,
+        violation="stranger",
+        fault="blackout",
+    ),
+    "everybody is a majority": Bug(
+        target="palaver.sharing.majority.Majority._is_majority",
+        replacement=lambda *arguments: True,
+        violation="two holders",
+        fault="split_brain",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", BUGS)
+def test_the_judge_notices_each_removed_safeguard(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    bug = BUGS[name]
+    monkeypatch.setattr(bug.target, bug.replacement)
+    noticed = [seed for seed in SEEDS if bug.violation in bug.violations_of(seed)]
+    assert 2 * len(noticed) >= len(SEEDS)
+    monkeypatch.undo()
+    assert [bug.violations_of(seed) for seed in noticed[:2]] == [set(), set()], "only the bug causes the violation"
