@@ -15,9 +15,8 @@ from harness.namespaces import machine_network
 
 ROOT = Path(__file__).parents[2]
 BUILDS = ROOT / "target/earlier"
-RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5 = "f638f1e6", "94be713f", "6966b8de", "94d276f2"
-LAST_RELEASE = "b02dfdc9"
-"""Commit of release 0.6.0."""
+RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_6 = "f638f1e6", "94be713f", "6966b8de", "b02dfdc9"
+LAST_RELEASE = RELEASE_0_6
 BUILD_LIBRARIES = """
 import sys
 from pathlib import Path
@@ -61,9 +60,9 @@ def is_refused(release: str) -> bool:
 def earlier_python(release: str, *, is_optimized: bool = False) -> Path:
     """Return the Python interpreter with the release of a commit. The first call builds the release in target/.
 
-    Releases before 0.5 are always optimized, because their installers and debug profiles differ from today's.
+    Releases before 0.6 are always optimized, because their debug builds could reuse few of today's compiled crates.
     """
-    is_optimized = is_optimized or is_older(release, RELEASE_0_5)
+    is_optimized = is_optimized or is_older(release, RELEASE_0_6)
     commit = _git("rev-parse", f"{release}^{{commit}}").decode().strip()
     folder = BUILDS / f"{commit[:8]}-{'release' if is_optimized else 'debug'}"
     folder.mkdir(parents=True, exist_ok=True)
