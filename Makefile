@@ -103,7 +103,7 @@ test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests,
 	@PYO3_NO_PYTHON=1 cargo test -q --workspace --features pyo3/extension-module $(RUST_TESTS) >$(RUST_LOG) 2>&1 || { cat $(RUST_LOG); exit 1; }
 	@awk '/^test result/ { passed += $$4; failed += $$6 } END { print "\nRust: " passed " passed, " failed " failed" }' $(RUST_LOG)
 
-test-slow: $(VENV)/.tools ## run the other tests: simulations, real processes, networks and browsers (about 30 minutes; some need root)
+test-slow: $(VENV)/.tools ## run the other tests: simulations, real processes, networks and browsers (about 40 minutes; some need root)
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-simulations .test-alone .test-background .test-processes .test-browser
 
 .PHONY: .test-packages .test-programs .test-alone .test-background .test-processes .test-browser

@@ -69,6 +69,8 @@ __attribute__((constructor)) static void start(void) {
     pthread_atfork(before_fork, NULL, in_child);
 }
 
+void set_delays_active(int value) { is_active = value; }
+
 /* Return the microseconds that remain of a delay, after possibly beginning a new one. */
 static int64_t remaining(struct delay *delay, int odds, int longest) {
     int64_t time = now();

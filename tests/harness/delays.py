@@ -6,11 +6,14 @@ workers and commands. The seed chooses the delays. The kernel still schedules th
 
 from __future__ import annotations
 
+import ctypes
 import hashlib
 import os
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -28,6 +31,17 @@ def build_library() -> Path:
         subprocess.run(["cc", "-O2", "-Wall", "-Werror", "-shared", "-fPIC", "-o", output, SOURCE, "-ldl"], check=True)
         output.replace(library)
     return library
+
+
+@contextmanager
+def without_delays() -> Iterator[None]:
+    """Add no delays to this process during a block that counts the turns of its event loop, or runs in virtual time."""
+    set_active = getattr(ctypes.CDLL(None), "set_delays_active", lambda _: None)
+    set_active(False)
+    try:
+        yield
+    finally:
+        set_active(True)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -34,7 +34,8 @@ async def room_with_clients(*names: str, **parts: Any) -> AsyncIterator[tuple[Ru
 
 async def subscribe_and_wait(client: Client, publication: Publication) -> Sink:
     """Subscribe to a publication, and return when media have arrived."""
-    await catch_up(client)
+    # No barrier would do, because a publisher whose transport is being replaced announces the track after `publish` returns.
+    await wait_until(lambda: publication.id in client.room.producers, "the producer is announced")
     sink = Sink((await client.subscribe(publication.id)).track)
     await sink.wait_for_frames()
     return sink

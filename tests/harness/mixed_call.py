@@ -340,7 +340,7 @@ async def mixed_call(
 
     `settings` apply to all nodes, and `ttl` is the lifetime of the tokens, in seconds.
     """
-    # The hosts reach no package registry.
+    # An installation during the call would block its clients.
     python_with(SDK)
     installed("livekit-client", HERE)
     shared = min(FIRST_HOSTS[role] for role in roles)

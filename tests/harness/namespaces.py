@@ -24,10 +24,10 @@ link set lo up
 link add name eth0 type veth peer name unplugged
 link set eth0 addrgenmode none
 link set unplugged addrgenmode none
-address add 172.31.254.2/24 dev eth0
+address add 192.0.2.2/24 dev eth0
 link set unplugged up
 link set eth0 up
-route add default via 172.31.254.1
+route add default via 192.0.2.254
 """
 """Commands of `ip` for an isolated process. WebRTC libraries ignore loopback, so they need a device with a default route."""
 _libc = ctypes.CDLL(None, use_errno=True)

@@ -7,6 +7,8 @@ import selectors
 from collections.abc import Coroutine
 from typing import Any, Final
 
+from harness.delays import without_delays
+
 SETTLE_SECONDS: Final = 0.005
 """Real time in seconds to wait for data on loopback before the clock jumps. A longer time only makes tests slower."""
 
@@ -41,5 +43,5 @@ class SkippedTime(asyncio.SelectorEventLoop):
 
 def run(scene: Coroutine[Any, Any, None]) -> None:
     """Run a coroutine on such a loop."""
-    with asyncio.Runner(loop_factory=SkippedTime) as runner:
+    with without_delays(), asyncio.Runner(loop_factory=SkippedTime) as runner:
         runner.run(scene)

@@ -146,7 +146,10 @@ MISTAKES: dict[str | Callable[[DoctorSetup], None], tuple[str, str]] = {
     certificate_without_its_chain: ("intermediate certificates are missing", "store the whole chain"),
     chain_in_the_wrong_order: ("is number 2 in its file", "move it to the front"),
     key_of_another_certificate: ("the key belongs to another", "use two files that were created together"),
-    f"gateway.url=ws://192.0.2.1:7880/v1 {PAGE}": ("only let a page of", "terminate TLS in a proxy"),
+    f"gateway.url=ws://192.0.2.1:7880/v1 media.embedded=false {PAGE}": (
+        "only let a page of",
+        "terminate TLS in a proxy",
+    ),
     "gateway.trusted_proxies=127.0.0.1": ("gateway.url is empty behind a proxy", "invitation links"),
     f"gateway.url=wss://localhost/v1 {PAGE}": (
         "all clients count as one address",

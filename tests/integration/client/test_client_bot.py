@@ -124,6 +124,7 @@ async def test_bot_records_a_camera_and_a_screen_share_in_separate_files(tmp_pat
         assert len(times) / times[-1] < 20, "15 pictures a second, and not those of both"
 
 
+@pytest.mark.measured_gaps  # the watcher must connect before the short file ends
 async def test_bot_plays_a_media_file_once_and_leaves_the_room(tmp_path: Path) -> None:
     path = tmp_path / "show.mp4"
     await film(path)

@@ -91,7 +91,7 @@ async def test_python_client_can_pause_its_camera_before_it_is_sent_to_the_stran
         async with running_node(settings) as node:
             cleo = await join("cleo")
             assert await pausing == "strangers"
-            await catch_up(cleo)
+            await wait_until(lambda: camera.id in cleo.room.producers, "alice publishes again")
             sink = Sink((await cleo.subscribe(camera.id)).track)
             await subscribe_and_wait(alice, await cleo.publish(TestPicture()))
             assert sink.frames == 0

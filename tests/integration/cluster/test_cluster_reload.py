@@ -45,7 +45,7 @@ def test_config_reload_admits_an_added_node_key_to_the_cluster_and_refuses_a_rem
         cluster.wait_until_formed()
         reload(cluster, first, listed("keys", [public["a"]], by_keys))
         second.running.kill()
-        again = cluster.start("b", more=listed("keys", public.values(), by_keys))
+        again = cluster.start("b", more=listed("keys", public.values(), by_keys), forms=False)
         assert again.node_id == second.node_id
         poll_until(lambda: any(event["kind"] == "alone" for event in again.events()))
         poll_until(lambda: "unreachable" in first.observed_statuses(again.node_id))

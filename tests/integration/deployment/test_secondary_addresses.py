@@ -109,10 +109,10 @@ def test_cluster_node_bound_to_all_interfaces_is_reached_at_its_advertised_secon
     """Members know each other by their keys, so their datagrams may come from any address."""
     with host_cluster(tmp_path, 0) as cluster:
         cluster.tolerates_stalls = True
-        cluster.start_all([1])
+        cluster.network.add(1)
         cluster.network.add(NODE)
         floating = cluster.network.add_secondary_address(NODE)
         cluster.flags[NODE] = ("--set", "cluster.host=0.0.0.0", "--set", f"cluster.advertise={floating}")
-        cluster.launch_all([NODE])
+        cluster.launch_all([1, NODE])
         addresses = {member["address"] for member in cluster.nodes[1].members()}
         assert f"{floating}:7882" in addresses

@@ -21,6 +21,7 @@ import pytest
 from fastapi import FastAPI, Request
 from fastapi.testclient import TestClient
 
+from harness.barrier import catch_up
 from harness.embedding import NO_MEDIA, health_issues, joined, recording_app
 from harness.entrances import LIVEKIT, WORKER, entered
 from harness.formation import wait_until_formed
@@ -60,6 +61,7 @@ async def test_default_node_carries_audio_on_loopback_and_writes_no_files(loop, 
     async with embed() as node, joined(node, "alice") as alice, joined(node, "bob") as bob:
         assert node.url.startswith("ws://127.0.0.1:") and node.http_url.startswith("http://127.0.0.1:")
         tone = await alice.publish(TestTone())
+        await catch_up(bob)
         subscription = await bob.subscribe(tone.id)
         async with asyncio.timeout(TIMEOUT_SECONDS):
             while max(memoryview((await subscription.track.recv()).planes[0]).cast("h")) < 1000:

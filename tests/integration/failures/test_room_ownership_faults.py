@@ -6,6 +6,7 @@ import asyncio
 import signal
 from collections import Counter
 from contextlib import ExitStack, closing
+from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -132,7 +133,10 @@ async def test_cluster_member_without_inter_node_links_does_not_disturb_rooms_th
         old = ClusterMember(ClusterSettings(port=0, seeds=seeds, leave_seconds=0.5), name="old")
         await old.start()
         try:
-            await asyncio.to_thread(cluster.start, "b")
+            await asyncio.to_thread(cluster.start, "b", forms=False)  # the old member never gets a link
+            # A node announces its load when it has stopped waiting for that link.
+            views = [partial(cluster.nodes[at].get, f"/v1/cluster/members/{other}") for at, other in ("ab", "ba")]
+            await asyncio.to_thread(poll_until, lambda: all(view().get("scarcestResource") for view in views))
             async with (
                 joined_client(cluster.nodes["a"], "alice") as alice,
                 joined_client(cluster.nodes["b"], "bob") as bob,

@@ -117,7 +117,7 @@ async def test_gateway_resumes_reading_from_a_slow_client_when_it_catches_up() -
 
 async def test_slow_websocket_client_gets_only_complete_frames_and_then_the_close_frame() -> None:
     handler = Recorder(echo=False)
-    async with serving(handler) as gateway, RawWebSocket.open(gateway) as client:
+    async with serving(handler, close_seconds=TIMEOUT_SECONDS) as gateway, RawWebSocket.open(gateway) as client:
         client.writer.transport.pause_reading()  # type: ignore[attr-defined]
         await wait_until(lambda: bool(handler.connections))
         await fill(handler.connections[0], droppable=False, count=4_000)

@@ -15,6 +15,7 @@ from typing import NamedTuple
 import pytest
 from msgspec.structs import replace
 
+from harness.delays import without_delays
 from harness.event_reader import event_stream
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN, ask
@@ -141,7 +142,7 @@ async def test_waiting_health_probes_are_answered_in_the_turn_that_accepts_them(
     async with running_node() as node:
         if is_draining:
             node.node.begin_drain(0)
-        with ExitStack() as stack:
+        with without_delays(), ExitStack() as stack:
             probes = [stack.enter_context(socket.create_connection(node.node.http_address)) for _ in range(20)]
             for probe in probes:
                 probe.sendall(b"GET /readyz HTTP/1.0\r\n\r\n")
