@@ -76,13 +76,12 @@ def _answered_capabilities(
     offered: Capabilities, usable: tuple[PayloadFormat, ...], answer: Capabilities
 ) -> tuple[str, str]:
     """Return the payload types for the m= line of the client's answer, and the lines about formats and header extensions."""
-    answer = _without_unoffered(usable, answer)
+    answer = _without_unoffered_nack(offered, _without_unoffered(usable, answer))
     types = answer.formats
     if answer.kind == "audio":
         # Clients send the first format of an answer. Those that want redundancy (RED) offer it first, so keep their order.
         fallbacks, order = {format.payload_type for format in usable if format.is_fallback}, offered.formats
         types.sort(key=lambda type: (type in fallbacks, order.index(type)))
-        answer = _without_unoffered_nack(offered, answer)
     fmtp_overrides = {
         f"a=fmtp:{f.payload_type}": f.answer_parameters for f in usable if f.answer_parameters is not None
     }

@@ -24,7 +24,7 @@ PROTOCOL = "UDP/TLS/RTP/SAVPF"
 """RTP profile in every offer that is passed to a media engine, whichever profile the client wrote (RFC 8829 § 5.1.2)."""
 _EXTENSION = re.compile(r"a=extmap:\d+(/\w+)? \S")
 _ORIGIN = re.compile(r"\no=(\S*)")
-_SOURCE = re.compile(r"\r\na=(?:msid:|ssrc:\d+ |ssrc-group:(?:FID|SIM) )\S[^\r]*")
+_SOURCE = re.compile(r"\r\na=(?:(?:msid:|ssrc:\d+ )\S[^\r]*|ssrc-group:(?:FID|SIM)(?: \d+)+)")
 _DEPENDENCY_DESCRIPTOR = "#dependency-descriptor-rtp-header-extension"
 """End of the URI of the RTP header extension that describes the layers of AV1."""
 TRANSPORT_SEQUENCE_NUMBER = "transport-wide-cc-extensions-01"

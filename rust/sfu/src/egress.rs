@@ -274,6 +274,15 @@ impl Egress {
         }
     }
 
+    /// Encrypt an RTCP packet, and write it to the outbox.
+    pub(crate) fn write_rtcp(&mut self, report: &[u8], outbox: &mut Outbox) {
+        let (Some(route), Some((encryptor, _))) = (self.route, &mut self.ciphers) else { return };
+        outbox.write(route, |_, out| {
+            encryptor.encrypt_rtcp(report, out);
+            Some(())
+        });
+    }
+
     pub(crate) fn is_busy(&mut self, now: Instant) -> bool {
         self.video_queue.len > 0
             || !self.retransmissions.is_empty()
@@ -344,6 +353,14 @@ impl Egress {
     ) -> Option<()> {
         let (encryptor, _) = self.ciphers.as_mut()?;
         let stream = self.streams.get_mut(&mid)?;
+        if let Some(datagram) = stream.sent_datagram(number) {
+            let size = outbox.write(route, |_, out| {
+                out.extend_from_slice(datagram);
+                Some(datagram.len())
+            })?;
+            self.record_sent(size, false, now); // the packet has no new transport-wide sequence number
+            return Some(());
+        }
         let stamp = self.estimator.stamp(now);
         let size = outbox.write(route, |scratch, out| stream.resend(number, stamp, encryptor, scratch, out))?;
         let has_feedback = stream.has_transport_feedback();
@@ -454,9 +471,10 @@ impl Egress {
             RtcpFeedbackItem::KeyframeRequest(ssrc) => {
                 reactions.keyframes.extend(by_ssrc(streams, ssrc).map(|(mid, _)| mid));
             }
-            RtcpFeedbackItem::Reception(reception) => {
+            RtcpFeedbackItem::Reception(mut reception) => {
                 if let Some((_, stream)) = by_ssrc(streams, reception.ssrc) {
                     stream.is_ssrc_known = true;
+                    reception.lost = stream.inherited_gaps.own_loss(&reception, now);
                     // Without video, there is no transport-wide feedback that tells the link's loss from congestion.
                     stream.is_link_lossy =
                         !self.has_video && (SECOND_COPY_LOSS..MAX_AUDIO_LOSS).contains(&reception.lost);

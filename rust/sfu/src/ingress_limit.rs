@@ -9,14 +9,10 @@ use str0m::Rtc;
 use str0m::bwe::Bitrate;
 use str0m::rtp::Ssrc;
 
-use crate::packet::{Packet, rtp_ssrc};
+use crate::packet::rtp_ssrc;
 
 /// Time for which the packets of a stream are dropped before the next one is decrypted.
 const DROP_TIME: Duration = Duration::from_secs(1);
-/// Number of packets within which str0m requests lost ones. A resumed stream gets no NACKs until its gap has left this window.
-const NACK_WINDOW: u64 = 100;
-/// Longest interval between str0m's receiver reports. The loss of one interval stays in its statistics for another.
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of dropped streams of a peer, which are searched for each packet. Further streams are dropped after decryption.
 const MAX_STREAMS: usize = 32;
 /// Bitrate that is requested for audio beside the video, in bits per second.
@@ -29,8 +25,6 @@ const RELEASES: u8 = 5;
 #[derive(Default)]
 pub(crate) struct IngressLimit {
     dropped: Vec<DroppedStream>,
-    /// Time of the latest packet of a dropped stream.
-    dropped_at: Option<Instant>,
     /// Number of REMB messages that remain to be sent to lift a limit.
     releases: u8,
     /// SSRC of the latest video packet, for REMB messages.
@@ -40,8 +34,6 @@ pub(crate) struct IngressLimit {
 struct DroppedStream {
     ssrc: Ssrc,
     until: Instant,
-    /// Extended sequence number of the first packet that was forwarded after the gap.
-    resumed_from: Option<u64>,
 }
 
 impl IngressLimit {
@@ -50,15 +42,14 @@ impl IngressLimit {
         rtp_ssrc(bytes).is_some_and(|ssrc| self.dropped.iter().any(|stream| stream.ssrc == ssrc && now < stream.until))
     }
 
-    /// Drop the following packets of a stream, and request none of the missing ones.
+    /// Drop the following packets of a stream.
     pub(crate) fn drop_stream(&mut self, ssrc: Ssrc, rtc: &mut Rtc, now: Instant) {
         let mut api = rtc.direct_api();
         self.dropped.retain(|stream| stream.ssrc != ssrc && api.stream_rx(&stream.ssrc).is_some());
-        if let Some(stream) = api.stream_rx(&ssrc).filter(|_| self.dropped.len() < MAX_STREAMS) {
-            stream.suppress_nack(true);
-            self.dropped.push(DroppedStream { ssrc, until: now + DROP_TIME, resumed_from: None });
+        if self.dropped.len() < MAX_STREAMS {
+            self.dropped.push(DroppedStream { ssrc, until: now + DROP_TIME });
         }
-        (self.dropped_at, self.video) = (Some(now), Some(ssrc));
+        self.video = Some(ssrc);
     }
 
     /// Decrypt the next packet of each dropped stream, because its track's limit has changed.
@@ -67,22 +58,14 @@ impl IngressLimit {
     }
 
     /// Record a video packet that is forwarded.
-    pub(crate) fn record_forwarded(&mut self, ssrc: Ssrc, packet: &Packet, rtc: &mut Rtc) {
+    pub(crate) fn record_forwarded(&mut self, ssrc: Ssrc) {
         self.video = Some(ssrc);
-        let Some(index) = self.dropped.iter().position(|stream| stream.ssrc == ssrc) else { return };
-        if packet.seq > *self.dropped[index].resumed_from.get_or_insert(packet.seq) + NACK_WINDOW {
-            self.dropped.swap_remove(index);
-            if let Some(stream) = rtc.direct_api().stream_rx(&ssrc) {
-                // The SDP names no RTX stream for a simulcast layer, so str0m learns of one only from the first retransmission.
-                let has_rtx = stream.rtx().is_some() || (stream.rid().is_some() && packet.format.resend().is_some());
-                stream.suppress_nack(!has_rtx);
-            }
-        }
+        self.dropped.retain(|stream| stream.ssrc != ssrc);
     }
 
-    /// Return whether the loss that str0m reports may include dropped packets, and so says nothing about the peer's connection.
-    pub(crate) fn distorts_loss(&self, now: Instant) -> bool {
-        self.dropped_at.is_some_and(|at| now < at + DROP_TIME + 2 * REPORT_INTERVAL)
+    /// Return whether the publisher is being told a limit or its end, which another REMB would replace.
+    pub(crate) fn sets_bitrate(&self) -> bool {
+        self.releases > 0
     }
 
     /// Ask the publisher to keep its video to a bitrate in bits per second (REMB), or to no bitrate. Return whether another call with

@@ -14,8 +14,8 @@
 //! ```
 //!
 //! str0m does ICE, DTLS and SDP, and decrypts what publishers send. This crate rewrites, encrypts and paces the packets for subscribers:
-//! `tracks` knows which section receives which track, and `egress` queues all media towards one peer. `pipe` carries tracks
-//! between nodes.
+//! `ingress` repairs what one peer sends, `tracks` knows which section receives which track, and `egress` queues all media towards one
+//! peer. `pipe` carries tracks between nodes.
 //!
 //! A node runs one SFU on each media thread, as a `Shard`. The caller then passes each datagram to the shard that `Routes` names, each
 //! request to the shard of its peer, and the result of `take_messages` to the other shards.
@@ -38,7 +38,9 @@ mod frames;
 #[path = "../../lab/fuzz/checks/srtp.rs"]
 mod fuzz;
 mod handover;
+mod ingress;
 mod ingress_limit;
+mod inherited_gaps;
 mod keyframe_cache;
 mod keyframes;
 mod keys;
@@ -66,6 +68,7 @@ mod quality;
 mod rsa_certificates;
 mod rtcp;
 mod rtp_rewriter;
+mod section_terms;
 mod sfu;
 mod shard;
 mod shard_pipes;

@@ -410,7 +410,7 @@ mod tests {
     fn packets_lost_before_a_pause_do_not_count_against_the_resumed_stream() {
         let (mut control, start) = (LossBasedRateController::new(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        let report = |highest, lost| ReceptionReport { ssrc: 1, lost, highest, echo: None };
+        let report = |highest, lost| ReceptionReport { ssrc: 1, lost, total_lost: 0, highest, echo: None };
         control.budget(1e6, start);
         control.record_reception(&report(100, 0.0), at(0));
         control.record_resumed(1);

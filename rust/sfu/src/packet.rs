@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use str0m::format::{Codec, PayloadParams};
+use str0m::media::Pt;
+use str0m::rtp::rtcp::SenderInfo;
 use str0m::rtp::{ExtensionValues, RtpPacket, Ssrc};
 
 use crate::dependencies::DependencyDescriptor;
@@ -85,24 +87,35 @@ impl AudioLevel {
     }
 }
 
-impl Packet {
-    /// Parse a packet of a publisher. Return None if it is malformed.
-    pub(crate) fn parse(packet: RtpPacket, source: Section, layer: u8, format: PayloadParams) -> Option<Self> {
+/// Decrypted packet of a publisher, whose track and codec have not been looked up yet.
+pub(crate) struct IncomingPacket {
+    pub(crate) ssrc: Ssrc,
+    pub(crate) pt: Pt,
+    /// Content of the packet, except for `is_red`, which depends on the codec.
+    pub(crate) fields: RtpFields,
+    /// Latest sender report of the stream.
+    pub(crate) report: Option<SenderInfo>,
+}
+
+impl From<RtpPacket> for IncomingPacket {
+    fn from(packet: RtpPacket) -> Self {
         let header = packet.header;
         let fields = RtpFields {
             seq: *packet.seq_no,
             time: header.timestamp,
             marker: header.marker,
-            is_red: format.red() == Some(header.payload_type),
+            is_red: false,
             dependencies: header.ext_vals.user_values.get_arc(),
             audio_level: AudioLevel::from_extensions(&header.ext_vals),
             has_congestion_control: header.ext_vals.transport_cc.is_some() || header.ext_vals.abs_send_time.is_some(),
             payload: packet.payload,
             arrived: packet.timestamp,
         };
-        Self::new(fields, source, layer, format)
+        Self { ssrc: header.ssrc, pt: header.payload_type, fields, report: packet.last_sender_info }
     }
+}
 
+impl Packet {
     /// Create a packet and parse its payload. Return None if the payload is malformed.
     pub(crate) fn new(packet: RtpFields, source: Section, layer: u8, format: PayloadParams) -> Option<Self> {
         let codec = format.spec().codec;

@@ -12,7 +12,7 @@ use str0m::config::DtlsCert;
 use str0m::error::{ProtoError, SctpError};
 use str0m::format::{Codec, PayloadParams};
 use str0m::ice::{StunMessage, TransId};
-use str0m::media::{Direction, KeyframeRequestKind, MediaKind, Mid, Pt};
+use str0m::media::{Direction, KeyframeRequestKind, MediaKind, Mid, Pt, Rids};
 use str0m::net::{Protocol, Receive, Transmit};
 use str0m::rtp::Ssrc;
 use str0m::{Candidate, IceCreds, Input, Output, Rtc, RtcError};
@@ -25,13 +25,16 @@ use crate::data::{
 };
 use crate::egress::Egress;
 use crate::fingerprints::Fingerprints;
+use crate::ingress::Ingress;
 use crate::ingress_limit::IngressLimit;
 use crate::keys::{CRYPTO, KeySlot, hmac, with_key_slot};
 use crate::leaky_bucket::LeakyBucket;
 use crate::outbox::TransportTuple;
 use crate::packet::Packet;
+use crate::pipe_format::MAX_LAYERS;
 use crate::quality::QUALITY_INTERVAL;
 use crate::rsa_certificates::WEAK_KEY_ALERT;
+use crate::section_terms::SectionTerms;
 use crate::stream::{OutgoingRtpStream, Ssrcs};
 use crate::stun::{DEFAULT_PRIORITY, is_relayed, is_success_response, relayed_address};
 use crate::working_set::{Prefetcher, WorkingSet};
@@ -68,9 +71,6 @@ pub(crate) const REPORT_COST: Duration = Duration::from_micros(200);
 pub(crate) const CHECK_COST: Duration = Duration::from_micros(950);
 /// Burst allowance of the rate limit for packets: 4,000 packets, or 200 connectivity checks.
 const PACKET_BURST: Duration = Duration::from_millis(200);
-
-/// Share of lost packets from which a publisher is asked to retransmit audio.
-const AUDIO_NACK_LOSS: f32 = 0.02;
 
 /// SCTP stream id of an unused data channel, which gives an offer without media a section to connect with. Clients count from 0.
 const UNUSED_STREAM: u16 = 65_534;
@@ -109,6 +109,7 @@ pub(crate) struct Peer {
     /// Private addresses that a NAT has translated the advertised addresses to.
     translated: Vec<SocketAddr>,
     pub(crate) egress: Egress,
+    pub(crate) ingress: Ingress,
     pub(crate) ingress_limit: IngressLimit,
     /// Fingerprints in the peer's latest SDP before the handshake.
     fingerprints: Option<Fingerprints>,
@@ -164,8 +165,6 @@ pub(crate) struct Peer {
     new_address_rate: LeakyBucket,
     /// Whether an unused data channel has been added, which gives an offer without media a section for ICE and DTLS to connect with.
     has_unused_stream: bool,
-    /// Whether an offer of the peer has had `nack` for an audio codec.
-    retransmits_audio: bool,
 }
 
 struct ConnectivityCheck {
@@ -214,6 +213,7 @@ impl Peer {
             advertised: candidates.iter().map(Candidate::addr).collect(),
             translated: Vec::new(),
             egress: Egress::new(keys.clone(), now),
+            ingress: Ingress::new(keys.clone()),
             ingress_limit: IngressLimit::default(),
             fingerprints: None,
             unverified: Some(keys),
@@ -243,7 +243,6 @@ impl Peer {
             packet_rate: LeakyBucket::default(),
             new_address_rate: LeakyBucket::default(),
             has_unused_stream: false,
-            retransmits_audio: false,
         }
     }
 
@@ -274,12 +273,6 @@ impl Peer {
     pub(crate) fn answer(&mut self, offer: SdpOffer) -> Result<String, RtcError> {
         self.pending = None;
         self.remote_credentials = offered_credentials(&offer);
-        let mut formats = offer
-            .media_lines
-            .iter()
-            .filter(|media| media.direction().is_sending())
-            .flat_map(|media| media.rtp_params());
-        self.retransmits_audio |= formats.any(|format| format.spec().codec.is_audio() && format.fb_nack());
         let ufrag = self.ufrag();
         self.lend_streams();
         let answer = guarded(|| self.rtc.sdp_api().accept_offer(offer)).map(|answer| answer.to_sdp_string());
@@ -396,22 +389,35 @@ impl Peer {
         }))
     }
 
+    /// Read the terms of the peer's reduced SDP, which has just been applied.
+    pub(crate) fn read_terms(&mut self, sdp: &str) {
+        self.ingress.terms.read(sdp);
+        for (&mid, stream) in &mut self.egress.streams {
+            stream.has_nack = self.ingress.terms.get(mid).is_some_and(|terms| terms.has_nack);
+        }
+    }
+
     /// Limit the payload types that the peer gets to those in its SDP, which has just been applied.
     pub(crate) fn limit_payload_types(&mut self, sdp: &str) {
         self.payload_types = read_payload_types(sdp).filter(|(mid, _)| self.egress.streams.contains_key(mid)).collect();
     }
 
-    /// Record the share of packets, from 0 to 1, that a section of the peer has lost on the way to the node.
-    ///
-    /// Lost audio is requested only from the first lossy interval on, because str0m then wakes the connection 30 times a second.
-    pub(crate) fn record_uplink_loss(&mut self, mid: Mid, loss: Option<f32>) {
-        self.egress.quality.record_uplink(loss);
-        if self.retransmits_audio
-            && loss.is_some_and(|loss| loss >= AUDIO_NACK_LOSS)
-            && !self.may_send_video(mid)
-            && let Some(stream) = self.rtc.direct_api().stream_rx_by_mid(mid, None)
-        {
-            stream.suppress_nack(false);
+    /// Return the section of an incoming stream, the position of its simulcast layer in the SDP, and the number of layers there.
+    pub(crate) fn locate_stream(&mut self, ssrc: Ssrc) -> Option<(Mid, usize, usize)> {
+        let (mid, rid) = self.rtc.direct_api().stream_rx(&ssrc).map(|stream| (stream.mid(), stream.rid()))?;
+        let (position, count) = match (self.rtc.media(mid)?.rids_rx(), self.ingress.terms.get(mid)) {
+            (Rids::Specific(rids), _) => (rids.iter().position(|&other| Some(other) == rid), rids.len()),
+            (_, Some(terms)) => (terms.layers.iter().position(|&other| other == ssrc), terms.layers.len()),
+            _ => (None, 1),
+        };
+        Some((mid, position.filter(|&position| position < MAX_LAYERS).unwrap_or(0), count))
+    }
+
+    /// Tell the peer the bitrate of its video streams (REMB), unless an overloaded shard has set one.
+    pub(crate) fn send_estimate(&mut self, rate: f64, streams: &[Ssrc]) {
+        let mut api = self.rtc.direct_api();
+        for ssrc in streams.iter().filter(|_| !self.ingress_limit.sets_bitrate()) {
+            api.stream_rx(ssrc).into_iter().for_each(|stream| stream.request_remb(rate.into()));
         }
     }
 
@@ -621,6 +627,7 @@ impl Peer {
     /// Add the state of an incoming stream to a working set, as far as str0m exposes the state.
     pub(crate) fn add_to_working_set(&mut self, mid: Mid, ssrc: Ssrc, pt: Pt, working_set: &mut WorkingSet) {
         working_set.add(&self.advertised[..]);
+        self.ingress.add_to_working_set(ssrc, working_set);
         self.rtc.direct_api().stream_rx(&ssrc).into_iter().for_each(|stream| working_set.add(stream));
         self.rtc.media(mid).into_iter().for_each(|media| working_set.add(media));
         let format = self.rtc.codec_config().find(|format| format.pt() == pt);
@@ -683,7 +690,8 @@ impl Peer {
 
     pub(crate) fn request_keyframe(&mut self, sender: Ssrc) {
         if let Some(stream) = self.rtc.direct_api().stream_rx(&sender) {
-            stream.request_keyframe(KeyframeRequestKind::Pli);
+            let terms = self.ingress.terms.get(stream.mid());
+            stream.request_keyframe(terms.map_or(KeyframeRequestKind::Pli, SectionTerms::keyframe_request));
         }
     }
 

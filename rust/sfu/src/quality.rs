@@ -14,7 +14,7 @@ const ROUND_TRIP_STEP: Duration = Duration::from_millis(100);
 /// Measured quality of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Quality {
-    /// Share of lost packets in the worse direction, in percent.
+    /// Share of the packets that the peer's own link has lost in its worse direction, before repair, in percent.
     pub loss: u8,
     /// Round-trip time. Zero until the peer's RTCP allows a measurement.
     pub round_trip: Duration,
@@ -24,8 +24,6 @@ pub struct Quality {
 pub(crate) struct QualityMeter {
     /// Sum and number of the loss fractions that the peer has reported in this interval.
     downlink: (f64, u32),
-    /// Highest loss fraction among the peer's own streams in this interval.
-    uplink: f64,
     loss: f64,
     round_trip: Duration,
     reported: Option<Quality>,
@@ -37,19 +35,15 @@ impl QualityMeter {
         self.downlink = (self.downlink.0 + lost, self.downlink.1.saturating_add(1));
     }
 
-    /// Record the share of packets, from 0 to 1, that the SFU has not received from the peer.
-    pub(crate) fn record_uplink(&mut self, lost: Option<f32>) {
-        self.uplink = self.uplink.max(f64::from(lost.unwrap_or(0.0)));
-    }
-
     pub(crate) fn record_round_trip(&mut self, round_trip: Option<Duration>) {
         self.round_trip = round_trip.unwrap_or(self.round_trip);
     }
 
-    /// End an interval. Return the quality if it is the first one, or differs noticeably from the one returned last.
-    pub(crate) fn evaluate(&mut self) -> Option<Quality> {
+    /// End an interval in which this share of the peer's own packets was lost. Return the quality if it is the first one, or differs
+    /// noticeably from the one returned last.
+    pub(crate) fn evaluate(&mut self, uplink_loss: f64) -> Option<Quality> {
         let (sum, reports) = std::mem::take(&mut self.downlink);
-        let latest = std::mem::take(&mut self.uplink).max(sum / f64::from(reports.max(1)));
+        let latest = uplink_loss.max(sum / f64::from(reports.max(1)));
         self.loss += SMOOTHING * (latest - self.loss);
         let quality = Quality { loss: (100.0 * self.loss).round() as u8, round_trip: self.round_trip };
         let is_similar = |last: Quality| {

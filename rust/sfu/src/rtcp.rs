@@ -1,4 +1,4 @@
-//! RTCP (RFC 3550 § 6, RFC 4585): parsing of the feedback of receivers, and sender reports for them.
+//! RTCP (RFC 3550 § 6, RFC 4585): parsing of the feedback of receivers, sender reports for them, and feedback for publishers.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -34,6 +34,10 @@ const MAX_ROUND_TRIP: Duration = Duration::from_secs(10);
 /// Size of a report block (RFC 3550 § 6.4.1) in bytes. `SENDER_INFO` is the size of the sender information in a sender report.
 const REPORT_BLOCK: usize = 24;
 const SENDER_INFO: usize = 20;
+/// SSRC under which the engine sends NACKs. Part of the SRTCP nonce, so it must differ from str0m's, which are 0 and a random one.
+const NACK_SENDER: u32 = 1;
+/// Highest cumulative loss that a report block can state.
+const MAX_TOTAL_LOST: u64 = (1 << 23) - 1;
 
 /// One item of feedback from a peer.
 #[derive(Debug, PartialEq)]
@@ -59,6 +63,8 @@ pub(crate) struct ReceptionReport {
     pub(crate) ssrc: u32,
     /// Share of packets lost since the previous report, from 0 to 1.
     pub(crate) lost: f64,
+    /// Number of packets lost since the start. Duplicates can make the number negative.
+    pub(crate) total_lost: i32,
     /// Extended highest sequence number received.
     pub(crate) highest: u32,
     /// Time of the latest sender report (LSR), and the time since its arrival (DLSR), in 1/65,536 s. None without a sender report.
@@ -142,7 +148,8 @@ fn parse_report_blocks(report: &[u8], at: usize, count: u8, handle: &mut impl Fn
             let sent = u32_at(block, 16).filter(|&sent| sent != 0);
             let echo = sent.zip(u32_at(block, 20));
             let lost = f64::from(block[4]) / 256.0;
-            handle(RtcpFeedbackItem::Reception(ReceptionReport { ssrc, lost, highest, echo }));
+            let total_lost = i32::from_be_bytes([block[5], block[6], block[7], 0]) >> 8;
+            handle(RtcpFeedbackItem::Reception(ReceptionReport { ssrc, lost, total_lost, highest, echo }));
         }
     }
 }
@@ -205,6 +212,45 @@ fn parse_transport_feedback(report: &[u8]) -> Option<(u16, Vec<Option<i64>>)> {
     Some((u16::from_be_bytes([high, low]), arrivals))
 }
 
+/// Return a generic NACK (RFC 4585 § 6.2.1) for these ascending sequence numbers, or None if there are none.
+///
+/// The NACK is no part of a compound packet, because FFmpeg reads it only alone.
+pub(crate) fn nack(ssrc: u32, numbers: &[u16]) -> Option<Vec<u8>> {
+    let mut entries: Vec<(u16, u16)> = Vec::new();
+    for &number in numbers {
+        match entries.last_mut() {
+            Some((first, mask)) if (1..=16).contains(&number.wrapping_sub(*first)) => {
+                *mask |= 1 << (number.wrapping_sub(*first) - 1);
+            }
+            _ => entries.push((number, 0)),
+        }
+    }
+    let header = u32::from_be_bytes([0x80 | NACK, TRANSPORT_FEEDBACK, 0, 2]) + entries.len() as u32;
+    let words = entries.iter().map(|&(first, mask)| u32::from(first) << 16 | u32::from(mask));
+    (!numbers.is_empty())
+        .then(|| [header, NACK_SENDER, ssrc].into_iter().chain(words).flat_map(u32::to_be_bytes).collect())
+}
+
+/// Return whether a datagram begins with a receiver report. SRTCP does not encrypt the first header.
+pub(crate) fn is_receiver_report(datagram: &[u8]) -> bool {
+    matches!(datagram, [128..=191, RECEIVER_REPORT, ..])
+}
+
+/// Replace the loss in the receiver reports of a compound packet. `loss_of` returns the recent share and the total for an SSRC.
+pub(crate) fn replace_loss(mut bytes: &mut [u8], mut loss_of: impl FnMut(u32) -> Option<(f64, u64)>) {
+    while let Some(&[_, kind, high, low]) = bytes.first_chunk::<HEADER>()
+        && let Some(report) = bytes.split_off_mut(..HEADER * (1 + usize::from(u16::from_be_bytes([high, low]))))
+    {
+        let blocks = report.get_mut(2 * HEADER..).filter(|_| kind == RECEIVER_REPORT).unwrap_or_default();
+        for block in blocks.chunks_exact_mut(REPORT_BLOCK) {
+            if let Some((share, total)) = u32_at(block, 0).and_then(&mut loss_of) {
+                block[4..8].copy_from_slice(&(total.min(MAX_TOTAL_LOST) as u32).to_be_bytes());
+                block[4] = (256.0 * share) as u8;
+            }
+        }
+    }
+}
+
 /// Return a sender report, which relates RTP time to wall-clock time, so that receivers can synchronise audio and video.
 pub(crate) fn sender_report(ssrc: u32, time: u32, now: Instant, packets: u32, octets: u32) -> [u8; 28] {
     let ntp = ntp_time(now);
@@ -234,8 +280,13 @@ mod tests {
         bytes.extend([0x81, 205, 0, 3, 0, 0, 0, 9, 0, 0, 0, 7, 0xff, 0xff, 0, 5]);
         bytes.extend([0x81, 206, 0, 2, 0, 0, 0, 9, 0, 0, 0, 7]);
         bytes.extend([0x84, 206, 0, 4, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 8, 1, 0, 0, 0]);
-        let received =
-            RtcpFeedbackItem::Reception(ReceptionReport { ssrc: 7, lost: 0.25, highest: 0x1_0002, echo: None });
+        let received = RtcpFeedbackItem::Reception(ReceptionReport {
+            ssrc: 7,
+            lost: 0.25,
+            total_lost: 1,
+            highest: 0x1_0002,
+            echo: None,
+        });
         let lost = RtcpFeedbackItem::Nack(7, vec![0xffff, 0, 2]);
         assert_eq!(
             reports(&bytes),

@@ -14,7 +14,7 @@ const MAX_CLOCK_JUMP: Duration = Duration::from_secs(5);
 /// Maximum number of past offsets (`SequenceOffsetRange`) that are kept to renumber packets that arrive out of order.
 const MAX_RANGES: usize = 64;
 /// Number of outgoing sequence numbers, up to the newest, that a late packet can still get. Browsers discard older packets as replays.
-const REORDER_WINDOW: u64 = 1024;
+pub(crate) const REORDER_WINDOW: u64 = 1024;
 
 /// Maps sequence numbers, timestamps and picture ids of changing sources to those of one outgoing stream.
 #[derive(Default)]

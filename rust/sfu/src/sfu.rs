@@ -11,7 +11,7 @@ use str0m::config::DtlsCert;
 use str0m::crypto::from_feature_flags;
 use str0m::media::{MediaKind, Mid, Pt};
 use str0m::net::{Protocol, Receive};
-use str0m::rtp::{RtpPacket, Ssrc};
+use str0m::rtp::Ssrc;
 use str0m::{Candidate, Event as RtcEvent, IceConnectionState, IceCreds, Input, Output, RtcError};
 
 use crate::applied_sections::AppliedSections;
@@ -20,7 +20,7 @@ use crate::downtrack::{LayerPreference, LayerStatus};
 use crate::handover;
 use crate::outbox::{Outbox, TransportTuple};
 use crate::overload::{LoadSample, OverloadController};
-use crate::packet::{AudioLevel, Packet};
+use crate::packet::{AudioLevel, IncomingPacket, Packet};
 use crate::peer::{CHECK_COST, NetworkPath, Peer, PeerId, REPORT_COST, State, guarded, offered_credentials};
 use crate::peer_demux::PeerDemux;
 use crate::peers::Peers;
@@ -135,8 +135,8 @@ pub struct Sfu {
     /// Publishers that were asked for a lower bitrate, until the end of their limit has been sent often enough.
     limited_publishers: HashSet<PeerId>,
     bitrates_requested_at: Option<Instant>,
-    /// Space for the RTP packets that a poll of str0m yields. Empty between polls, and kept to save an allocation for each packet.
-    decrypted: Vec<RtpPacket>,
+    /// Space for the packets that a peer's `Ingress` releases. Empty between calls, and kept to save an allocation for each packet.
+    released: Vec<IncomingPacket>,
 }
 
 impl Sfu {
@@ -159,7 +159,7 @@ impl Sfu {
             overload_status: OverloadStatus::default(),
             limited_publishers: HashSet::default(),
             bitrates_requested_at: None,
-            decrypted: Vec::new(),
+            released: Vec::new(),
         })
     }
 
@@ -193,6 +193,7 @@ impl Sfu {
         let Some(peer) = self.peers.get(id) else {
             new_peer.read_fingerprints(offer)?;
             let answer = new_peer.answer(parsed)?;
+            new_peer.read_terms(&reduced);
             new_peer.applied = applied;
             handover::import(&mut new_peer, state);
             self.add_peer(id, new_peer, now);
@@ -204,6 +205,7 @@ impl Sfu {
         peer.applied = AppliedSections::default();
         let answer = peer.answer(parsed)?;
         peer.limit_payload_types(offer);
+        peer.read_terms(&reduced);
         peer.applied = applied;
         self.finish_negotiation(id, now);
         Ok(answer)
@@ -236,6 +238,7 @@ impl Sfu {
         peer.read_fingerprints(answer)?;
         peer.accept(parsed)?;
         peer.limit_payload_types(answer);
+        peer.read_terms(&reduced);
         peer.applied = applied;
         // A section may have got its source before this answer. Forwarding starts with an allocation, which audio never triggers later.
         if self.tracks.allocate_bandwidth(id, &mut self.peers, now) {
@@ -526,6 +529,7 @@ impl Sfu {
         });
         if let Err(error) = result {
             self.fail(id, &error);
+            self.released.clear();
             self.peers.mark_all_for_poll(); // the panic may have interrupted the processing of other peers
             self.flush(now);
         }
@@ -577,7 +581,7 @@ impl Sfu {
             peer.renew_session(protocol, from, to, false, now);
         }
         let result = peer.handle(input);
-        self.drain_output(id, result, now);
+        self.drain_output(id, result, if is_rtcp(bytes) { &[] } else { bytes }, now);
         self.flush(now);
     }
 
@@ -652,7 +656,7 @@ impl Sfu {
         while let Some(id) = self.peers.next_to_poll() {
             let Some(peer) = self.peers.get(id) else { continue };
             let result = peer.handle(Input::Timeout(now));
-            self.drain_output(id, result, now);
+            self.drain_output(id, result, &[], now);
         }
         while let Some((source, layer)) = self.tracks.pipe_requests.pop() {
             if self.shard.owns(source.peer) {
@@ -670,21 +674,30 @@ impl Sfu {
     }
 
     /// Process all output of a peer's str0m connection. `result` is the outcome of the preceding str0m call; an error removes the peer.
-    fn drain_output(&mut self, id: PeerId, result: Result<(), RtcError>, now: Instant) {
+    /// `datagram` is the input of that call, or empty for RTCP and timeouts.
+    fn drain_output(&mut self, id: PeerId, result: Result<(), RtcError>, datagram: &[u8], now: Instant) {
         if let Err(error) = result {
             return self.fail(id, &error);
         }
         let mut final_state = None;
-        let mut packets = std::mem::take(&mut self.decrypted);
+        let mut decrypted = None;
         while final_state.is_none() {
             let Some(peer) = self.peers.get(id) else { return };
             match peer.poll() {
                 Ok(Output::Timeout(due)) => {
-                    self.peers.set_timer(id, due);
+                    peer.ingress.receive(datagram, decrypted, &mut peer.rtc, &mut self.released, now);
+                    let repair_due = match peer.ingress.deadline {
+                        Some(deadline) if deadline <= now => self.poll_ingress(id, now),
+                        deadline => deadline,
+                    };
+                    self.peers.set_timer(id, repair_due.map_or(due, |repair_due| repair_due.min(due)));
                     break;
                 }
-                Ok(Output::Transmit(transmit)) => {
+                Ok(Output::Transmit(mut transmit)) => {
                     if !is_stun(&transmit.contents) {
+                        if let Some(report) = peer.ingress.correct_report(&transmit.contents) {
+                            transmit.contents = report.into();
+                        }
                         self.outbox.push(&transmit);
                         let (from, to) = (transmit.source, transmit.destination);
                         peer.egress.route = Some(TransportTuple { protocol: transmit.proto, from, to });
@@ -702,7 +715,7 @@ impl Sfu {
                 Ok(Output::Event(event)) => match event {
                     RtcEvent::RtpPacket(packet) => {
                         peer.last_media = Some(now);
-                        packets.push(packet);
+                        decrypted = Some(packet);
                     }
                     RtcEvent::IceConnectionStateChange(IceConnectionState::Checking) => {
                         self.report_state(id, State::Connecting)
@@ -716,16 +729,15 @@ impl Sfu {
                         self.report_state(id, State::Connecting);
                         self.report_state(id, State::Connected);
                     }
-                    RtcEvent::MediaIngressStats(stats) if !peer.ingress_limit.distorts_loss(now) => {
-                        peer.record_uplink_loss(stats.mid, stats.loss)
+                    RtcEvent::MediaIngressStats(stats) => {
+                        peer.ingress.round_trip = stats.rtt.unwrap_or(peer.ingress.round_trip);
                     }
                     RtcEvent::PeerStats(stats) if peer.egress.is_open() => {
                         let meter = &mut peer.egress.quality;
-                        meter.record_uplink(
-                            stats.ingress_loss_fraction.filter(|_| !peer.ingress_limit.distorts_loss(now)),
-                        );
                         meter.record_round_trip(stats.rtt);
-                        self.events.extend(meter.evaluate().map(|quality| Event::Quality(id, quality)));
+                        self.events.extend(
+                            meter.evaluate(peer.ingress.take_loss()).map(|quality| Event::Quality(id, quality)),
+                        );
                         peer.egress.write_padding(now, &mut self.outbox);
                         if let Some(check) = peer.keepalive_check(now) {
                             self.outbox.push(&check);
@@ -757,27 +769,47 @@ impl Sfu {
                 Err(error) => return self.fail(id, &error),
             }
         }
+        let mut packets = std::mem::take(&mut self.released);
         for packet in packets.drain(..) {
             self.receive_rtp(id, packet, now);
         }
-        self.decrypted = packets;
+        self.released = packets;
         if let Some(end) = final_state {
             self.report_state(id, end);
             self.remove_peer(id);
         }
     }
 
+    /// Send the due requests to a publisher, and release the video that has waited long enough. Return the time of the next call.
+    fn poll_ingress(&mut self, id: PeerId, now: Instant) -> Option<Instant> {
+        let peer = self.peers.get(id)?;
+        let (due, deadline) = (peer.ingress.poll(&mut self.released, now), peer.ingress.deadline);
+        due.nacks.iter().for_each(|nack| peer.egress.write_rtcp(nack, &mut self.outbox));
+        if let Some((rate, streams)) = due.bitrate {
+            peer.send_estimate(rate, &streams);
+            self.peers.mark_for_poll(id);
+        }
+        for ssrc in due.keyframes {
+            self.tracks.record_failed_repair(id, ssrc, &mut self.peers, now);
+        }
+        deadline
+    }
+
     /// Forward a decrypted packet of a publisher, unless its layer is shed.
-    fn receive_rtp(&mut self, id: PeerId, packet: RtpPacket, now: Instant) {
-        let ssrc = packet.header.ssrc;
-        let Some(mut packet) = self.tracks.parse(id, packet, &mut self.peers) else { return };
+    fn receive_rtp(&mut self, id: PeerId, packet: IncomingPacket, now: Instant) {
+        let ssrc = packet.ssrc;
+        let Some(mut packet) = self.tracks.parse(id, packet, &mut self.peers, now) else { return };
         if !packet.is_audio() {
             let is_shed = self.sheds(&packet, now);
             let Some(peer) = self.peers.get(id) else { return };
             if is_shed {
+                peer.ingress.interrupt(ssrc);
                 return peer.ingress_limit.drop_stream(ssrc, &mut peer.rtc, now);
             }
-            peer.ingress_limit.record_forwarded(ssrc, &packet, &mut peer.rtc);
+            peer.ingress_limit.record_forwarded(ssrc);
+            if packet.starts_keyframe {
+                peer.ingress.record_keyframe(ssrc, packet.seq);
+            }
         }
         for parameter_set in self.tracks.missing_parameter_sets(&mut packet) {
             self.forward(parameter_set, now);
@@ -882,6 +914,7 @@ impl Sfu {
     /// Remove all peers after a panic in the SFU, which may have left them in any state. Each gets an event `State::Failed`.
     pub fn reset(&mut self) {
         self.outbox.clear();
+        self.released.clear();
         self.events.extend(self.peers.ids().map(|id| Event::State(id, State::Failed)));
         self.peers = Peers::default();
         self.shard.clear_routes();

@@ -1,4 +1,4 @@
-//! SRTP and SRTCP (RFC 3711, RFC 7714): encryption of packets towards one peer, and decryption of its reports.
+//! SRTP and SRTCP (RFC 3711, RFC 7714): encryption of packets towards one peer, and decryption of its reports and late packets.
 
 use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use str0m::crypto::dtls::SrtpProfile;
@@ -27,6 +27,17 @@ pub(crate) struct SrtpEncryptor {
 
 pub(crate) struct SrtcpDecryptor {
     rtcp: Cipher,
+}
+
+/// Decryptor for a peer's RTP packets. The caller must reject replays.
+pub(crate) struct SrtpDecryptor {
+    rtp: Cipher,
+}
+
+/// Editor for the RTCP packets that str0m has encrypted for a peer.
+pub(crate) struct SrtcpEditor {
+    decryptor: SrtcpDecryptor,
+    encryptor: SrtpEncryptor,
 }
 
 /// Keys of one direction, for either RTP or RTCP (RFC 3711 § 4.3).
@@ -80,22 +91,26 @@ impl SrtpEncryptor {
     /// Encrypt an RTCP packet and append it to `out`.
     pub(crate) fn encrypt_rtcp(&mut self, report: &[u8], out: &mut Vec<u8>) {
         self.index += 1;
+        self.encrypt_rtcp_as(self.index, report, out);
+    }
+
+    fn encrypt_rtcp_as(&mut self, number: u32, report: &[u8], out: &mut Vec<u8>) {
         let (head, rest) = report.split_at(RTCP_HEAD);
         let ssrc = u32::from_be_bytes([head[4], head[5], head[6], head[7]]);
-        let index = (self.index | ENCRYPTED).to_be_bytes();
+        let index = (number | ENCRYPTED).to_be_bytes();
         let start = out.len();
         out.extend_from_slice(head);
         let body = out.len();
         match &mut self.rtcp {
             Cipher::Aead { cipher, salt } => {
-                let nonce = AeadAes128Gcm::rtcp_iv(*salt, ssrc, self.index);
+                let nonce = AeadAes128Gcm::rtcp_iv(*salt, ssrc, number);
                 cipher.encrypt(nonce, &[head, &index].concat(), rest, out);
                 out.extend_from_slice(&index);
             }
             Cipher::Counter { cipher, salt, auth_key } => {
                 let end = body + rest.len();
                 out.resize(end, 0);
-                let iv = Aes128CmSha1_80::rtp_iv(*salt, ssrc, self.index.into());
+                let iv = Aes128CmSha1_80::rtp_iv(*salt, ssrc, number.into());
                 cipher.encrypt(&iv, rest, &mut out[body..]).expect("the buffer is large enough");
                 out.extend_from_slice(&index);
                 out.resize(end + INDEX + Aes128CmSha1_80::HMAC_TAG_LEN, 0);
@@ -135,6 +150,54 @@ impl SrtcpDecryptor {
             }
         }
         Some(report)
+    }
+}
+
+impl SrtpDecryptor {
+    pub(crate) fn new(keys: &SrtpKeyMaterial) -> Option<Self> {
+        Some(Self { rtp: Cipher::new(keys.profile, SessionKeys::derive(keys, !keys.is_client, SRTP_LABEL)?, false)? })
+    }
+
+    /// Return the payload of a packet with this size of its header and this extended sequence number, or None if authentication fails.
+    pub(crate) fn decrypt(&mut self, encrypted: &[u8], header_size: usize, number: u64) -> Option<Vec<u8>> {
+        let (header, body) = encrypted.split_at_checked(header_size)?;
+        let ssrc = u32::from_be_bytes(*header.get(8..)?.first_chunk()?);
+        match &mut self.rtp {
+            Cipher::Aead { cipher, salt } => {
+                let mut payload = vec![0; body.len().checked_sub(AeadAes128Gcm::TAG_LEN)?];
+                let nonce = AeadAes128Gcm::rtp_iv(*salt, ssrc, (number >> 16) as u32, number as u16);
+                cipher.decrypt(nonce, header, body, &mut payload).map(|()| payload)
+            }
+            Cipher::Counter { cipher, salt, auth_key } => {
+                let mut payload = vec![0; body.len().checked_sub(Aes128CmSha1_80::HMAC_TAG_LEN)?];
+                let (signed, tag) = encrypted.split_at(header_size + payload.len());
+                if !Aes128CmSha1_80::rtp_verify(hmac, auth_key, signed, number, tag) {
+                    return None;
+                }
+                let iv = Aes128CmSha1_80::rtp_iv(*salt, ssrc, number);
+                cipher.decrypt(&iv, &signed[header_size..], &mut payload).ok().map(|()| payload)
+            }
+        }
+    }
+}
+
+impl SrtcpEditor {
+    pub(crate) fn new(keys: &SrtpKeyMaterial) -> Option<Self> {
+        let rtcp = Cipher::new(keys.profile, SessionKeys::derive(keys, keys.is_client, SRTCP_LABEL)?, false)?;
+        Some(Self { decryptor: SrtcpDecryptor { rtcp }, encryptor: ciphers(keys)?.0 })
+    }
+
+    /// Return a packet with changed content. The result has the nonce of the original, which must therefore never be sent.
+    pub(crate) fn edit(&mut self, encrypted: &[u8], change: impl FnOnce(&mut [u8])) -> Option<Vec<u8>> {
+        let mut report = self.decryptor.decrypt(encrypted)?;
+        change(&mut report);
+        let index = match self.decryptor.rtcp {
+            Cipher::Aead { .. } => encrypted.last_chunk()?,
+            Cipher::Counter { .. } => encrypted[report.len()..].first_chunk()?,
+        };
+        let mut edited = Vec::with_capacity(encrypted.len());
+        self.encryptor.encrypt_rtcp_as(u32::from_be_bytes(*index) & !ENCRYPTED, &report, &mut edited);
+        Some(edited)
     }
 }
 
@@ -222,6 +285,19 @@ mod tests {
     fn keys(profile: SrtpProfile, is_client: bool) -> SrtpKeyMaterial {
         let material = (0..profile.keying_material_len()).map(|at| at as u8).collect();
         SrtpKeyMaterial { profile, material, is_client }
+    }
+
+    #[test]
+    fn an_edited_report_equals_one_that_had_the_new_content_from_the_start() {
+        for keys in PROFILES.map(|profile| keys(profile, true)) {
+            let [original, expected] = [1, 2].map(|content| {
+                let mut encrypted = Vec::new();
+                let report = [0x80, 201, 0, 2, 0, 0, 0, 7, content, 0, 0, 0];
+                ciphers(&keys).unwrap().0.encrypt_rtcp_as(77, &report, &mut encrypted);
+                encrypted
+            });
+            assert_eq!(SrtcpEditor::new(&keys).unwrap().edit(&original, |report| report[8] = 2), Some(expected));
+        }
     }
 
     /// Master key and master salt of RFC 3711 § B.3.

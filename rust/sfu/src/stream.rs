@@ -14,6 +14,7 @@ use crate::capabilities::dependency_extension;
 use crate::dependencies::ForwardedLayers;
 use crate::descriptor::PayloadPatch;
 use crate::downtrack::{Forwarding, ForwardingAction};
+use crate::inherited_gaps::InheritedGaps;
 use crate::packet::{AudioLevel, Packet};
 use crate::rtcp;
 use crate::rtp_rewriter::RtpRewriter;
@@ -21,8 +22,10 @@ use crate::srtp::SrtpEncryptor;
 use crate::tracks::Section;
 use crate::working_set::WorkingSet;
 
-/// Number of packets kept for retransmission: 1.5 s of video at 3 Mbit/s.
+/// Number of packets kept for retransmission. The number doubles up to `MAX_HISTORY` if they span less than `HISTORY_TIME`.
 const HISTORY: usize = 512;
+const MAX_HISTORY: usize = 2_048;
+const HISTORY_TIME: Duration = Duration::from_millis(1_200);
 /// Interval between sender reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of padding packets that announce a stream without media. The first ones may arrive before the session description.
@@ -52,12 +55,15 @@ pub(crate) struct Ssrcs {
 pub(crate) struct OutgoingRtpStream {
     pub(crate) ssrcs: Ssrcs,
     pub(crate) is_audio: bool,
+    /// Whether the receiver has negotiated `nack`.
+    pub(crate) has_nack: bool,
+    pub(crate) inherited_gaps: InheritedGaps,
     mid: Mid,
     extensions: HeaderExtensionIds,
     /// Cached mapping from a source and its payload type to the subscriber's payload types (None if the codec is not negotiated).
     format: Option<(Section, Pt, Option<PayloadTypes>)>,
     rewriter: RtpRewriter,
-    /// Ring buffer of sent packets for retransmission, indexed by sequence number modulo `HISTORY`. Empty for audio, which has `AudioHistory`.
+    /// Ring buffer of sent packets for retransmission, indexed by sequence number modulo its length. Empty for audio, which has `AudioHistory`.
     history: Vec<Option<RetransmittablePacket>>,
     /// Latest sequence number of the RTX stream.
     rtx_seq: u64,
@@ -109,6 +115,8 @@ struct RetransmittablePacket {
     layers: ForwardedLayers,
     packet: Arc<Packet>,
     resent_at: Option<Instant>,
+    /// Encrypted packet for a receiver without RTX. The retransmission has the same nonce, so it must not differ in any bit.
+    datagram: Option<Box<[u8]>>,
 }
 
 /// A packet that the receiver has requested by a NACK.
@@ -122,7 +130,7 @@ pub(crate) struct LostPacket {
 pub(crate) struct SentPacketRecord {
     /// Size in bytes, without the UDP and IP headers.
     pub(crate) size: usize,
-    /// Sequence number, if the packet can be retransmitted.
+    /// Sequence number, if the packet can be retransmitted by RTX.
     pub(crate) kept: Option<u64>,
 }
 
@@ -134,6 +142,8 @@ impl OutgoingRtpStream {
         Self {
             ssrcs,
             is_audio: false,
+            has_nack: false,
+            inherited_gaps: InheritedGaps::default(),
             mid,
             extensions: HeaderExtensionIds::default(),
             format: None,
@@ -241,6 +251,7 @@ impl OutgoingRtpStream {
         }
         let format = self.format.and_then(|(_, _, format)| format)?;
         let rewritten = self.rewriter.rewrite(&packet)?;
+        self.inherited_gaps.record_sent(rewritten.seq, packet.arrived);
         let start = out.len();
         let (pt, payload) = match (packet.primary_offset, format.red) {
             (Some(_), Some(pt)) => (pt, &packet.payload[..]),
@@ -268,11 +279,8 @@ impl OutgoingRtpStream {
         self.packets = self.packets.wrapping_add(1);
         self.octets = self.octets.wrapping_add(size as u32);
         let kept = (format.rtx.is_some() && self.ssrcs.rtx.is_some()).then_some(rewritten.seq);
-        if kept.is_some() {
-            if self.history.is_empty() {
-                self.history.resize_with(HISTORY, || None);
-            }
-            self.history[rewritten.seq as usize % HISTORY] = Some(RetransmittablePacket {
+        if kept.is_some() || (self.has_nack && !self.is_audio) {
+            self.keep(RetransmittablePacket {
                 number: rewritten.seq,
                 time: rewritten.time,
                 marker,
@@ -281,9 +289,41 @@ impl OutgoingRtpStream {
                 layers,
                 packet,
                 resent_at: None,
+                datagram: kept.is_none().then(|| out[start..].into()),
             });
         }
         Some(SentPacketRecord { size: out.len() - start, kept })
+    }
+
+    /// Return the position of a sequence number in `history`, whose length is a power of two.
+    fn slot(&self, number: u64) -> usize {
+        number as usize & (self.history.len().max(HISTORY) - 1)
+    }
+
+    fn keep(&mut self, sent: RetransmittablePacket) {
+        let is_recent = |old: &RetransmittablePacket| old.packet.arrived + HISTORY_TIME > sent.packet.arrived;
+        let lacks_space =
+            self.history.get(self.slot(sent.number)).is_none_or(|old| old.as_ref().is_some_and(is_recent));
+        if lacks_space && self.history.len() < MAX_HISTORY {
+            let earlier = mem::take(&mut self.history);
+            self.history.resize_with(HISTORY.max(2 * earlier.len()), || None);
+            earlier.into_iter().flatten().for_each(|old| self.store(old));
+        }
+        self.store(sent);
+    }
+
+    fn store(&mut self, sent: RetransmittablePacket) {
+        let slot = self.slot(sent.number);
+        self.history[slot] = Some(sent);
+    }
+
+    fn find_sent(&self, number: u64) -> Option<&RetransmittablePacket> {
+        self.history.get(self.slot(number))?.as_ref().filter(|sent| sent.number == number)
+    }
+
+    /// Return the datagram that repeats a packet for a receiver without RTX.
+    pub(crate) fn sent_datagram(&self, number: u64) -> Option<&[u8]> {
+        self.find_sent(number)?.datagram.as_deref()
     }
 
     /// Announce the stream by some padding packets of this payload type, unless media start first.
@@ -324,7 +364,8 @@ impl OutgoingRtpStream {
     /// Return a packet that the receiver has reported as lost, if the packet can be retransmitted now. `interval` is the minimum time
     /// between two retransmissions of a packet.
     pub(crate) fn find_lost(&mut self, number: u16, interval: Duration, now: Instant) -> Option<LostPacket> {
-        let sent = self.history.get_mut(usize::from(number) % HISTORY)?.as_mut()?;
+        let slot = self.slot(number.into());
+        let sent = self.history.get_mut(slot)?.as_mut()?;
         if sent.number as u16 != number || sent.resent_at.is_some_and(|at| now < at + interval) {
             return None;
         }
@@ -343,17 +384,18 @@ impl OutgoingRtpStream {
     ) -> Option<usize> {
         let ssrc = self.ssrcs.rtx?;
         let pt = self.format.and_then(|(_, _, format)| format)?.rtx?;
-        let sent = self.history.get(number as usize % HISTORY)?.as_ref().filter(|sent| sent.number == number)?;
+        let sent = self.find_sent(number)?;
         let start = out.len();
-        self.rtx_seq += 1;
-        let fixed = FixedHeader { marker: sent.marker, pt, number: self.rtx_seq as u16, time: sent.time, ssrc };
+        let rtx_seq = self.rtx_seq + 1;
+        let fixed = FixedHeader { marker: sent.marker, pt, number: rtx_seq as u16, time: sent.time, ssrc };
         let (header, length) = self.header(&fixed, sent.packet.audio_level, stamp, true);
         scratch.clear();
         scratch.extend_from_slice(&(number as u16).to_be_bytes());
         scratch.extend_from_slice(&sent.packet.payload);
         sent.patch.apply(&mut scratch[2..]);
         let header = self.add_dependencies(&header[..length], &sent.packet, sent.frame, sent.layers);
-        encryptor.encrypt_rtp(&header, ssrc, self.rtx_seq, scratch, out);
+        encryptor.encrypt_rtp(&header, ssrc, rtx_seq, scratch, out);
+        self.rtx_seq = rtx_seq;
         Some(out.len() - start)
     }
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use foldhash::{HashMap, HashSet};
 use str0m::format::Codec;
-use str0m::media::{Mid, Rid, Rids};
-use str0m::rtp::{RtpPacket, Ssrc};
+use str0m::media::Mid;
+use str0m::rtp::Ssrc;
 
 pub(crate) use self::shedding::FULL_TIER;
 use self::shedding::VideoLimit;
@@ -18,7 +18,7 @@ use crate::dependencies::DependencyReader;
 use crate::downtrack::{Downtrack, ForwardingAction, LayerPreference, LayerSelectionReason, LayerStatus};
 use crate::frames::PendingFrames;
 use crate::keyframe_cache::{CacheUsage, KeyframeCache, MAX_TRACK_BYTES};
-use crate::packet::Packet;
+use crate::packet::{IncomingPacket, Packet};
 use crate::parameter_sets::ParameterSets;
 use crate::peer::PeerId;
 use crate::peers::Peers;
@@ -43,7 +43,7 @@ const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 /// Time without a packet after which a layer is inactive, provided that the other layers have sent `INACTIVE_FRAMES` frames meanwhile.
 const INACTIVE_AFTER: Duration = Duration::from_millis(500);
 const INACTIVE_FRAMES: u64 = 8;
-/// Duration of a packet loss beyond which the publisher no longer retransmits, so that subscribers need a key frame.
+/// Silence before a gap from which a key frame is requested at once, without waiting for the end of the gap's repair.
 const MAX_GAP: Duration = Duration::from_millis(500);
 /// Bitrate assumed for the lowest layer until the bitrate has been measured, in bits per second.
 const ASSUMED_BITRATE: f64 = 150e3;
@@ -468,17 +468,9 @@ impl Tracks {
         if let Some(&(mid, layer)) = self.senders.get(&(from, ssrc)) {
             return Some((Section { peer: from, mid }, layer));
         }
-        let rtc = &mut peers.get(from)?.rtc;
-        let mut api = rtc.direct_api();
-        let stream = api.stream_rx(&ssrc)?;
-        let (mid, rid) = (stream.mid(), stream.rid());
-        let rids: &[Rid] = match rtc.media(mid)?.rids_rx() {
-            Rids::Specific(rids) => rids,
-            Rids::Any | Rids::None => &[],
-        };
-        let layer = rids.iter().take(MAX_LAYERS).position(|&other| Some(other) == rid).unwrap_or(0);
+        let (mid, layer, count) = peers.get(from)?.locate_stream(ssrc)?;
         let source = Section { peer: from, mid };
-        let track = self.add_layers(source, 0..rids.len().clamp(layer + 1, MAX_LAYERS));
+        let track = self.add_layers(source, 0..count.clamp(layer + 1, MAX_LAYERS));
         let layer = track.layers.iter().position(|other| other.index == layer)?;
         if let Some(before) = track.layers[layer].sender.replace(ssrc) {
             self.senders.remove(&(from, before));
@@ -517,16 +509,32 @@ impl Tracks {
     }
 
     /// Parse a packet of a publisher. Return None if it is malformed or belongs to no known stream.
-    pub(crate) fn parse(&mut self, from: PeerId, packet: RtpPacket, peers: &mut Peers) -> Option<Packet> {
-        let (source, layer) = self.find_layer(from, packet.header.ssrc, peers)?;
-        let pt = packet.header.payload_type;
+    pub(crate) fn parse(
+        &mut self,
+        from: PeerId,
+        packet: IncomingPacket,
+        peers: &mut Peers,
+        now: Instant,
+    ) -> Option<Packet> {
+        let IncomingPacket { ssrc, pt, mut fields, report } = packet;
+        let (source, layer) = self.find_layer(from, ssrc, peers)?;
         let codecs = peers.get(from)?.rtc.codec_config();
         let format = *codecs.find(|format| format.pt() == pt || format.red() == Some(pt))?;
-        let report = packet.last_sender_info;
-        let mut packet = Packet::parse(packet, source, layer, format)?;
+        fields.is_red = format.red() == Some(pt);
+        let mut packet = Packet::new(fields, source, layer, format)?;
         let clock = self.clocks.entry(from).or_default();
         packet.captured = clock.captured_at(packet.time, packet.clock_rate(), packet.arrived, report);
+        packet.arrived = now; // the wait for a repair must not count as time in a subscriber's queue
         Some(packet)
+    }
+
+    /// Request a key frame for a publisher's stream whose repair has failed.
+    pub(crate) fn record_failed_repair(&mut self, from: PeerId, ssrc: Ssrc, peers: &mut Peers, now: Instant) {
+        let Some(&(mid, layer)) = self.senders.get(&(from, ssrc)) else { return };
+        let source = Section { peer: from, mid };
+        self.track(source).layers[usize::from(layer)].needs_keyframe = true;
+        self.may_need_keyframes.insert(source);
+        self.request_keyframes(peers, now);
     }
 
     /// Return the parameter sets to forward before a packet of a publisher, and renumber the packet to make room for them.

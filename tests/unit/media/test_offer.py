@@ -179,6 +179,21 @@ def test_opus_is_answered_with_nack_only_if_the_offer_has_it(feedback: str, has_
     assert ("a=rtcp-fb:111 nack\r\n" in answer) == has_nack
 
 
+@pytest.mark.parametrize("feedback", ["nack", "nack pli"])
+def test_video_is_answered_with_nack_only_if_the_offer_has_it(feedback: str) -> None:
+    wanted = Offer.parse(offer(media("VP8", f"a=rtcp-fb:96 {feedback}")), CODECS)
+    answer = complete_answer(wanted, engine(offer(media("VP8", "a=rtcp-fb:96 nack"))))
+    assert ("a=rtcp-fb:96 nack\r\n" in answer) == (feedback == "nack")
+
+
+@pytest.mark.parametrize(
+    "line", ["a=ssrc-group:FID 1 2", "a=ssrc-group:SIM 1 3", "a=rtcp-fb:96 ccm fir", "a=rtcp-fb:* nack"]
+)
+def test_source_groups_and_feedback_reach_the_engine(line: str) -> None:
+    wanted = Offer.parse(offer(media("VP8", line)), CODECS)
+    assert f"{line}\r\n" in NegotiatedSections().extend(wanted).description(wanted, simulcast=True).text
+
+
 @pytest.mark.parametrize(
     ("simulcast", "best", "told_apart"),
     [

@@ -238,12 +238,12 @@ fn is_check(bytes: &[u8]) -> bool {
     bytes.starts_with(&[0, 1])
 }
 
-fn is_rtp(bytes: &[u8]) -> bool {
+pub(crate) fn is_rtp(bytes: &[u8]) -> bool {
     matches!(bytes, [128..=191, 0..192 | 224.., ..])
 }
 
 /// Return the next datagram that has arrived by now.
-fn next_arrival(under_way: &mut BTreeMap<(Instant, u32), Vec<u8>>, now: Instant) -> Option<Vec<u8>> {
+pub(crate) fn next_arrival(under_way: &mut BTreeMap<(Instant, u32), Vec<u8>>, now: Instant) -> Option<Vec<u8>> {
     under_way.first_entry().filter(|entry| entry.key().0 <= now).map(|entry| entry.remove())
 }
 

@@ -1,0 +1,115 @@
+//! A sender on a poor link: what its viewer sees, and to whom the loss is charged.
+
+use std::time::Duration;
+
+use str0m::rtp::rtcp::Rtcp;
+
+use crate::two_links::{Layers, NACK, RTX, SENDER, TRANSPORT_NUMBER, TwoLinks, VIEWER};
+
+/// Start a call of an encoder that ignores key frame requests, and whose key frames have 200 packets.
+fn encoder(omitted: &[&str], bitrate: usize) -> TwoLinks {
+    let mut call = TwoLinks::new(Layers::Single, omitted, &[]);
+    (call.bitrate, call.keyframe_bytes) = (bitrate, 220_000);
+    call.run(10.0);
+    call
+}
+
+fn count_keyframe_requests(call: &TwoLinks) -> usize {
+    call.sender.rtcp.iter().filter(|rtcp| matches!(rtcp, Rtcp::Pli(_))).count()
+}
+
+#[test]
+fn lost_video_is_repaired_with_and_without_rtx_at_high_bitrates() {
+    for omitted in [&[][..], &[RTX, TRANSPORT_NUMBER]] {
+        for bitrate in [1_600_000, 6_000_000] {
+            let mut call = encoder(omitted, bitrate);
+            call.sender.lose(0.01);
+            let seen = call.run(40.0);
+            assert!(seen.shown > 0.99 && seen.frozen <= 0.4, "1 %, {bitrate} bit/s, without {omitted:?}: {seen:?}");
+            call.sender.lose(0.05);
+            let seen = call.run(20.0);
+            assert!(seen.shown > 0.95, "5 %, {bitrate} bit/s, without {omitted:?}: {seen:?}");
+        }
+    }
+}
+
+#[test]
+fn reordered_video_is_neither_lost_nor_forwarded_out_of_order() {
+    for omitted in [&[][..], &[RTX], &[RTX, NACK]] {
+        let mut call = TwoLinks::new(Layers::Single, omitted, &[RTX]);
+        call.run(10.0); // without RTX, the unit needs the round-trip time from the first reports
+        call.sender.line.jitter = Duration::from_millis(30);
+        let seen = call.run(10.0);
+        assert!(seen.shown > 0.99 && call.viewer.rtp.is_sorted_by_key(|header| header.sequence_number), "{seen:?}");
+        assert_eq!((count_keyframe_requests(&call), call.rated_loss(SENDER)), (0, 0), "without {omitted:?}");
+    }
+}
+
+#[test]
+fn a_dropout_of_a_second_costs_an_encoder_no_frame() {
+    for omitted in [&[][..], &[RTX]] {
+        let mut call = encoder(omitted, 2_500_000);
+        call.sender.lose(1.0);
+        let during = call.run(1.0);
+        call.sender.lose(0.0);
+        let after = call.run(9.0);
+        assert!(during.shown + 9.0 * after.shown > 9.9 && after.frozen < 0.5, "{during:?}, {after:?}");
+    }
+}
+
+#[test]
+fn a_sender_without_retransmissions_is_asked_for_a_key_frame_at_once() {
+    let mut call = TwoLinks::new(Layers::Single, &[RTX, NACK], &[]);
+    (call.adapts, call.sender.line.loss) = (true, 1.0);
+    call.run(0.05);
+    call.sender.line.loss = 0.0;
+    let seen = call.run(3.0); // the viewer requests no key frames
+    assert!(seen.shown > 0.88 && count_keyframe_requests(&call) == 1, "{seen:?}");
+}
+
+#[test]
+fn loss_is_reported_before_repair_and_charged_only_to_its_own_link() {
+    for omitted in [&[][..], &[RTX], &[RTX, NACK]] {
+        let mut call = TwoLinks::new(Layers::Single, omitted, &[TRANSPORT_NUMBER]);
+        call.sender.line.loss = 0.15;
+        call.run(10.0);
+        call.run(10.0);
+        let reported: Vec<f64> = (call.sender.rtcp.iter())
+            .filter_map(|rtcp| if let Rtcp::ReceiverReport(report) = rtcp { report.reports.get(0) } else { None })
+            .map(|block| f64::from(block.fraction_lost) / 256.0)
+            .collect();
+        let mean = reported.iter().sum::<f64>() / reported.len() as f64;
+        let rated = [SENDER, VIEWER].map(|peer| call.rated_loss(peer));
+        assert!(
+            (0.12..0.18).contains(&mean) && matches!(rated, [11..=19, 0]),
+            "without {omitted:?}: {mean}, {rated:?}"
+        );
+        call.sender.line.loss = 0.0;
+        assert!(call.run(16.0).shown > 0.85 && call.rated_loss(SENDER) < 2, "the trouble ends with its cause");
+    }
+}
+
+#[test]
+fn a_viewer_is_still_charged_with_its_own_loss_behind_a_lossy_sender() {
+    let mut call = TwoLinks::new(Layers::Single, &[RTX, NACK], &[RTX, NACK]);
+    (call.sender.line.loss, call.viewer.line.loss) = (0.15, 0.08);
+    call.run(30.0);
+    assert!((3..=11).contains(&call.rated_loss(VIEWER)), "{}", call.rated_loss(VIEWER));
+}
+
+#[test]
+fn a_sender_without_transport_feedback_follows_the_capacity_of_its_link() {
+    let mut call = TwoLinks::new(Layers::Single, &[TRANSPORT_NUMBER], &[]);
+    call.adapts = true;
+    for (rate, loss, expected) in [(None, 0.05, 2_000..2_001), (Some(400e3), 0.0, 220..450), (None, 0.0, 2_000..2_001)]
+    {
+        (call.sender.line.rate, call.sender.line.loss) = (rate, loss);
+        call.run(15.0);
+        let seen = call.run(20.0);
+        assert!(
+            expected.contains(&(call.bitrate / 1_000)) && seen.shown > 0.95,
+            "{rate:?}: {}, {seen:?}",
+            call.bitrate
+        );
+    }
+}
