@@ -1,14 +1,15 @@
-/* Joins two TAP devices like a cable with loss, delay and a limited rate, for kernels without netem.
+/* Joins two TAP devices like a cable with loss, delay, reordering and a limited rate, for kernels without netem.
  *
  *     network_shaper NEAR FAR
  *
  * Prints "ready" once both devices exist. Each line of standard input sets one direction, named by the device that its frames go to:
  *
- *     near|far LOSS_PERCENT DELAY_MS KBIT_PER_S QUEUE_MS BURST_MS SEED
+ *     near|far LOSS_PERCENT DELAY_MS KBIT_PER_S QUEUE_MS BURST_MS SEED LATE_PERCENT LATE_MS
  *
  * and is answered with "done". A rate of 0 is unlimited. Frames that would wait longer than the queue allows are dropped, as in a
  * router. With a BURST_MS of 0, frames are lost independently. Otherwise all frames are lost during bursts of that mean length, whose
- * times depend only on SEED (Gilbert model). The program ends with standard input.
+ * times depend only on SEED (Gilbert model). LATE_PERCENT of the frames take LATE_MS longer, so that others overtake them.
+ * The program ends with standard input.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -31,14 +32,18 @@ struct frame {
     char bytes[MAX_FRAME];
 };
 
+struct ring {
+    unsigned long head, tail;
+    struct frame frames[MAX_QUEUED];
+};
+
 /* All times are in seconds, the rate in bits per second. */
 struct direction {
-    double loss, delay, rate, queue, burst;
+    double loss, delay, rate, queue, burst, late_share, late_delay;
     double burst_begin, burst_end; /* the current or next burst of loss */
     unsigned short burst_random[3];
     double free_at; /* when the last queued frame has been transmitted */
-    unsigned long head, tail;
-    struct frame *frames;
+    struct ring punctual, late;
 };
 
 static double now(void) {
@@ -70,8 +75,11 @@ static int is_lost(struct direction *to, double arrival) {
 }
 
 static void receive(struct direction *to, int source) {
-    while (to->head - to->tail < MAX_QUEUED) {
-        struct frame *frame = &to->frames[to->head % MAX_QUEUED];
+    for (;;) {
+        int is_late = to->late_share > 0 && drand48() < to->late_share;
+        struct ring *ring = is_late ? &to->late : &to->punctual;
+        if (ring->head - ring->tail == MAX_QUEUED) return;
+        struct frame *frame = &ring->frames[ring->head % MAX_QUEUED];
         frame->size = read(source, frame->bytes, MAX_FRAME);
         if (frame->size <= 0) return;
         double arrival = now();
@@ -82,14 +90,18 @@ static void receive(struct direction *to, int source) {
             start += (double)frame->size * 8 / to->rate;
             to->free_at = start;
         }
-        frame->due = start + to->delay;
-        to->head++;
+        frame->due = start + to->delay + (is_late ? to->late_delay : 0);
+        ring->head++;
     }
 }
 
-static void deliver(struct direction *to, int target) {
-    for (; to->tail != to->head; to->tail++) {
-        struct frame *frame = &to->frames[to->tail % MAX_QUEUED];
+static double next_due(const struct ring *ring) {
+    return ring->tail == ring->head ? INFINITY : ring->frames[ring->tail % MAX_QUEUED].due;
+}
+
+static void deliver(struct ring *ring, int target) {
+    for (; ring->tail != ring->head; ring->tail++) {
+        struct frame *frame = &ring->frames[ring->tail % MAX_QUEUED];
         if (frame->due > now()) return;
         if (write(target, frame->bytes, (size_t)frame->size) < 0) continue; /* the device is down: the frame is lost */
     }
@@ -101,9 +113,7 @@ int main(int count, char **names) {
         return 2;
     }
     int devices[] = {open_tap(names[1]), open_tap(names[2])};
-    struct direction towards[2] = {0};
-    for (int end = NEAR; end <= FAR; end++) towards[end].frames = calloc(MAX_QUEUED, sizeof(struct frame));
-    if (!towards[NEAR].frames || !towards[FAR].frames) return 1;
+    static struct direction towards[2];
     setvbuf(stdin, NULL, _IONBF, 0); /* poll does not see what stdio has buffered */
     puts("ready");
     fflush(stdout);
@@ -111,8 +121,7 @@ int main(int count, char **names) {
         double wait = 1;
         for (int end = NEAR; end <= FAR; end++) {
             struct direction *to = &towards[end];
-            if (to->tail == to->head) continue;
-            double left = to->frames[to->tail % MAX_QUEUED].due - now();
+            double left = fmin(next_due(&to->punctual), next_due(&to->late)) - now();
             if (left < wait) wait = left > 0 ? left : 0;
         }
         struct timespec timeout = {(time_t)wait, (long)((wait - (double)(time_t)wait) * 1e9)};
@@ -120,19 +129,23 @@ int main(int count, char **names) {
         if (ppoll(inputs, 3, &timeout, NULL) < 0) continue;
         for (int end = NEAR; end <= FAR; end++) {
             receive(&towards[end], devices[!end]);
-            deliver(&towards[end], devices[end]);
+            deliver(&towards[end].punctual, devices[end]);
+            deliver(&towards[end].late, devices[end]);
         }
         if (inputs[2].revents) {
             char end[8];
-            double loss, delay, rate, queue, burst;
+            double loss, delay, rate, queue, burst, late_share, late_delay;
             unsigned short seed;
             if (scanf("%7s %lf %lf %lf %lf %lf %hu", end, &loss, &delay, &rate, &queue, &burst, &seed) != 7) return 0;
+            if (scanf("%lf %lf", &late_share, &late_delay) != 2) return 0;
             struct direction *to = &towards[strcmp(end, "near") ? FAR : NEAR];
             to->loss = loss / 100;
             to->delay = delay / 1e3;
             to->rate = rate * 1e3;
             to->queue = queue / 1e3;
             to->burst = burst / 1e3;
+            to->late_share = late_share / 100;
+            to->late_delay = late_delay / 1e3;
             to->burst_end = now();
             memcpy(to->burst_random, (unsigned short[]){0x330e, seed, 0}, sizeof to->burst_random); /* as srand48 does */
             puts("done");

@@ -1,4 +1,4 @@
-"""ShapedLink: link of a simulated host with adjustable delay, loss and bandwidth.
+"""ShapedLink: link of a simulated host with adjustable delay, loss, reordering and bandwidth.
 
 A program (`network_shaper.c`) connects two TAP devices, because not every kernel has netem. Needs root, `ip` (iproute2) and a C
 compiler.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
@@ -61,21 +62,25 @@ class ShapedLink:
         queue_ms: float = QUEUE_MS,
         burst_ms: float = 0,
         seed: int = 0,
+        late: float = 0,
+        late_ms: float = 0,
     ) -> None:
         """Configure the direction towards `near` (the host receives) or `far` (the host sends).
 
-        With `burst_ms`, frames are lost in bursts of that mean length, at times that depend only on `seed`.
+        With `burst_ms`, frames are lost in bursts of that mean length, at times that depend only on `seed`. `late` is the
+        percentage of the frames that take `late_ms` longer, and so arrive out of order.
         """
         require("shaped_link")
         assert self._process.stdin is not None
         assert self._process.stdout is not None
-        self._process.stdin.write(f"{end} {loss} {delay_ms} {kbit} {queue_ms} {burst_ms} {seed}\n")
+        self._process.stdin.write(f"{end} {loss} {delay_ms} {kbit} {queue_ms} {burst_ms} {seed} {late} {late_ms}\n")
         self._process.stdin.flush()
         assert self._process.stdout.readline() == "done\n", "the shaper has read it"
 
     def close(self) -> None:
         assert self._process.stdin is not None
         assert self._process.stdout is not None
-        self._process.stdin.close()
+        with suppress(BrokenPipeError):  # Ctrl-C also ends the shaper
+            self._process.stdin.close()
         self._process.wait(timeout=TIMEOUT_SECONDS)
         self._process.stdout.close()
