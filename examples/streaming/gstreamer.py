@@ -11,6 +11,8 @@ pipeline = Gst.parse_launch("""webrtcbin name=whip bundle-policy=max-bundle
     audiotestsrc is-live=true ! opusenc ! rtpopuspay pt=111 ! whip.
     videotestsrc is-live=true ! vp8enc deadline=1 ! rtpvp8pay pt=96 picture-id-mode=15-bit ! whip.""")
 whip = pipeline.get_by_name("whip")
+video = whip.emit("get-transceiver", 1)
+video.set_property("do-nack", True)  # without retransmissions, each lost packet freezes the picture
 
 
 def publish():
