@@ -103,7 +103,7 @@ def replicated_state(snapshot: Snapshot, now: float) -> dict[str, Any]:
     """Return the fields of a snapshot by path, without those that may be out of date in a replica.
 
     A successor expires audio levels, early candidates and old events by its own timers, and sets `last_seq` when a client
-    resumes. A quality score is replicated when it is announced.
+    resumes. A quality score and its measurements are replicated when the score is announced.
     """
     decoded = msgspec.msgpack.decode(msgspec.msgpack.encode(snapshot), type=Snapshot)
     room = decoded.room
@@ -119,6 +119,10 @@ def replicated_state(snapshot: Snapshot, now: float) -> dict[str, Any]:
         for transport in participant.transports:
             drop_expired(transport.early_candidates)
         fields = msgspec.structs.asdict(participant)
+        fields["transports"] = [
+            msgspec.structs.replace(transport, measurement=transport.measurement is not None)
+            for transport in participant.transports
+        ]
         fields["quality"] = participant.quality.announced
         fields["session"] = msgspec.structs.replace(participant.session, last_seq=0)
         state |= {f"{participant.peer}.{name}": value for name, value in fields.items()}

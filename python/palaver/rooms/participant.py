@@ -789,36 +789,31 @@ class Participant(Struct, eq=False):
         return self.history
 
     def rate_connection(self, now: float) -> None:
-        """Rate the connection by its worse direction, from the client's report and the media node's measurements."""
+        """Rate the participant's own link by its worse direction, from the media node's measurements and the client's report.
+
+        The loss and jitter that a client sees in received media include those of the publishers and of pipes. They count only
+        if the media node does not measure the downlink.
+        """
         history = self.ensure_history()
         report = history.report
-        losses = {"send": report.loss_up or 0.0, "recv": report.loss_down or 0.0, None: 0.0}
-        rtt_ms = report.rtt_ms or 0.0
+        losses = {"send": report.loss_up or 0.0, "recv": 0.0, None: 0.0}
+        rtt_ms, jitter_ms = report.rtt_ms or 0.0, 0.0
         receiving = {consumer.transport for consumer in self.consumers.values()}
+        is_downlink_measured = False
         for transport in self.transports.values():
             if transport.measurement is not None and transport.state != "failed":
                 direction = transport.direction
                 if transport.id in receiving:  # LiveKit's clients also send on this transport
                     direction = None if direction == "send" and self.producers else "recv"
-                # On a link without loss, the engine has measured up to 18 % of Chromium's uplink as lost. The client's figure
-                # comes from the engine's own receiver reports, which count only media.
-                if direction != "send" or report.loss_up is None:
-                    losses[direction] = max(losses[direction], transport.measurement[0])
+                is_downlink_measured |= direction != "send"
+                losses[direction] = max(losses[direction], transport.measurement[0])
                 rtt_ms = max(rtt_ms, transport.measurement[1])
-        if losses["recv"]:
-            losses["recv"] = max(0.0, losses["recv"] - self._publishers_loss())
+        if not is_downlink_measured:
+            losses["recv"], jitter_ms = report.loss_down or 0.0, report.jitter_ms or 0.0
         loss = max(losses.values())
-        score = mean_opinion_score(rtt_ms, report.jitter_ms or 0.0, loss)
+        score = mean_opinion_score(rtt_ms, jitter_ms, loss)
         history.add(QualitySample(score, loss, losses["send"], losses["recv"], rtt_ms), now)
         self.quality.update(score)
-
-    def _publishers_loss(self) -> float:
-        """Return the mean loss of the received tracks on their way to the media node, which receivers count as their own."""
-        participants = {} if self.session.room is None else self.session.room.participants
-        sources = (consumer.source for consumer in self.consumers.values() if not consumer.paused)
-        peers = [source.peer for source in sources if not source.paused]
-        histories = (participants[peer].history for peer in peers if peer in participants)
-        return sum(history.latest.loss_up for history in histories if history and history.latest) / max(1, len(peers))
 
     def can_drop(self, transport: WebRtcTransport) -> bool:
         """Return whether a transport may be closed to make room for a new one: unused, and failed or never negotiated."""

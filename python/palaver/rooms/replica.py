@@ -100,6 +100,7 @@ class TransportRecord(Record, frozen=True):
     early_candidates: list[CandidateBatch]
     awaits_answer: bool = False
     loss: MediaLoss | None = None
+    measurement: tuple[float, float] | None = None
 
 
 class ProducerRecord(Record, frozen=True):

@@ -877,6 +877,8 @@ class MediaEventHandler:
         transport = None if participant is None else participant.transports.get(handle.transport)
         if room is None or participant is None or transport is None:
             return
+        if transport.measurement is None:  # later measurements are replicated when they change the announced score
+            room.mark_changed(participant.peer)
         transport.measurement = loss, rtt_ms
         room.rate_connection(participant)
         self.sessions.deliver_all()

@@ -100,17 +100,32 @@ def test_leave_event_keeps_the_quality_of_a_call_when_the_room_closes() -> None:
 def test_loss_of_a_publisher_is_not_blamed_on_its_subscribers() -> None:
     call = MeasuredCall()
     call.measure(call.anna, 0.3)
-    call.measure(call.ben, 0.3)
+    call.measure(call.ben, 0.0)
+    call.ben.call("networkQuality", lossDown=0.5, jitterMs=200)  # a pipe has lost further packets
     summaries = call.close()
     assert (summaries["anna"].poor, summaries["anna"].loss_up, summaries["anna"].loss_down) == (True, 0.3, 0)
     assert (summaries["ben"].poor, summaries["ben"].loss) == (False, 0)
 
 
-def test_reported_uplink_loss_replaces_the_measured_one() -> None:
+def test_loss_of_a_subscriber_counts_although_its_publisher_loses_as_much() -> None:
+    call = MeasuredCall()
+    call.measure(call.anna, 0.15)
+    call.measure(call.ben, 0.15)
+    ben = call.close()["ben"]
+    assert (ben.poor, ben.loss_down) == (True, 0.15)
+
+
+def test_reported_downlink_loss_counts_without_a_measurement() -> None:
+    call = MeasuredCall()
+    call.ben.call("networkQuality", lossDown=0.15)
+    assert call.close()["ben"].poor
+
+
+def test_measured_uplink_loss_counts_despite_a_good_report() -> None:
     call = MeasuredCall()
     call.anna.call("networkQuality", lossUp=0.01)
     call.measure(call.anna, 0.2)
-    assert call.close()["anna"].loss == 0.01
+    assert call.close()["anna"].loss_up == 0.2
 
 
 def test_loss_of_a_transport_that_carries_both_directions_is_given_no_direction() -> None:
