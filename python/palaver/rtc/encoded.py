@@ -6,7 +6,6 @@ The tracks return `av.Packet` objects with complete frames in order. `opaque` co
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -14,7 +13,6 @@ from dataclasses import replace
 from fractions import Fraction
 from typing import Any, Final
 
-import av
 from aiortc import RTCRtpCodecParameters, RTCRtpReceiver, codecs
 from aiortc.codecs.base import Decoder
 from aiortc.jitterbuffer import JitterFrame
@@ -24,8 +22,6 @@ from av.frame import Frame
 
 from palaver.rtc import payloads
 
-KEY_FRAME_REQUEST_SECONDS: Final = 0.5
-"""Minimum interval between requests for the first key frame, in seconds."""
 SLICE: Final = 1
 KEY_FRAME_SLICE: Final = 5
 SEQUENCE_PARAMETERS: Final = 7
@@ -77,7 +73,7 @@ def _encoded_only_codecs() -> Iterator[RTCRtpCodecParameters]:
 
 
 def depayload(codec: RTCRtpCodecParameters, payload: bytes) -> bytes:
-    """Return the part of a frame that an RTP payload contributes. PassthroughDecoder assembles the codecs of ENCODED_ONLY."""
+    """Return the part of a frame that an RTP payload contributes. KeyFrameGate assembles the codecs of ENCODED_ONLY."""
     return payloads.delimit(payload) if codec.name in ENCODED_ONLY else codecs.depayload(codec, payload)
 
 
@@ -97,33 +93,17 @@ def keep_encoded(receiver: RTCRtpReceiver) -> None:
 
 
 class PassthroughDecoder(Decoder):
-    """Decoder that returns frames still encoded. Until the first key frame it raises errors, so that aiortc requests one."""
+    """Decoder that returns frames still encoded."""
 
     def __init__(self, codec: RTCRtpCodecParameters) -> None:
         self._name = codec.name
         self._time_base = Fraction(1, codec.clockRate)
-        self._has_key_frame = False
-        self._key_frame_requested_at = 0.0
 
     def decode(self, encoded_frame: JitterFrame) -> list[Frame]:
-        data = encoded_frame.data
-        if self._name in ENCODED_ONLY:
-            try:
-                data = payloads.assemble(self._name, data)
-            except ValueError as error:
-                self._has_key_frame = False
-                raise av.error.InvalidDataError(0, str(error)) from None
-        is_key = is_key_frame(self._name, data)
-        if not (is_key or self._has_key_frame):
-            if time.monotonic() - self._key_frame_requested_at < KEY_FRAME_REQUEST_SECONDS:
-                return []
-            self._key_frame_requested_at = time.monotonic()
-            raise av.error.InvalidDataError(0, "the stream does not begin with a key frame")
-        self._has_key_frame = True
-        packet: Any = Packet(data)
+        packet: Any = Packet(encoded_frame.data)
         packet.pts = packet.dts = encoded_frame.timestamp
         packet.time_base = self._time_base
-        packet.is_keyframe = is_key
+        packet.is_keyframe = is_key_frame(self._name, encoded_frame.data)
         packet.opaque = self._name
         return [packet]
 

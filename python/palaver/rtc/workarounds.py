@@ -9,7 +9,9 @@ from __future__ import annotations
 import asyncio
 import math
 import re
+import time
 from collections.abc import Container
+from contextlib import suppress
 from functools import lru_cache
 from operator import mul
 from types import ModuleType
@@ -18,12 +20,20 @@ from urllib.parse import urlsplit
 
 import aiortc
 from aioice.ice import CandidatePair, Connection
-from aiortc import RTCRtpCodecParameters, rtcdtlstransport, rtcicetransport, rtcpeerconnection, rtcrtpreceiver, rtp
-from aiortc.codecs import CODECS, HEADER_EXTENSIONS, get_decoder
+from aiortc import (
+    RTCRtpCodecParameters,
+    rtcdtlstransport,
+    rtcicetransport,
+    rtcpeerconnection,
+    rtcrtpreceiver,
+    rtcrtpsender,
+    rtp,
+)
+from aiortc.codecs import CODECS, HEADER_EXTENSIONS, get_decoder, h264, vpx
 from aiortc.codecs.base import Decoder
-from aiortc.jitterbuffer import JitterBuffer, JitterFrame
+from aiortc.jitterbuffer import JitterFrame
 from aiortc.rtcdtlstransport import RtpReceiver, RtpRouter, RtpSender
-from aiortc.rtp import AnyRtcpPacket, RtcpByePacket, RtpPacket
+from aiortc.rtp import AnyRtcpPacket, RtcpByePacket, RtcpPsfbPacket, RtpPacket
 from av import AudioFrame
 from av.frame import Frame
 
@@ -31,6 +41,9 @@ from palaver.errors import StartError
 from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer
 from palaver.rtc.bandwidth import BandwidthEstimator
 from palaver.rtc.encoded import NegotiableCodecs, NegotiableExtensions, PassthroughCodec, PassthroughDecoder, depayload
+from palaver.rtc.key_frame_gate import KeyFrameGate
+from palaver.rtc.rate_control import ENCODER_ATTRIBUTE, MIN_BITRATE, AdaptiveSender, share_estimate
+from palaver.rtc.video_reorder_buffer import NackScheduler, VideoReorderBuffer
 
 MIN_AIORTC_VERSION = "1.17.2"
 """Minimum version of aiortc. With 1.17.0, peer connections remain in the state "connecting" without an error."""
@@ -40,6 +53,10 @@ ESTIMATOR_ATTRIBUTE = "_RTCRtpReceiver__remote_bitrate_estimator"
 
 MAX_KNOWN_SOURCES = 1024
 """Maximum number of SSRCs per connection in the RTP routing table. Browsers use a few for each media section."""
+
+SENT_PACKETS = 1024
+"""Number of packets that a sender keeps for retransmission: a second at 6 Mbit/s and a key frame of 500 kB. aiortc keeps 128, and
+its SRTP session cannot send an older packet than this again."""
 
 CACHED_LEVELS = 256
 """Size of the cache of audio levels (RFC 6464), in frames. Enough for the encoder queues of about twenty speakers."""
@@ -73,7 +90,7 @@ class _MidRtpRouter(RtpRouter):
 
     If the SDP contains no SSRCs, as with simulcast, aiortc uses the payload type. Two cameras have the same one, and their
     packets would be dropped. This router also ignores RTCP BYE, because another source may follow in the same section, for
-    example after an SSRC collision (RFC 3550 § 8.2).
+    example after an SSRC collision (RFC 3550 § 8.2). A REMB applies to all senders together.
     """
 
     def __init__(self) -> None:
@@ -98,11 +115,17 @@ class _MidRtpRouter(RtpRouter):
         return super().route_rtp(packet)
 
     def route_rtcp(self, packet: AnyRtcpPacket) -> set[RtpReceiver | RtpSender]:
+        if isinstance(packet, RtcpPsfbPacket) and packet.fmt == rtp.RTCP_PSFB_APP:
+            with suppress(ValueError):  # another kind of application feedback
+                estimate, _ = rtp.unpack_remb_fci(packet.fci)
+                senders = (sender for sender in self.senders.values() if isinstance(sender, AdaptiveSender))
+                share_estimate(estimate, senders, time.monotonic())
+            return set()
         return set() if isinstance(packet, RtcpByePacket) else super().route_rtcp(packet)
 
 
 class _PaddingSkippingDecoder(Decoder):
-    """Decoder that skips empty frames, which aiortc creates from the padding that browsers send without RTX.
+    """Audio decoder that skips empty frames, which aiortc creates from the padding that browsers send without RTX.
 
     FFmpeg interprets an empty frame as the end of the stream and decodes nothing after it.
     """
@@ -115,13 +138,13 @@ class _PaddingSkippingDecoder(Decoder):
 
 
 def _create_decoder(codec: RTCRtpCodecParameters) -> Decoder:
-    return _PaddingSkippingDecoder(
-        PassthroughDecoder(codec) if isinstance(codec, PassthroughCodec) else get_decoder(codec)
-    )
+    decoder = PassthroughDecoder(codec) if isinstance(codec, PassthroughCodec) else get_decoder(codec)
+    is_video = codec.mimeType.lower().startswith("video/")
+    return KeyFrameGate(codec.name.upper(), decoder) if is_video else _PaddingSkippingDecoder(decoder)
 
 
-def _create_jitter_buffer(**options: Any) -> JitterBuffer | AudioReorderBuffer:
-    return JitterBuffer(**options) if options.get("is_video") else AudioReorderBuffer()
+def _create_jitter_buffer(**options: Any) -> VideoReorderBuffer | AudioReorderBuffer:
+    return VideoReorderBuffer() if options.get("is_video") else AudioReorderBuffer()
 
 
 @lru_cache(CACHED_LEVELS)
@@ -173,6 +196,8 @@ def _replace(module: ModuleType, name: str, value: object) -> None:
 
 require_release(aiortc.__version__)
 _require_name(ESTIMATOR_ATTRIBUTE, rtcrtpreceiver.RTCRtpReceiver.__init__.__code__.co_names)
+_require_name(ENCODER_ATTRIBUTE, rtcrtpsender.RTCRtpSender.__init__.__code__.co_names)
+_require_name("_next_encoded_frame", dir(rtcrtpsender.RTCRtpSender))
 for _method in ("register_receiver", "route_rtp", "route_rtcp"):
     _require_name(_method, dir(RtpRouter))
 _require_name("_check_periodic", dir(Connection))
@@ -182,6 +207,11 @@ _replace(rtcicetransport, "parse_stun_turn_uri", _parse_ice_url)
 _replace(rtcrtpreceiver, "get_decoder", _create_decoder)
 _replace(rtcrtpreceiver, "depayload", depayload)
 _replace(rtcrtpreceiver, "JitterBuffer", _create_jitter_buffer)
+_replace(rtcrtpreceiver, "NackGenerator", NackScheduler)
+_replace(rtcrtpsender, "RTP_HISTORY_SIZE", SENT_PACKETS)
+_replace(vpx, "MIN_BITRATE", MIN_BITRATE)
+_replace(h264, "MIN_BITRATE", MIN_BITRATE)
+_replace(rtcpeerconnection, "RTCRtpSender", AdaptiveSender)
 _replace(rtcpeerconnection, "HEADER_EXTENSIONS", NegotiableExtensions(HEADER_EXTENSIONS))
 _replace(rtcpeerconnection, "CODECS", NegotiableCodecs(CODECS))
 
