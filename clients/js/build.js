@@ -26,7 +26,7 @@ const MOVED = {
 /** Modules that dist/ has only as parts of their one importer, which saves a page requests and the bytes of imports and exported names. */
 const INLINED = {
   "palaver": ["happy-eyeballs", "heartbeat", "lease-keeper", "peer-requests", "reconnector", "room", "route", "unreliable-channel"],
-  "palaver-call": ["stats"],
+  "palaver-call": ["repair-delay", "stats"],
   "palaver-media-node": ["subscriptions"],
 };
 

@@ -8,7 +8,8 @@ import { CallStateTracker, SOURCES, tracksOf, type CallState, type Kind } from "
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { newId } from "./palaver-requests.js";
-import { qualityReport, StatsMeter, type CallStats } from "./palaver-stats.js";
+import { RepairDelay, REPAIR_CHECK_MS, type VideoContext } from "./palaver-repair-delay.js";
+import { applyNodeRatings, qualityReport, StatsMeter, type CallStats } from "./palaver-stats.js";
 import type { MissingReason, VideoDemand, VideoPolicy } from "./palaver-subscriptions.js";
 import type { ClientEvents, Palaver } from "./palaver.js";
 import type { ConsumerLayers, CreateProducer, SdpOffer, SdpOfferResult } from "./protocol.js";
@@ -343,6 +344,21 @@ export class Call extends Emitter<CallEvents> {
       this.#cleanups.push(() => clearInterval(timer));
   }
 
+  /** Start to adapt the receive buffers to repairs on the publishers' links. */
+  protected watchRepairs(): void {
+    const delay = new RepairDelay();
+    const timer = setInterval(() => {
+      const contexts = new Map<MediaStreamTrack, VideoContext>();
+      for (const sender of this.state.participants) {
+        const scores = { senderScore: this.client.peers.get(sender.peer)?.quality ?? 5, ownScore: this.client.you?.quality ?? 5 };
+        for (const track of tracksOf(sender, "camera")) contexts.set(track, { audio: sender.tracks.microphone, ...scores });
+        for (const track of tracksOf(sender, "screen")) contexts.set(track, { audio: sender.tracks.screenAudio, ...scores });
+      }
+      for (const pc of this.connections) delay.update(pc, contexts).catch(() => {}); // the connection has closed
+    }, REPAIR_CHECK_MS);
+    this.#cleanups.push(() => clearInterval(timer));
+  }
+
   /** Report the quality to the node after a noticeable change. A large audience must not send a request for each measurement. */
   async #reportQuality(meter: StatsMeter): Promise<void> {
     const reports = await Promise.all(this.connections.map((pc) => pc.getStats()));
@@ -452,7 +468,9 @@ export class Call extends Emitter<CallEvents> {
 
   /** Return round-trip time, loss and bitrate of sent media and of each peer's media, measured since the previous `stats()`. */
   async stats(): Promise<CallStats> {
-    return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), this.#trackOwners());
+    const stats = this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), this.#trackOwners());
+    if (this.kind !== P2P) applyNodeRatings(stats, this.state.participants);
+    return stats;
   }
 
   /** Return the peer of each received track, by track id. */

@@ -162,6 +162,7 @@ export class MediaNodeCall extends Call {
     this.#selector.policy = videos;
     this.state.changed();
     this.watchMedia();
+    this.watchRepairs();
     this.listen({
       snapshot: ({ fresh }) => fresh && this.#restart(true),
       producerAdded: ({ id }) => this.#gather(id),

@@ -1,5 +1,6 @@
 /** Connection quality of a call, from WebRTC statistics (W3C webrtc-stats). */
 
+import type { Participant } from "./palaver-call-state.js";
 import type { NetworkQualityParams } from "./protocol.js";
 
 /** Rating of a connection: `weak` is noticeable, `bad` makes conversation difficult. */
@@ -13,6 +14,7 @@ export interface Line {
   loss: number;
   /** Bitrate in bits per second. */
   bitrate: number;
+  /** Through the media node, the rating of the participant's own link; peer to peer, that of the path. */
   quality: Quality;
 }
 
@@ -39,6 +41,19 @@ const BAD = [0.1, 800] as const;
 function qualityOf(loss: number, rttMs: number | null): Quality {
   const isPast = ([maxLoss, maxRttMs]: readonly [number, number]) => loss > maxLoss || (rttMs ?? 0) > maxRttMs;
   return isPast(BAD) ? "bad" : isPast(WEAK) ? "weak" : "good";
+}
+
+/**
+ * Rate each participant of a call through the media node by their own link. Received media have crossed the sender's link and yours,
+ * and only the node can tell where a packet was lost.
+ */
+export function applyNodeRatings({ you, peers }: CallStats, participants: readonly Participant[]): void {
+  for (const { peer, isYou, quality } of participants) {
+    const line = isYou ? you : peers.get(peer);
+    if (!line || !quality) continue;
+    const isOwnRatingWorse = isYou && (line.quality === "bad" || quality === "good");
+    if (!isOwnRatingWorse) line.quality = quality;
+  }
 }
 
 /** Return the report for the node: the loss in both directions, the round-trip time, the protocol to the TURN server, and the browser. */

@@ -155,6 +155,8 @@ export declare class Call extends Emitter<CallEvents> {
     constructor(client: Palaver);
     /** Start the periodic check for incoming RTP, which detects a lost network early, and the quality reports. */
     protected watchMedia(): void;
+    /** Start to adapt the receive buffers to repairs on the publishers' links. */
+    protected watchRepairs(): void;
     /** Whether incoming RTP has stopped after flowing earlier. */
     protected get isSilent(): boolean;
     /** Probe the WebSocket, and keep missing RTP from doing so again for a while. */

@@ -9,6 +9,7 @@ const palaver_emitter_js_1 = require("./palaver-emitter.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
 const palaver_requests_js_1 = require("./palaver-requests.js");
 Object.defineProperty(exports, "newId", { enumerable: true, get: function () { return palaver_requests_js_1.newId; } });
+const palaver_repair_delay_js_1 = require("./palaver-repair-delay.js");
 const palaver_stats_js_1 = require("./palaver-stats.js");
 exports.P2P = "p2p";
 const MAX_CANDIDATES = 32;
@@ -227,6 +228,22 @@ class Call extends palaver_emitter_js_1.Emitter {
         for (const timer of [setInterval(() => this.#checkMedia(), MEDIA_CHECK_MS), setInterval(report, MEASURE_MS)])
             this.#cleanups.push(() => clearInterval(timer));
     }
+    watchRepairs() {
+        const delay = new palaver_repair_delay_js_1.RepairDelay();
+        const timer = setInterval(() => {
+            const contexts = new Map();
+            for (const sender of this.state.participants) {
+                const scores = { senderScore: this.client.peers.get(sender.peer)?.quality ?? 5, ownScore: this.client.you?.quality ?? 5 };
+                for (const track of (0, palaver_call_state_js_1.tracksOf)(sender, "camera"))
+                    contexts.set(track, { audio: sender.tracks.microphone, ...scores });
+                for (const track of (0, palaver_call_state_js_1.tracksOf)(sender, "screen"))
+                    contexts.set(track, { audio: sender.tracks.screenAudio, ...scores });
+            }
+            for (const pc of this.connections)
+                delay.update(pc, contexts).catch(() => { });
+        }, palaver_repair_delay_js_1.REPAIR_CHECK_MS);
+        this.#cleanups.push(() => clearInterval(timer));
+    }
     async #reportQuality(meter) {
         const reports = await Promise.all(this.connections.map((pc) => pc.getStats()));
         const report = (0, palaver_stats_js_1.qualityReport)(meter.read(reports, this.#trackOwners()), reports);
@@ -317,7 +334,10 @@ class Call extends palaver_emitter_js_1.Emitter {
             await this.client.call("closeProducer", { id }).catch((error) => error.reason !== "not_found" && this.problem(error));
     }
     async stats() {
-        return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), this.#trackOwners());
+        const stats = this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), this.#trackOwners());
+        if (this.kind !== exports.P2P)
+            (0, palaver_stats_js_1.applyNodeRatings)(stats, this.state.participants);
+        return stats;
     }
     #trackOwners() {
         const owners = new Map();

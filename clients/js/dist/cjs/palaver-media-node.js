@@ -98,6 +98,7 @@ class MediaNodeCall extends palaver_call_js_1.Call {
         this.#selector.policy = videos;
         this.state.changed();
         this.watchMedia();
+        this.watchRepairs();
         this.listen({
             snapshot: ({ fresh }) => fresh && this.#restart(true),
             producerAdded: ({ id }) => this.#gather(id),

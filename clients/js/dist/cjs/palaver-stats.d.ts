@@ -1,4 +1,5 @@
 /** Connection quality of a call, from WebRTC statistics (W3C webrtc-stats). */
+import type { Participant } from "./palaver-call-state.js";
 /** Rating of a connection: `weak` is noticeable, `bad` makes conversation difficult. */
 export type Quality = "good" | "weak" | "bad";
 /** Round-trip time, packet loss, bitrate and rating of a media path, measured since the previous `call.stats()`. */
@@ -9,6 +10,7 @@ export interface Line {
     loss: number;
     /** Bitrate in bits per second. */
     bitrate: number;
+    /** Through the media node, the rating of the participant's own link; peer to peer, that of the path. */
     quality: Quality;
 }
 export interface CallStats {
@@ -17,6 +19,11 @@ export interface CallStats {
     /** Statistics of the received media, by peer id. */
     peers: Map<string, Line>;
 }
+/**
+ * Rate each participant of a call through the media node by their own link. Received media have crossed the sender's link and yours,
+ * and only the node can tell where a packet was lost.
+ */
+export declare function applyNodeRatings({ you, peers }: CallStats, participants: readonly Participant[]): void;
 /** Return the report for the node: the loss in both directions, the round-trip time, the protocol to the TURN server, and the browser. */
 export declare function qualityReport({ you, peers }: CallStats, reports: RTCStatsReport[]): {
     rttMs: number | null;

@@ -1,12 +1,23 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.StatsMeter = void 0;
+exports.applyNodeRatings = applyNodeRatings;
 exports.qualityReport = qualityReport;
 const WEAK = [0.03, 300];
 const BAD = [0.1, 800];
 function qualityOf(loss, rttMs) {
     const isPast = ([maxLoss, maxRttMs]) => loss > maxLoss || (rttMs ?? 0) > maxRttMs;
     return isPast(BAD) ? "bad" : isPast(WEAK) ? "weak" : "good";
+}
+function applyNodeRatings({ you, peers }, participants) {
+    for (const { peer, isYou, quality } of participants) {
+        const line = isYou ? you : peers.get(peer);
+        if (!line || !quality)
+            continue;
+        const isOwnRatingWorse = isYou && (line.quality === "bad" || quality === "good");
+        if (!isOwnRatingWorse)
+            line.quality = quality;
+    }
 }
 function qualityReport({ you, peers }, reports) {
     const heard = [...peers.values()].filter(({ bitrate }) => bitrate > 0);

@@ -7,7 +7,8 @@ import { CallStateTracker, SOURCES, tracksOf } from "./palaver-call-state.js";
 import { Emitter } from "./palaver-emitter.js";
 import { PalaverError, RequestRefused } from "./palaver-errors.js";
 import { newId } from "./palaver-requests.js";
-import { qualityReport, StatsMeter } from "./palaver-stats.js";
+import { RepairDelay, REPAIR_CHECK_MS } from "./palaver-repair-delay.js";
+import { applyNodeRatings, qualityReport, StatsMeter } from "./palaver-stats.js";
 export { newId };
 /** Label of producers in a peer-to-peer call, whose media do not pass through the media node. */
 export const P2P = "p2p";
@@ -273,6 +274,23 @@ export class Call extends Emitter {
         for (const timer of [setInterval(() => this.#checkMedia(), MEDIA_CHECK_MS), setInterval(report, MEASURE_MS)])
             this.#cleanups.push(() => clearInterval(timer));
     }
+    /** Start to adapt the receive buffers to repairs on the publishers' links. */
+    watchRepairs() {
+        const delay = new RepairDelay();
+        const timer = setInterval(() => {
+            const contexts = new Map();
+            for (const sender of this.state.participants) {
+                const scores = { senderScore: this.client.peers.get(sender.peer)?.quality ?? 5, ownScore: this.client.you?.quality ?? 5 };
+                for (const track of tracksOf(sender, "camera"))
+                    contexts.set(track, { audio: sender.tracks.microphone, ...scores });
+                for (const track of tracksOf(sender, "screen"))
+                    contexts.set(track, { audio: sender.tracks.screenAudio, ...scores });
+            }
+            for (const pc of this.connections)
+                delay.update(pc, contexts).catch(() => { }); // the connection has closed
+        }, REPAIR_CHECK_MS);
+        this.#cleanups.push(() => clearInterval(timer));
+    }
     /** Report the quality to the node after a noticeable change. A large audience must not send a request for each measurement. */
     async #reportQuality(meter) {
         const reports = await Promise.all(this.connections.map((pc) => pc.getStats()));
@@ -376,7 +394,10 @@ export class Call extends Emitter {
     }
     /** Return round-trip time, loss and bitrate of sent media and of each peer's media, measured since the previous `stats()`. */
     async stats() {
-        return this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), this.#trackOwners());
+        const stats = this.#meter.read(await Promise.all(this.connections.map((pc) => pc.getStats())), this.#trackOwners());
+        if (this.kind !== P2P)
+            applyNodeRatings(stats, this.state.participants);
+        return stats;
     }
     /** Return the peer of each received track, by track id. */
     #trackOwners() {

@@ -7,6 +7,20 @@ function qualityOf(loss, rttMs) {
     const isPast = ([maxLoss, maxRttMs]) => loss > maxLoss || (rttMs ?? 0) > maxRttMs;
     return isPast(BAD) ? "bad" : isPast(WEAK) ? "weak" : "good";
 }
+/**
+ * Rate each participant of a call through the media node by their own link. Received media have crossed the sender's link and yours,
+ * and only the node can tell where a packet was lost.
+ */
+export function applyNodeRatings({ you, peers }, participants) {
+    for (const { peer, isYou, quality } of participants) {
+        const line = isYou ? you : peers.get(peer);
+        if (!line || !quality)
+            continue;
+        const isOwnRatingWorse = isYou && (line.quality === "bad" || quality === "good");
+        if (!isOwnRatingWorse)
+            line.quality = quality;
+    }
+}
 /** Return the report for the node: the loss in both directions, the round-trip time, the protocol to the TURN server, and the browser. */
 export function qualityReport({ you, peers }, reports) {
     const heard = [...peers.values()].filter(({ bitrate }) => bitrate > 0);
