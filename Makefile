@@ -12,7 +12,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn bench-web fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-senders bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn bench-web fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -219,6 +219,9 @@ bench-turn: $(VENV)/.release ## compare the cost of a packet at the TURN server 
 	$(MEASURE)
 
 bench-networks: $(VENV)/.release ## measure calls in Chromium with delay, loss, congestion and changing addresses (needs root, ip, nft, chromium, go, npm); ARGS=--write writes docs/benchmarks/
+	$(MEASURE)
+
+bench-senders: $(VENV)/.release ## measure browsers and encoders on lossy links, with and without a node (needs root, ip, nft, chromium, npm, GStreamer); ARGS=--write writes docs/benchmarks/
 	$(MEASURE)
 
 bench-regions: $(VENV)/.release ## measure traffic, failures and delay of a room with media in several regions (needs root, ip, nft, chromium)

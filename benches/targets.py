@@ -55,6 +55,7 @@ BENCHMARKS: Final = {
     "bench-people": Benchmark("-m benches.rooms.people", 2, "--write"),
     "bench-turn": Benchmark("-m benches.media.turn_relay", 1, "--write"),
     "bench-networks": Benchmark("-m benches.networks.real_networks", 5, "--write", "--quick --only drop,network"),
+    "bench-senders": Benchmark("-m benches.networks.poor_senders", 11, quick="--quick --conditions loss1"),
     "bench-agents": Benchmark("-m benches.calls.voice_takeover", 2, "--write", quick=None),
     "bench-cluster": Benchmark("-m benches.gossip.compare_cluster", 2, "--write"),
     "bench-core": Benchmark("-m benches.gossip.compare_core", 1, "--write"),

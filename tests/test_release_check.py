@@ -21,6 +21,7 @@ HELPER_PROGRAMS = {
     "benches.broadcasts.broadcast_distance",
     "benches.broadcasts.broadcast_members",
     "benches.networks.impaired_viewer",
+    "benches.networks.sender_programs",
     "benches.program",
     "benches.targets",
 }

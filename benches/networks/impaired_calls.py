@@ -20,7 +20,7 @@ from array import array
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from fractions import Fraction
-from functools import cache
+from functools import cache, partial
 from http.client import HTTPConnection
 from itertools import count
 from pathlib import Path
@@ -92,6 +92,8 @@ class Sample(msgspec.Struct):
     audio_packets: int = 0
     played_samples: int = 0
     concealed_samples: int = 0
+    buffered_seconds: float = 0
+    """Sum of the times that the video frames have spent in the jitter buffer."""
 
 
 Sampler = Callable[[], Awaitable[Sample]]
@@ -196,13 +198,48 @@ async def serve_file(route: Route) -> None:
         await route.fulfill(body="<!doctype html>", content_type="text/html")
 
 
+@asynccontextmanager
+async def open_page(network: HostNetwork, host: int, folder: Path, *flags: str) -> AsyncIterator[Page]:
+    """Run Chromium with a page for impaired_page.js during the block. Its microphone plays `voice.wav` of `folder`."""
+    sdk = installed("livekit-client/dist/livekit-client.umd.js", ROOT / "tests/harness/livekit")
+    audio_flags = (
+        f"--use-file-for-fake-audio-capture={folder / 'voice.wav'}",
+        "--audio-buffer-size=960",  # halves the wake-ups of the audio threads
+    )
+    async with chromium_on_host(network, host, folder, *audio_flags, *flags) as browser:
+        page = await browser.new_page(permissions=["local-network-access"], viewport={"width": 100, "height": 100})
+        await page.add_init_script(KEPT)
+        await page.route("http://localhost/**", serve_file)
+        await page.goto("http://localhost/")
+        await page.add_script_tag(path=sdk)
+        yield page
+
+
+def grant_access(client: ClientName, url: str, room: str, identity: str) -> dict[str, str]:
+    """Return the arguments with which a client joins a room. `url` is the server's WebSocket URL without a path."""
+    if client != "livekit":
+        return {"url": f"{url}/v1", "token": make_token(KEY_ID, SECRET, identity, room=room), "room": room}
+    claims = {"iss": KEY_ID, "sub": identity, "exp": int(time.time()) + 600}
+    return {"url": url, "token": jwt.encode(claims | {"video": {"room": room, "roomJoin": True}}, SECRET)}
+
+
+def check_node_load(network: HostNetwork, host: int, http_port: int) -> None:
+    """Raise WorkMissing if the node reduces video for lack of CPU time, which would be taken for an effect of the link."""
+    with closing(HTTPConnection("127.0.0.1")) as connection:
+        connection.sock = network.connect(host, http_port)
+        connection.request("GET", "/metrics")
+        metrics = connection.getresponse().read().decode()
+    (threads,) = re.findall(r"^palaver_media_overloaded_threads\S* (\S+)", metrics, re.MULTILINE)
+    if float(threads):
+        raise WorkMissing("the node was overloaded: use an idle machine, or a lower --parallel")
+
+
 class Testbed:
     """Hosts with their programs, which end with the stack. Call `start` first."""
 
     def __init__(self, stack: AsyncExitStack) -> None:
         self._stack = stack
         self._cameras = build_clients("cameras")
-        self._sdk = installed("livekit-client/dist/livekit-client.umd.js", ROOT / "tests/harness/livekit")
         self._folder = Path(stack.enter_context(TemporaryDirectory(prefix="palaver-")))
         self.network = stack.enter_context(closing(HostNetwork()))
         self._address = self.network.address(SERVERS)
@@ -226,14 +263,7 @@ class Testbed:
         self.hosts = [ViewerHost(host, link, page) for (host, link), page in zip(links.items(), pages, strict=True)]
 
     def check_node_load(self) -> None:
-        """Raise WorkMissing if the node reduces video for lack of CPU time, which would be taken for an effect of the link."""
-        with closing(HTTPConnection("127.0.0.1")) as connection:
-            connection.sock = self.network.connect(SERVERS, self._http_port)
-            connection.request("GET", "/metrics")
-            metrics = connection.getresponse().read().decode()
-        (threads,) = re.findall(r"^palaver_media_overloaded_threads\S* (\S+)", metrics, re.MULTILINE)
-        if float(threads):
-            raise WorkMissing("the node was overloaded: use an idle machine, or a lower --parallel")
+        check_node_load(self.network, SERVERS, self._http_port)
 
     def _start_livekit(self, program: Path) -> None:
         # Without a STUN server of its own, LiveKit names public ones to its clients.
@@ -251,17 +281,7 @@ class Testbed:
         poll_until(is_listening, "LiveKit's server listens")
 
     async def _open_page(self, host: int) -> Page:
-        flags = (
-            f"--use-file-for-fake-audio-capture={self._folder / 'voice.wav'}",
-            "--audio-buffer-size=960",  # halves the wake-ups of the audio threads
-        )
-        browser = await self._stack.enter_async_context(chromium_on_host(self.network, host, self._folder, *flags))
-        page = await browser.new_page(permissions=["local-network-access"], viewport={"width": 100, "height": 100})
-        await page.add_init_script(KEPT)
-        await page.route("http://localhost/**", serve_file)
-        await page.goto("http://localhost/")
-        await page.add_script_tag(path=self._sdk)
-        return page
+        return await self._stack.enter_async_context(open_page(self.network, host, self._folder))
 
     @asynccontextmanager
     async def call(
@@ -271,21 +291,18 @@ class Testbed:
         room = f"call-{next(self._room_numbers)}"
         url = f"ws://{self._address}:{LIVEKIT_PORT if is_at_livekit else NODE_PORT}"
 
-        def grant_access(identity: str) -> dict[str, str]:
-            if client != "livekit":
-                return {"url": f"{url}/v1", "token": make_token(KEY_ID, SECRET, identity, room=room), "room": room}
-            claims = {"iss": KEY_ID, "sub": identity, "exp": int(time.time()) + 600}
-            return {"url": url, "token": jwt.encode(claims | {"video": {"room": room, "roomJoin": True}}, SECRET)}
-
+        access = partial(grant_access, client, url, room)
         async with AsyncExitStack() as stack:
-            cameras = await stack.enter_async_context(self._run(PUBLISHERS, self._cameras, url, KEY_ID, SECRET, room))
+            cameras = await stack.enter_async_context(
+                run_on_host(self.network, PUBLISHERS, self._cameras, url, KEY_ID, SECRET, room)
+            )
             await _ask(cameras, msgspec.json.encode([describe_video(video) for video in videos]), "the cameras")
             if client == "python":
-                command = (sys.executable, "-m", "benches.networks.impaired_viewer", *grant_access("viewer").values())
-                process = await stack.enter_async_context(self._run(host.number, *command))
+                command = (sys.executable, "-m", "benches.networks.impaired_viewer", *access("viewer").values())
+                process = await stack.enter_async_context(run_on_host(self.network, host.number, *command))
             else:
-                await stack.enter_async_context(_join(self._speakers, "speak", client, grant_access("speaker")))
-                viewer = await stack.enter_async_context(_join(host.page, "watch", client, grant_access("viewer")))
+                await stack.enter_async_context(join_in_page(self._speakers, "speak", client, access("speaker")))
+                viewer = await stack.enter_async_context(join_in_page(host.page, "watch", client, access("viewer")))
 
             async def sample() -> Sample:
                 if client == "python":
@@ -294,27 +311,30 @@ class Testbed:
 
             yield sample
 
-    @asynccontextmanager
-    async def _run(self, host: int, *command: str | Path) -> AsyncIterator[asyncio.subprocess.Process]:
-        """Run a program that ends with its stdin on a host during the block."""
-        environment = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
-        process = await asyncio.create_subprocess_exec(
-            *self.network.command(host),
-            *command,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            env=environment | {"GOMAXPROCS": "1"},  # Go's idle threads would spin
-            limit=1 << 24,
-        )
-        assert process.stdin is not None
+
+@asynccontextmanager
+async def run_on_host(
+    network: HostNetwork, host: int, *command: str | Path
+) -> AsyncIterator[asyncio.subprocess.Process]:
+    """Run a program that ends with its stdin on a host during the block."""
+    environment = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
+    process = await asyncio.create_subprocess_exec(
+        *network.command(host),
+        *command,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        env=environment | {"GOMAXPROCS": "1"},  # Go's idle threads would spin
+        limit=1 << 24,
+    )
+    assert process.stdin is not None
+    try:
+        yield process
+    finally:
+        process.stdin.close()
         try:
-            yield process
-        finally:
-            process.stdin.close()
-            try:
-                await asyncio.wait_for(process.wait(), 5)
-            except TimeoutError:
-                process.kill()
+            await asyncio.wait_for(process.wait(), 5)
+        except TimeoutError:
+            process.kill()
 
 
 async def _ask(process: asyncio.subprocess.Process, line: bytes, name: str) -> bytes:
@@ -327,10 +347,10 @@ async def _ask(process: asyncio.subprocess.Process, line: bytes, name: str) -> b
 
 
 @asynccontextmanager
-async def _join(page: Page, function: str, client: ClientName, access: dict[str, str]) -> AsyncIterator[JSHandle]:
+async def join_in_page(page: Page, function: str, *arguments: object) -> AsyncIterator[JSHandle]:
     """Keep a participant in a room during the block. `function` is an export of impaired_page.js."""
     script = "async ([name, ...rest]) => (await import('/impaired_page.js'))[name](...rest)"
-    participant = await asyncio.wait_for(page.evaluate_handle(script, [function, client, access]), TIMEOUT_SECONDS)
+    participant = await asyncio.wait_for(page.evaluate_handle(script, [function, *arguments]), TIMEOUT_SECONDS)
     try:
         yield participant
     finally:
