@@ -64,7 +64,7 @@ pub(crate) struct DueFeedback {
     pub(crate) nacks: Vec<Vec<u8>>,
     /// Video streams whose repair has failed.
     pub(crate) keyframes: Vec<Ssrc>,
-    /// Bitrate for all video in bits per second, and the streams that the REMB names.
+    /// Bitrate for all media in bits per second, and the streams that the REMB names.
     pub(crate) bitrate: Option<(f64, Vec<Ssrc>)>,
 }
 
@@ -99,8 +99,10 @@ impl Ingress {
                 let stream = &mut self.streams[index];
                 stream.record_authentic(sender, number);
                 stream.report = packet.last_sender_info;
-                if stream.has_remb && packet.header.ext_vals.transport_cc.is_none() {
-                    self.estimate_bandwidth(&packet, now);
+                // The first video that needs an estimate starts the estimator, which then counts audio, too.
+                if (stream.has_remb || self.estimator.is_some()) && packet.header.ext_vals.transport_cc.is_none() {
+                    let is_original = sender == stream.ssrc && stream.buffer.newest < Some(*packet.seq_no);
+                    self.estimate_bandwidth(&packet, is_original, now);
                 }
                 (index, packet.into())
             }
@@ -114,6 +116,9 @@ impl Ingress {
             repeats_previous: stream.red == Some(*packet.pt) && matches!(*packet.fields.payload, [0x80..=0xff, ..]),
             round_trip: self.round_trip,
         };
+        if stream.buffer.is_video && packet.fields.marker && !packet.fields.has_congestion_control {
+            stream.buffer.pacer.record_frame(now);
+        }
         stream.buffer.push(packet, arrival, ready, now);
         self.deadline = self.deadline.into_iter().chain(stream.buffer.deadline).min();
         Some(())
@@ -170,9 +175,10 @@ impl Ingress {
         Some((index, IncomingPacket { ssrc, pt, fields, report }))
     }
 
-    fn estimate_bandwidth(&mut self, packet: &RtpPacket, now: Instant) {
+    fn estimate_bandwidth(&mut self, packet: &RtpPacket, is_original: bool, now: Instant) {
+        let sent_at = packet.header.ext_vals.abs_send_time.filter(|_| is_original); // aiortc repeats the time in retransmissions
         let estimator = self.estimator.get_or_insert_with(|| Box::new(UplinkEstimator::new(now)));
-        if estimator.record(packet.payload.len(), packet.header.ext_vals.abs_send_time, now) {
+        if estimator.record(packet.payload.len(), sent_at, now) {
             let counts = self.streams.iter_mut().map(|stream| stream.buffer.counts.since(&mut stream.estimated));
             self.estimate = Some(estimator.estimate(counts.sum::<PacketCounts>().loss(), now));
             self.deadline = Some(now);

@@ -413,7 +413,7 @@ impl Peer {
         Some((mid, position.filter(|&position| position < MAX_LAYERS).unwrap_or(0), count))
     }
 
-    /// Tell the peer the bitrate of its video streams (REMB), unless an overloaded shard has set one.
+    /// Tell the peer its total bitrate by a REMB for each of these streams, unless an overloaded shard has set one.
     pub(crate) fn send_estimate(&mut self, rate: f64, streams: &[Ssrc]) {
         let mut api = self.rtc.direct_api();
         for ssrc in streams.iter().filter(|_| !self.ingress_limit.sets_bitrate()) {

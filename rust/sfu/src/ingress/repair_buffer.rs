@@ -29,6 +29,8 @@ const MAX_AUDIO_REQUESTS: u8 = 2;
 /// Number of arrived packets that pay for one request. Retransmissions thus add at most half to the traffic of a congested link.
 const REQUEST_COST: u32 = 2;
 const MAX_CREDIT: u32 = REORDER_WINDOW as u32 * REQUEST_COST;
+/// Longest time between two NACKs to an encoder with few frames.
+const MAX_NACK_SPACING: Duration = Duration::from_millis(200);
 
 /// Numbers of packets that have and have not arrived at their first transmission. A missing packet counts once its fate is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -68,7 +70,7 @@ pub(super) struct RepairBuffer<T> {
     pub(super) needs_keyframe: bool,
     /// Highest sequence number, or None at the start and after `interrupt`.
     pub(super) newest: Option<u64>,
-    is_video: bool,
+    pub(super) is_video: bool,
     has_nack: bool,
     /// Missing packets in ascending order.
     missing: VecDeque<MissingPacket>,
@@ -78,6 +80,32 @@ pub(super) struct RepairBuffer<T> {
     failed_at: Option<Instant>,
     repair_time: Duration,
     credit: u32,
+    pub(super) pacer: NackPacer,
+}
+
+/// Limit of two NACKs for three frames. Without recorded frames, there is no limit.
+///
+/// FFmpeg reads one datagram for each frame that it writes. Further ones pile up in its socket, until all requests come too late.
+#[derive(Default)]
+pub(super) struct NackPacer {
+    frame_at: Option<Instant>,
+    /// Average time between NACKs.
+    spacing: Duration,
+    /// Earliest time of the next NACK.
+    next: Option<Instant>,
+}
+
+impl NackPacer {
+    pub(super) fn record_frame(&mut self, now: Instant) {
+        if let Some(previous) = self.frame_at.replace(now) {
+            self.spacing = (7 * self.spacing + MAX_NACK_SPACING.min((now - previous) * 3 / 2)) / 8;
+        }
+    }
+
+    /// Record a NACK. After a pause, a second one may follow at once.
+    fn record_nack(&mut self, now: Instant) {
+        self.next = Some(self.next.map_or(now, |next| now.max(next + self.spacing)));
+    }
 }
 
 impl<T> RepairBuffer<T> {
@@ -95,6 +123,7 @@ impl<T> RepairBuffer<T> {
             failed_at: None,
             repair_time: FIRST_REPAIR_TIME,
             credit: MAX_CREDIT,
+            pacer: NackPacer::default(),
         }
     }
 
@@ -188,15 +217,20 @@ impl<T> RepairBuffer<T> {
         missing.retain_mut(|packet| {
             if now >= packet.expires_at {
                 self.give_up(packet.seq, 1, now);
-            } else if now >= packet.due && self.schedule_request(packet, now) {
+            } else if now >= packet.due && Some(now) >= self.pacer.next && self.schedule_request(packet, now) {
                 requests.push(packet.seq as u16);
             }
             now < packet.expires_at
         });
         self.missing = missing;
+        if !requests.is_empty() {
+            self.pacer.record_nack(now);
+        }
         self.release(ready, now);
         let hold_ends = self.blocking_gap(now).map(|gap| gap.noticed_at + MAX_HOLD);
-        self.deadline = self.missing.iter().map(|packet| packet.due).chain(hold_ends).min();
+        let next_nack = self.pacer.next.unwrap_or(now);
+        self.deadline =
+            self.missing.iter().map(|packet| packet.due.max(next_nack).min(packet.expires_at)).chain(hold_ends).min();
         requests
     }
 

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 /// Interval between estimates.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// First and lowest estimate, in bits per second.
-const START_RATE: f64 = 500e3;
+const START_RATE: f64 = 600e3;
 const MIN_RATE: f64 = 50e3;
 /// Factor by which the estimate may exceed the received bitrate when it rises.
 const HEADROOM: f64 = 1.5;
 /// Growth in one interval, far from and near the bitrate of the latest congestion.
-const FAST_GROWTH: f64 = 1.12;
-const SLOW_GROWTH: f64 = 1.02;
+const FAST_GROWTH: f64 = 1.15;
+const SLOW_GROWTH: f64 = 1.03;
 /// Share of the received bitrate that remains after a cut, so that the link's queue drains.
 const CUT: f64 = 0.8;
 /// Time after a cut in which the estimate stays, because the publisher's reaction cannot be seen yet.
@@ -57,7 +57,7 @@ impl UplinkEstimator {
         }
     }
 
-    /// Record a video packet with its `abs-send-time`. Return whether the caller must call `estimate`.
+    /// Record a packet with its `abs-send-time`. Return whether the caller must call `estimate`.
     pub(super) fn record(&mut self, size: usize, sent_at: Option<Instant>, now: Instant) -> bool {
         self.bytes += size;
         if let Some(sent_at) = sent_at {
@@ -78,7 +78,8 @@ impl UplinkEstimator {
         if self.congestion.is_some_and(|(at, _)| now < at + SETTLING_TIME) {
             return *rate;
         }
-        if queue > CONGESTED_DELAY || has_lasting_loss {
+        let is_draining = self.delays.get(1).is_some_and(|previous| previous - self.delays[0] > CONGESTED_DELAY / 2.0);
+        if (queue > CONGESTED_DELAY && !is_draining) || has_lasting_loss {
             *rate = MIN_RATE.max(CUT * received.min(*rate));
             self.congestion = Some((now, received));
         } else if queue < CONGESTED_DELAY / 2.0 && loss < CONGESTED_LOSS / 2.0 {

@@ -60,6 +60,8 @@ pub(crate) struct TwoLinks {
     pub(crate) keyframe_bytes: usize,
     /// Whether the sender obeys REMB and key frame requests. Otherwise it sends a key frame every 2 s.
     pub(crate) adapts: bool,
+    /// Whether the sender reads only one datagram for each frame, as FFmpeg does.
+    pub(crate) reads_once_per_frame: bool,
     needs_keyframe: bool,
     ssrc: Ssrc,
     seq: u64,
@@ -166,6 +168,7 @@ impl TwoLinks {
             bitrate: 1_000_000,
             keyframe_bytes: 20_000,
             adapts: false,
+            reads_once_per_frame: false,
             needs_keyframe: false,
             seq: 60_000,
             frames: 0,
@@ -182,6 +185,7 @@ impl TwoLinks {
         self.viewer.rtp.clear();
         let (frames, mut times) = ((seconds * FRAME_RATE as f64) as usize, vec![self.now]);
         for _ in 0..frames {
+            self.read_at_sender();
             self.capture();
             for _ in 0..1_000 / FRAME_RATE / STEP.as_millis() as usize {
                 self.now += STEP;
@@ -230,9 +234,7 @@ impl TwoLinks {
         let now = self.now;
         self.run_sender(None);
         self.run_viewer(None);
-        while let Some(bytes) = next_arrival(&mut self.sender.line.on_the_way_back, now) {
-            self.run_sender(Some(&bytes));
-        }
+        while !self.reads_once_per_frame && self.read_at_sender() {}
         while let Some(bytes) = next_arrival(&mut self.viewer.line.under_way, now) {
             self.run_viewer(Some(&bytes));
         }
@@ -249,6 +251,13 @@ impl TwoLinks {
             }
             sfu.outbox.clear();
         }
+    }
+
+    /// Pass the next datagram to the sender. Return false if none has arrived.
+    fn read_at_sender(&mut self) -> bool {
+        next_arrival(&mut self.sender.line.on_the_way_back, self.now)
+            .map(|bytes| self.run_sender(Some(&bytes)))
+            .is_some()
     }
 
     fn run_sender(&mut self, datagram: Option<&[u8]>) {

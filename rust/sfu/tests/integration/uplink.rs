@@ -34,6 +34,14 @@ fn lost_video_is_repaired_with_and_without_rtx_at_high_bitrates() {
 }
 
 #[test]
+fn an_encoder_that_reads_one_datagram_for_each_frame_is_not_flooded_with_requests() {
+    let mut call = encoder(&[TRANSPORT_NUMBER, "abs-send-time", "goog-remb"], 6_000_000);
+    (call.reads_once_per_frame, call.sender.line.loss) = (true, 0.05);
+    let seen = call.run(20.0);
+    assert!(seen.shown > 0.95, "{seen:?}");
+}
+
+#[test]
 fn reordered_video_is_neither_lost_nor_forwarded_out_of_order() {
     for omitted in [&[][..], &[RTX], &[RTX, NACK]] {
         let mut call = TwoLinks::new(Layers::Single, omitted, &[RTX]);
