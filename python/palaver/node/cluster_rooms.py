@@ -44,6 +44,8 @@ LAST_HANDOVER_SECONDS: Final = 2.0
 POLL_SECONDS: Final = 0.005
 TRANSLATION_SHARE_SECONDS: Final = 0.025
 """Time of each turn of the event loop in which this node translates SDP for other media nodes, in seconds."""
+LIVING: Final = ("alive", "suspect")
+"""Statuses of the members with which a node expects a link."""
 
 
 class LoopTimers:
@@ -162,7 +164,15 @@ class RoomRouterDriver:
     @property
     def is_formed(self) -> bool:
         """Whether the living members, the links, the records and the voters all agree, in the view of this node."""
-        return self.has_started and self.router.roster.is_complete and self.router.majority.is_agreed
+        if not self.has_started:
+            return False
+        living = {member.node_id for member in self._other_nodes() if member.proven_status in LIVING}
+        return self.router.roster.is_complete(living) and self.router.majority.is_agreed
+
+    def _other_nodes(self) -> list[events.Member]:
+        """Return the other members that support links, whatever their status."""
+        own_id = self._cluster.node_id
+        return [member for member in self._cluster.members() if member.node_id != own_id and may_link(member)]
 
     @property
     def has_other_nodes(self) -> bool:
@@ -287,13 +297,13 @@ class RoomRouterDriver:
 
     def _update_members(self) -> None:
         """Pass the current members and their machines to the router."""
-        members, machines = self._cluster.members(), machines_of(self._cluster)
+        machines = machines_of(self._cluster)
         self.router.rooms.set_machines(machines, machines[self._cluster.node_id])
         if not self._knows_all_members:
             return
-        others = [member for member in members if member.node_id != self._cluster.node_id and may_link(member)]
+        others = self._other_nodes()
         # A node that has just started also waits for "unreachable" members before it owns rooms: they may have returned.
-        awaited = ("alive", "suspect") if self.router.roster.is_settled else ("alive", "suspect", "unreachable")
+        awaited = LIVING if self.router.roster.is_settled else (*LIVING, "unreachable")
         expected = {member.node_id for member in others if member.proven_status in awaited}
         unreachable = sum(member.proven_status == "unreachable" for member in others if member.node_id not in expected)
         self.router.roster.expect(expected, unreachable)

@@ -190,11 +190,10 @@ class NodeRoster:
         """Whether this node is settled, and has a link with every member that gossip reports as alive or unreachable."""
         return self.is_settled and self._expected is not None and len(self._statuses) >= self._cluster_size
 
-    @property
-    def is_complete(self) -> bool:
-        """Whether this node has links with exactly the living members, and has their statuses and records."""
+    def is_complete(self, living: set[str]) -> bool:
+        """Return whether this node has links with exactly these other nodes, and has their statuses and records."""
         announced = {member.node for member, status in self._statuses.items() if status is not UNANNOUNCED}
-        has_all = announced == self._expected and len(announced) == len(self._statuses)
+        has_all = announced == living and len(announced) == len(self._statuses)
         return has_all and self.is_settled and self.is_in_sync()
 
     @property

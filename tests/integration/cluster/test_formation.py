@@ -27,13 +27,13 @@ async def test_formed_cluster_needs_no_further_wait(tmp_path: Path, transport: t
             assert {*joined["nodes"]} == {each.running.url for each in cluster.alive}
 
 
-async def test_node_without_a_majority_is_not_formed_until_the_voters_return(tmp_path: Path) -> None:
+async def test_node_without_a_majority_is_not_formed_until_enough_voters_return(tmp_path: Path) -> None:
     with process_cluster(tmp_path, "abc") as cluster:
         survivor = cluster.nodes["a"]
         kill_together([cluster.nodes[name].running for name in "bc"])
         await assert_metrics(survivor.http, {'palaver_cluster_members{status="alive"}': 1, FORMED: 0})
-        cluster.start_all("bc")
-        assert sorted(survivor.view()["voters"]) == ["a", "b", "c"]
+        cluster.start("b")
+        assert [sorted(node.view()["voters"]) for node in cluster.alive] == [["a", "b"]] * 2
 
 
 async def test_client_at_another_node_has_every_event_after_the_barrier(tmp_path: Path) -> None:
