@@ -69,7 +69,8 @@ __attribute__((constructor)) static void start(void) {
     pthread_atfork(before_fork, NULL, in_child);
 }
 
-void set_delays_active(int value) { is_active = value; }
+/* Turn the delays of this process on or off, and return the previous setting. */
+int set_delays_active(int value) { return __atomic_exchange_n(&is_active, value, __ATOMIC_RELAXED); }
 
 /* Return the microseconds that remain of a delay, after possibly beginning a new one. */
 static int64_t remaining(struct delay *delay, int odds, int longest) {

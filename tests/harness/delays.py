@@ -37,11 +37,11 @@ def build_library() -> Path:
 def without_delays() -> Iterator[None]:
     """Add no delays to this process during a block that counts the turns of its event loop, or runs in virtual time."""
     set_active = getattr(ctypes.CDLL(None), "set_delays_active", lambda _: None)
-    set_active(False)
+    was_active = set_active(False)
     try:
         yield
     finally:
-        set_active(True)
+        set_active(was_active)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -56,7 +56,8 @@ def pytest_cmdline_main(config: pytest.Config) -> None:
     if sys.platform != "linux" or shutil.which("cc") is None:
         raise pytest.UsageError("--delays needs Linux and a C compiler")
     preloaded = f"{build_library()} {os.environ.get('LD_PRELOAD', '')}".strip()
-    config.pluginmanager.getplugin("capturemanager").stop_global_capturing()  # restores the standard streams
+    if capture := config.pluginmanager.getplugin("capturemanager"):
+        capture.stop_global_capturing()  # restores the standard streams
     command = [sys.executable, *sys.orig_argv[1:]]
     os.execve(sys.executable, command, os.environ | {"LD_PRELOAD": preloaded, SEED_VARIABLE: str(seed)})
 

@@ -30,7 +30,8 @@ def poll_until_formed(running: Callable[[], Iterable[NodeProcess]]) -> None:
 
 
 async def wait_until_formed(*nodes: SignalingNode) -> None:
-    """Do the same as `poll_until_formed` for nodes in the test's event loop."""
+    """Wait until exactly these nodes, which run in the test's event loop, have formed a cluster."""
+    assert nodes
 
     def sizes() -> list[int]:
         return [len(node.rooms.statuses()) if node.rooms.is_formed else 0 for node in nodes]
@@ -43,7 +44,10 @@ def _is_one_cluster(sizes: list[int]) -> bool:
 
 
 def _describe(sizes: list[int]) -> str:
-    return f"{len(sizes)} processes form a cluster; they report the sizes {sizes}, where 0 means not formed"
+    return (
+        f"{len(sizes)} processes form a cluster; they report the sizes {sizes}, where 0 means not formed. "
+        "Start a node that cannot join with forms=False"
+    )
 
 
 def _sizes_at(node: NodeProcess) -> list[int]:

@@ -18,7 +18,7 @@ OWN_NAMESPACE = Path("/proc/thread-self/ns/net")
 CLONE_NEWNET = 0x40000000
 """Constant from linux/sched.h. os.setns needs Python 3.12."""
 MACHINE_VARIABLE = "TEST_MACHINE_NETWORK"
-"""Environment variable with the path of the namespace in which pytest was started. Only isolated processes have it."""
+"""Environment variable with the path of the namespace in which pytest was started."""
 DEVICES = """
 link set lo up
 link add name eth0 type veth peer name unplugged
@@ -41,10 +41,12 @@ def isolate_process() -> None:
     if _libc.unshare(CLONE_NEWNET):
         os.close(previous)
         return
-    os.environ.setdefault(MACHINE_VARIABLE, f"/proc/{os.getpid()}/fd/{previous}")
     # With these routes, the lookup of a public name fails at once instead of waiting for an answer.
     routes = "".join(f"route replace unreachable {server}\n" for server in _name_servers())
-    subprocess.run(["ip", "-batch", "-"], input=DEVICES + routes, text=True, check=True)
+    if subprocess.run(["ip", "-batch", "-"], input=DEVICES + routes, text=True).returncode:
+        print("the tests share the machine's network, because `ip` has failed", file=sys.stderr)
+        enter_namespace(previous)
+    os.environ.setdefault(MACHINE_VARIABLE, f"/proc/{os.getpid()}/fd/{previous}")
 
 
 def _name_servers() -> list[str]:

@@ -93,7 +93,7 @@ def check(is_real: bool, scenario: Scenario) -> tuple[Scenario, Verdict]:
         file = Path(__file__).parents[2] / "target" / "histories" / f"{scenario.seed}.txt"
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(output.getvalue())
-        print(f"seed {scenario.seed} broke a promise: see {file}", flush=True)
+        print(f"seed {scenario.seed} violated a guarantee: see {file}", flush=True)
     return scenario, verdict
 
 
@@ -115,7 +115,7 @@ def check_all(is_real: bool, scenarios: list[Scenario], processes: int) -> int:
             cluster = f"{scenario.machines} nodes{variant}, {scenario.partition}"
             print(f"  --seed {scenario.seed}  # {cluster}, {' + '.join(scenario.faults)}: {detail[:200]}")
     broken = len({scenario for details in found.values() for scenario in details})
-    print(f"{broken} of {len(scenarios)} histories broke a promise ({time.monotonic() - began:.0f} s)")
+    print(f"{broken} of {len(scenarios)} histories violated a guarantee ({time.monotonic() - began:.0f} s)")
     return 1 if broken else 0
 
 
