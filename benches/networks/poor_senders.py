@@ -1,4 +1,4 @@
-"""What a viewer sees and hears of real senders while one leg of the call is impaired, with a node and without one.
+"""Benchmark of the video and audio of real senders while one leg of the call is impaired, with a node and without one.
 
     make bench-senders                                                     # prints the rows of the manual
     make bench-senders ARGS=--write                                        # and puts them into docs/benchmarks/
@@ -38,7 +38,7 @@ from harness.shaped_call import missing_requirement
 HEAD: Final = ("", "sender", "Palaver", "direct", "ratio", "video, kbit/s")
 LEGS: Final = {"uplink": "Sender's link", "pipe": "Pipe", "downlink": "Viewer's link"}
 EXPECTED_POOR: Final = {"uplink": "sender", "pipe": "nobody", "downlink": "viewer"}
-"""Who should be rated poor, by the lossy leg."""
+"""Participant who should be rated poor, by the lossy leg."""
 QUICK_SCALE: Final = 0.2
 CPU_SHARE: Final = 0.75
 """Share of the machine's processors that simultaneous calls may use by default."""

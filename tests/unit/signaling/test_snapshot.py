@@ -43,7 +43,6 @@ LEFT_BEHIND = {
         "caught_up_seq": "belongs to a batch of this process",
     },
     WebRtcTransport: {
-        "measurement": "is reported again after the next change",
         "answer": "was the media node's",
         "negotiated_with": "only saves work, so a new owner declares the media again",
         "pending_generation": "is asked for again",
