@@ -1,8 +1,8 @@
-"""Membership of nodes on separate hosts, under a partition and packet loss.
+"""Membership of twenty nodes on separate hosts, under a partition and packet loss.
 
 The hosts are network namespaces on a bridge, so that each fault holds for UDP and for TCP. The cluster is started once, and each
 test fails hosts of its own: a member that went twice within a minute is kept out of views for up to a minute more (flap
-damping). `make cluster-hosts` has twenty hosts. Killed, stopped and restarted processes: test_cluster_processes.py.
+damping). HOSTS=… takes more of them or fewer. Killed, stopped and restarted processes: test_cluster_processes.py.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from harness.membership_log import (
 )
 from harness.waiting import poll_until
 
-HOSTS = int(os.environ.get("HOSTS", "8"))
+HOSTS = int(os.environ.get("HOSTS", "20"))
 FAILED = DEAF, HARD_OF_HEARING = 4, 5
 pytestmark = [pytest.mark.timeout(600), needs_hosts(), pytest.mark.default_timeouts]
 
