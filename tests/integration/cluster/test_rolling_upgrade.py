@@ -5,7 +5,7 @@
     make upgrade-test FROM=f638f1e6         # release 0.2, whose nodes are refused
     make upgrade-test FROM=HEAD~50
 
-That target also runs the longer tests of mixed clusters, tests/soak/upgrade_*.py.
+`make upgrade-test` also runs the longer tests of mixed clusters, tests/soak/upgrade_*.py.
 """
 
 from __future__ import annotations

@@ -39,7 +39,7 @@ pub(super) struct PacketCounts {
     pub(super) lost: u64,
 }
 
-/// What is known about an arriving packet.
+/// Facts about an arriving packet.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Arrival {
     /// Extended sequence number.

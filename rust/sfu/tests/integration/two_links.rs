@@ -73,7 +73,7 @@ pub(crate) struct TwoLinks {
     next_frame: Option<u32>,
 }
 
-/// What the viewer saw in one run.
+/// Fluency of the video that the viewer saw in one run.
 #[derive(Debug)]
 pub(crate) struct Seen {
     /// Shown frames as a share of the captured ones.
