@@ -169,6 +169,13 @@ class RoomRouterDriver:
         living = {member.node_id for member in self._other_nodes() if member.proven_status in LIVING}
         return self.router.roster.is_complete(living) and self.router.majority.is_agreed
 
+    def why_not_joined(self) -> str | None:
+        """Return why this node has never had the records of its cluster, or None once it has joined."""
+        if not self.has_started:
+            return "this node is starting"
+        majority = self.router.majority
+        return None if majority.electorate.lists else majority.why_no_majority() or None
+
     def _other_nodes(self) -> list[events.Member]:
         """Return the other members that support links, whatever their status."""
         own_id = self._cluster.node_id

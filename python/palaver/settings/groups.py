@@ -638,6 +638,11 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "App that this node must run to own rooms. auto: any, once a member has run one. none: own rooms without an App, and "
         "forget that the cluster had one.",
     ] = "auto"
+    expected_machines: Annotated[
+        Annotated[int, Meta(ge=0, le=1_000)],
+        "Number of machines that the cluster normally has at least. A new cluster serves clients only when that many have met, "
+        "and a stopped machine keeps its vote. 0: a node may found a cluster alone, and the voters follow the running machines.",
+    ] = 0
 
 
 class LogSettings(Struct, frozen=True, forbid_unknown_fields=True):
