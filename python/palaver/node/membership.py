@@ -15,6 +15,7 @@ from palaver.gossip.identity import IdentityStore, workers_share_invitation
 from palaver.links.nats.client import require_client
 from palaver.links.port import Links, LinkTrafficStats, NodeIncarnation
 from palaver.links.tcp import ClusterLinks
+from palaver.node.gossip_membership import GossipMembership
 from palaver.settings import ClusterSettings, Settings
 from palaver.settings.addresses import ANY_ADDRESS, url_host
 from palaver.settings.workers import Worker, machine_directory
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class Membership(Protocol):
-    """Common interface of a node's membership by gossip (ClusterMember) and over NATS (NatsMembership)."""
+    """Common interface of a node's membership by gossip (GossipMembership) and over NATS (NatsMembership)."""
 
     node_id: str
     name: str
@@ -52,6 +53,11 @@ class Membership(Protocol):
         """Call the watcher for cluster events, at least for ViewChanged, Joined and Alone."""
 
     def why_alone(self) -> str | None: ...
+    def why_not_founding(self) -> str | None:
+        """Return why this node may not found a cluster without having met another machine, or None if it may."""
+
+    def why_displaced(self) -> str | None:
+        """Return why another process has this node's place in the cluster, or None. A displaced node must not serve or vote."""
 
     @property
     def is_banned(self) -> bool:
@@ -90,13 +96,13 @@ def create_membership(
             cluster = replace(cluster, invitation="", admission="authorities")
     if not cluster.nats:
         region = settings.node.region
-        return ClusterMember(cluster, name=name, region=region, directory=directory, vitals=vitals)
+        return GossipMembership(cluster, name=name, region=region, directory=directory, vitals=vitals, worker=worker)
     require_client("cluster", cluster)
     from palaver.links.nats.member import NatsMembership
 
     host = settings.gateway.host
     reached_at = cluster.advertise or ("" if host in ANY_ADDRESS else f"{url_host(host)}:0")
-    return NatsMembership(cluster, name=name, directory=directory, reached_at=reached_at)
+    return NatsMembership(cluster, name=name, directory=directory, reached_at=reached_at, worker=worker)
 
 
 def links_of(membership: Membership) -> InterNodeLinks:

@@ -22,6 +22,7 @@ from palaver.links.nats.links import NatsLinks
 from palaver.links.nats.roster import NatsMemberList, as_gossip_member
 from palaver.settings.groups import ClusterSettings
 from palaver.settings.nats import redacted_servers
+from palaver.settings.workers import Worker
 from palaver.storage.private_file import read_private, write_private
 
 log = logging.getLogger(__name__)
@@ -95,7 +96,13 @@ class NatsMembership:
     may_know_others = True
 
     def __init__(
-        self, settings: ClusterSettings, *, name: str, directory: Path | None = None, reached_at: str = ""
+        self,
+        settings: ClusterSettings,
+        *,
+        name: str,
+        directory: Path | None = None,
+        reached_at: str = "",
+        worker: Worker | None = None,
     ) -> None:
         """Read or create the identity of this node.
 
@@ -108,6 +115,7 @@ class NatsMembership:
         self.advertised = reached_at
         self._settings = settings
         self._directory = directory
+        self._worker = worker
         self._watchers: list[Callable[[events.Event], None]] = []
         self._roster = NatsMemberList(self._notify_watchers)
         self._notices = AuthorityNoticeReceiver(self.keeper, directory)
@@ -173,6 +181,19 @@ class NatsMembership:
         if self._links is None or self._links.connection.is_connected:
             return None
         return f"alone, as NATS cannot be reached: {self._links.connection.disconnect_reason}"
+
+    def why_not_founding(self) -> str | None:
+        """Return why this node may not found a cluster, or None once the members on NATS have had time to answer."""
+        if self._links is None:
+            return "this node is starting"
+        if not self._links.connection.is_connected:
+            return f"NATS cannot be reached: {self._links.connection.disconnect_reason}"
+        if self._worker is not None and not self._worker.is_first:
+            return "the first worker of this machine has not joined"
+        return None if self._roster.is_discovery_done else "it listens for members"
+
+    def why_displaced(self) -> str | None:
+        return None
 
     @property
     def is_banned(self) -> bool:

@@ -52,6 +52,10 @@ class NatsMemberList:
     def has_missing_members(self) -> bool:
         return any(not known.is_linked for known in self._known.values())
 
+    @property
+    def is_discovery_done(self) -> bool:
+        return self._heartbeats_left == 0
+
     def processes(self) -> list[NodeIncarnation]:
         """Return the processes that have a link, or have lost it without leaving."""
         return [known.member for known in self._known.values()]
