@@ -22,6 +22,7 @@ x-node: &node
   environment: &environment
     ADDRESS: ${ADDRESS:-}
     PALAVER_CLUSTER__ENABLED: "true"
+    PALAVER_CLUSTER__EXPECTED_MACHINES: "3"
     PALAVER_CLUSTER__INVITATION: file:/var/lib/palaver/invitation
     PALAVER_GATEWAY__URL: wss://${SITE:-localhost}/v1
     PALAVER_GATEWAY__DRAIN_SECONDS: "10"

@@ -15,6 +15,11 @@ image:
 # Number of nodes without autoscaling. With three nodes, one can fail while another is being replaced.
 replicas: 3
 
+# Number of pods that must meet before a new cluster serves clients, and that keep their votes while they are stopped
+# (cluster.expected_machines). auto is replicas or autoscaling.minReplicas, but at most 3, so that scaling above three restarts no
+# pod. With seeds, count the pods of all releases. 0 lets a pod found a cluster alone.
+expectedMachines: auto
+
 # Region of the nodes. Rooms and calls stay in the region of their clients. The default is node.region in settings, or else
 # the label topology.kubernetes.io/region of each node's machine, which Kubernetes passes on to pods since version 1.35.
 region: ""
@@ -124,7 +129,7 @@ networkPolicy:
   enabled: true
   # Clients and proxies that may connect, as peers of a NetworkPolicy. The default allows all.
   clients: []
-  # Nodes of other releases in the same cluster, which may use port 7882, such as [{ipBlock: {cidr: 10.8.0.0/14}}].
+  # Nodes of other releases in the same cluster, which may use the gossip ports, such as [{ipBlock: {cidr: 10.8.0.0/14}}].
   nodes: []
   # Peers that may use the metrics and the admin API. The default allows all pods of the same namespace.
   operators: []
@@ -132,7 +137,7 @@ networkPolicy:
   # [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
   prometheus: []
 
-# Processors and memory of a node. Signaling uses one processor.
+# Processors and memory of a node. Signaling uses one processor for each worker (gateway.workers in settings).
 resources:
   # Resources that a machine must have available.
   requests: {cpu: 500m, memory: 512Mi}

@@ -19,6 +19,20 @@ labels:
 {{- ternary "HTTPS" "HTTP" (or (regexMatch $inGroup .Values.settings) (regexMatch $dotted .Values.settings)) }}
 {{- end }}
 
+{{/* The value of cluster.expected_machines. After `helm upgrade --reuse-values` from chart 0.6, expectedMachines is missing. */}}
+{{- define "palaver.expectedMachines" -}}
+{{- $pods := int (ternary .Values.autoscaling.minReplicas .Values.replicas .Values.autoscaling.enabled) }}
+{{- if regexMatch `(?m)^(?:[^#\n]*[.{,])?[ \t]*["']?expected_machines["']?\s*=\s*[1-9]` .Values.settings }}
+{{- fail "settings must not have cluster.expected_machines: set the value expectedMachines instead" }}
+{{- else if has (kindOf .Values.expectedMachines) (list "string" "invalid") }}
+{{- min 3 $pods }}
+{{- else if and (gt (int .Values.expectedMachines) $pods) (not .Values.seeds) }}
+{{- fail (printf "expectedMachines must not exceed the number of pods (%d), or a new cluster would never be ready" $pods) }}
+{{- else }}
+{{- int .Values.expectedMachines }}
+{{- end }}
+{{- end }}
+
 {{/* The media port has the same number for clients and for the node. */}}
 {{- define "palaver.mediaPort" -}}
 {{ .Values.media.nodePort | default 7883 | int }}

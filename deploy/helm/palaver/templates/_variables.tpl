@@ -32,6 +32,7 @@
 {{- end }}
 {{- end }}
 - {name: PALAVER_CLUSTER__ENABLED, value: "true"}
+- {name: PALAVER_CLUSTER__EXPECTED_MACHINES, value: {{ include "palaver.expectedMachines" . | quote }}}
 - {name: PALAVER_CLUSTER__INVITATION, value: "file:/var/lib/palaver/invitation"}
 - {name: PALAVER_CLUSTER__SEEDS, value: "{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc:7882{{ range .Values.seeds }},{{ . }}{{ end }}"}
 - name: PALAVER_CLUSTER__HOST

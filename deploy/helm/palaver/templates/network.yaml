@@ -22,7 +22,14 @@ spec:
     {{- end }}
     - ports: [{port: http}]
       from: {{ toJson (concat (.Values.networkPolicy.operators | default (list (dict "podSelector" dict))) .Values.networkPolicy.prometheus) }}
-    - ports: [{port: gossip, protocol: UDP}, {port: links}]
+    - ports:
+        - {port: gossip, protocol: UDP}
+        - {port: links}
+        # Gossip and links of the workers 2 to 64. A range would also open their side ports.
+        {{- range untilStep 7892 8513 10 }}
+        - {port: {{ . }}, protocol: UDP}
+        - {port: {{ . }}}
+        {{- end }}
       from:
         - podSelector:
             matchLabels:

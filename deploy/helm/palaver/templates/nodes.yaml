@@ -13,6 +13,7 @@ spec:
   {{- end }}
   {{- end }}
   serviceName: {{ .Release.Name }}-nodes
+  # No pod of a new cluster is ready until the expected number of pods have met.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -68,7 +69,7 @@ spec:
               {{- include "palaver.selector" $ | nindent 14 }}
         {{- end }}
       initContainers:
-        # Admits the node to the cluster, with a new invitation at each start. Only this container can read the authority.
+        # Admits the node and any number of workers, with a new invitation at each start. Only this container can read the authority.
         - name: admission
           {{- include "palaver.image" . | nindent 10 }}
           command:
@@ -76,7 +77,8 @@ spec:
             - -ec
             - |
               install -m 600 /authority/* /scratch
-              palaver cluster invite --authority /scratch --name "$HOSTNAME" --key "$(palaver cluster id)" > "$PALAVER_STATE_DIR/invitation"
+              keys=$(palaver cluster id --workers auto)
+              palaver cluster invite --authority /scratch --name "$HOSTNAME" --key "$keys" > "$PALAVER_STATE_DIR/invitation"
           volumeMounts:
             - {name: state, mountPath: /var/lib/palaver}
             - {name: authority, mountPath: /authority, readOnly: true}
