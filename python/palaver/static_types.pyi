@@ -211,6 +211,8 @@ class _Cluster(TypedDict, total=False):
     weight: int | str
     link_timeout_seconds: float | str
     app: str | PathLike[str]
+    expected_machines: int | str
+    secret: str | PathLike[str]
 
 class _Tracing(TypedDict, total=False):
     endpoint: str | PathLike[str]
@@ -423,6 +425,8 @@ _Settings = TypedDict(
         "cluster.weight": int | str,
         "cluster.link_timeout_seconds": float | str,
         "cluster.app": str | PathLike[str],
+        "cluster.expected_machines": int | str,
+        "cluster.secret": str | PathLike[str],
         "tracing.endpoint": str | PathLike[str],
         "tracing.ratio": float | str,
         "tracing.queue_spans": int | str,
@@ -602,6 +606,8 @@ _SettingName: TypeAlias = Literal[
     "cluster.weight",
     "cluster.link_timeout_seconds",
     "cluster.app",
+    "cluster.expected_machines",
+    "cluster.secret",
     "tracing.endpoint",
     "tracing.ratio",
     "tracing.queue_spans",

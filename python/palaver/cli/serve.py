@@ -77,7 +77,7 @@ def serve(
     from palaver.cli.workers import SupervisorPipe, end_with_supervisor, parse_worker, receive_invitation, supervise
     from palaver.gossip.identity import node_name
     from palaver.settings.domain import read_or_create_secret
-    from palaver.settings.load import has_auto_workers, secret_files
+    from palaver.settings.load import has_auto_workers, has_host_selector, secret_files
 
     flags = overrides(
         assign,
@@ -124,6 +124,8 @@ def serve(
         print_error(f"palaver: gateway.workers is auto, which is {settings.gateway.workers} on this machine")
     if this_worker is None and settings.gateway.workers > 1:
         command = [sys.executable, "-m", "palaver.cli", *sys.argv[1:], *([] if json else ["--json"])]
+        if has_host_selector(config, os.environ, flags):  # a worker's own lookup could yield another address
+            command += ["--set", f"cluster.host={settings.cluster.host}"]
         sys.exit(supervise(settings, command, lambda nodes: _print_workers(nodes, public_url, json), listeners))
 
     tasks: list[asyncio.Task[None]] = []  # the event loop holds only weak references

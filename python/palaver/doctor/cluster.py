@@ -42,6 +42,8 @@ async def check(target: CheckTarget) -> list[Finding]:
 def _usable_credentials(target: CheckTarget) -> Credentials | None:
     """Return the cluster credentials that the node would start with, or None if they are missing or invalid."""
     cluster, store = target.settings.cluster, IdentityStore(target.state_dir / "cluster")
+    if cluster.secret:  # stored credentials from an earlier invitation do not apply
+        return None
     with suppress(SettingsError):
         if cluster.invitation and (invitation := store.invitation(cluster.invitation)) is not None:
             return Credentials.of(invitation)
@@ -62,7 +64,7 @@ def _check_credentials(target: CheckTarget) -> Iterator[Finding]:
         yield from _check_invitation(cluster.invitation, directory)
         return
     if not (directory / IDENTITY_FILE).exists():
-        if cluster.admission == "authorities":
+        if cluster.admission == "authorities" and not cluster.secret:
             yield Finding(
                 "cluster.admission is by authorities, but this node has no ticket; get its public key with "
                 "`palaver cluster id`, and create a cluster.invitation on the machine of the authority with "

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from palaver.core import KeyManager
 from palaver.errors import SettingsError
 from palaver.gossip.identity import Credentials, IdentityStore
-from palaver.gossip.invitation import read_invitation
+from palaver.gossip.invitation import invite_by_secret, read_invitation
 from palaver.gossip.notice import AuthorityKeysUpdate, NoticeError, read_notice
 from palaver.settings.groups import ClusterSettings
 
@@ -46,7 +46,7 @@ class NodeCredentialManager:
         self._queued = 0
         self._store = IdentityStore(directory) if directory is not None else None
         self.keys, stored = self._load_identity(settings.invitation)
-        needs_ticket = settings.admission == "authorities" or bool(settings.invitation)
+        needs_ticket = settings.admission == "authorities" or bool(settings.invitation or settings.secret)
         self.credentials: Credentials | None = stored if needs_ticket else None
         if needs_ticket and stored is None:
             raise SettingsError(
@@ -61,6 +61,10 @@ class NodeCredentialManager:
 
     def _load_identity(self, token: str) -> tuple[KeyManager, Credentials | None]:
         """Return the node's key pair and credentials, from the state directory and the invitation `token`, which may be empty."""
+        if secret := self._settings.secret:
+            # These credentials are never stored, so that a changed secret takes effect at the next start.
+            keys = KeyManager() if self._store is None else self._store.keys()
+            return keys, Credentials.of(invite_by_secret(self._settings.name, secret, keys.public_key))
         if self._store is not None:
             if token and (invitation := self._store.invitation(token)) is not None:
                 self._store.adopt(invitation)
@@ -162,7 +166,7 @@ class NodeCredentialManager:
                 self._pending_notices.append(payload)
             raise
         credentials = self.credentials
-        if credentials is None:
+        if credentials is None or self._settings.secret:
             return ""
         if isinstance(notice, AuthorityKeysUpdate):
             if notice.serial <= credentials.serial:

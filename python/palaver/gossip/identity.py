@@ -145,10 +145,15 @@ class IdentityStore:
                 f"{self.directory} has no ticket for worker {number}: restart with a new cluster.invitation for the keys "
                 "that `palaver cluster id --workers auto` prints"
             )
-        store = IdentityStore(self.directory / f"worker-{number}")
-        save_keys(store.directory / IDENTITY_FILE, keys)
+        store = IdentityStore(self.prepare_worker_key(number))
         store.save(replace(credentials, ticket=credentials.worker_tickets[keys.public_key], worker_tickets={}))
         return store.directory
+
+    def prepare_worker_key(self, number: int) -> Path:
+        """Write only the key of a worker after the first to its subdirectory, and return that directory's path."""
+        directory = self.directory / f"worker-{number}"
+        save_keys(directory / IDENTITY_FILE, derive_worker_keys(self.keys(), number)[-1])
+        return directory
 
     def invited_name(self, invitation: Invitation | None) -> str:
         """Return the name that the node has after adopting `invitation`, or "" if no invitation has named the node."""
@@ -187,12 +192,12 @@ class IdentityStore:
 
 
 def workers_share_invitation(cluster: ClusterSettings, state_dir: Path) -> bool:
-    """Return whether the workers of the machine with this state directory get their keys from one invitation.
+    """Return whether the workers of the machine with this state directory get their keys from one invitation or cluster.secret.
 
     Otherwise each worker has its own key in `node-N`, which cluster.keys lists or which was invited as a single node.
     """
-    if cluster.invitation or cluster.admission != "authorities":
-        return bool(cluster.invitation)
+    if cluster.invitation or cluster.secret or cluster.admission != "authorities":
+        return bool(cluster.invitation or cluster.secret)
     if not was_invited(state_dir / "node-1"):
         return True
     stored = IdentityStore(state_dir / "cluster").credentials()
@@ -202,7 +207,7 @@ def workers_share_invitation(cluster: ClusterSettings, state_dir: Path) -> bool:
 def check_invitation(settings: Settings, state_dir: Path) -> None:
     """Raise SettingsError if cluster.invitation is unusable, or if not all workers are invited. Writes no file."""
     cluster, store = settings.cluster, IdentityStore(state_dir / "cluster")
-    if not cluster.enabled:
+    if not cluster.enabled or cluster.secret:
         return
     invitation = store.invitation(cluster.invitation) if cluster.invitation else None
     if settings.gateway.workers > 1 and workers_share_invitation(cluster, state_dir):

@@ -27,6 +27,7 @@ import msgspec
 from msgspec import Struct
 
 from palaver.core import KeyManager, PairwiseLinks, sign_ticket
+from palaver.core.credentials import derive_authority
 from palaver.errors import SettingsError
 from palaver.settings.cluster_rules import RECORD_BYTES
 from palaver.settings.keys import decode, normalize_secret
@@ -99,6 +100,13 @@ def invite_founding_node(cluster: str, secret: bytes, number: int, seeds: tuple[
     return Invitation(cluster, node.public_key, ticket, (authority.public_key,), 1, seeds, node.get_private_key())
 
 
+def invite_by_secret(cluster: str, secret: str, public_key: bytes) -> Invitation:
+    """Return the invitation of a key by the authority that follows from cluster.secret."""
+    authority = derive_authority(secret)
+    ticket = sign_ticket(authority, cluster, public_key, int(time.time()) + CENTURY_SECONDS)
+    return Invitation(cluster, public_key, ticket, (authority.public_key,), 1)
+
+
 def read_invitation(text: str) -> Invitation:
     """Parse a token, or the token in the file of `file:PATH`.
 
@@ -110,7 +118,7 @@ def read_invitation(text: str) -> Invitation:
         path = Path(text.removeprefix("file:"))
         try:
             with path.open("rb") as file:
-                text = decode(file.read(4 * MAX_TOKEN_CHARACTERS))  # large enough for a token in UTF-32
+                text = decode(file.read(8 * MAX_TOKEN_CHARACTERS))  # large enough for a wrapped token in UTF-32
         except FileNotFoundError as error:
             raise MissingInvitation(f"{path}: the invitation cannot be read: {error.strerror}") from None
         except (OSError, ValueError) as error:
@@ -118,7 +126,7 @@ def read_invitation(text: str) -> Invitation:
             raise SettingsError(f"{path}: the invitation cannot be read: {reason}") from None
         if not text.strip():
             raise MissingInvitation(f"{path}: the invitation cannot be read: the file is empty")
-    text = normalize_secret(text)
+    text = "".join(normalize_secret(text).split())  # mail programs, terminals and YAML wrap long lines
     if not text.startswith(TOKEN_PREFIX) or len(text) > MAX_TOKEN_CHARACTERS:
         raise SettingsError(
             f"the invitation is invalid: a valid one begins with {TOKEN_PREFIX} and comes from "

@@ -91,7 +91,9 @@ def create_membership(
     if directory and worker and workers_share_invitation(cluster, machine := machine_directory(settings, worker)):
         # The first worker is the member that the machine is without workers, and stores the renewed tickets of all.
         directory = machine / "cluster"
-        if worker.number > 1:
+        if worker.number > 1 and cluster.secret:
+            directory = IdentityStore(directory).prepare_worker_key(worker.number)
+        elif worker.number > 1:
             directory = IdentityStore(directory).prepare_worker(worker.number)
             cluster = replace(cluster, invitation="", admission="authorities")
     if not cluster.nats:

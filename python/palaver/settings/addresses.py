@@ -34,7 +34,7 @@ def invalid_value(path: str, rule: str, value: str, *, index: int | None = None,
 ANY_ADDRESS: Final = ("0.0.0.0", "::")  # noqa: S104 - only compared with, never bound
 LOOPBACK: Final = "127.0.0.1"
 LOCAL_HOSTS: Final = (LOOPBACK, "localhost", "::1")
-_UNASSIGNED_ADDRESSES: Final = ((socket.AF_INET, "192.0.2.1"), (socket.AF_INET6, "2001:db8::1"))
+_UNASSIGNED_ADDRESSES: Final = ("192.0.2.1", "2001:db8::1")
 """Addresses that are never assigned (RFC 5737, RFC 3849), to look up the route to the internet."""
 _TRANSLATED_IPV4: Final = ipaddress.IPv6Network("64:ff9b::/96")
 """Prefix under which a translator in front of an IPv6-only server presents IPv4 clients (RFC 6052 § 2.1, RFC 7755)."""
@@ -120,18 +120,24 @@ def can_bind(address: str) -> bool:
     return True
 
 
+def source_address(destination: str) -> str:
+    """Return this machine's address on the route to an IP address, or "" without a route. Sends no packet."""
+    family = socket.AF_INET6 if ":" in destination else socket.AF_INET
+    with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as unused:
+        unused.connect((destination, 9))
+        return str(unused.getsockname()[0])
+    return ""
+
+
 def lan_address() -> str:
     """Return the address under which other machines on the local network reach this one.
 
-    Prefers the source address of the default route, which the kernel reveals when a UDP socket is connected, without sending
-    anything. Raises StartError without a network.
+    Prefers the source address of the default route. Raises StartError without a network.
     """
     own = host_addresses()
-    for family, outside in _UNASSIGNED_ADDRESSES:
-        with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as unused:
-            unused.connect((outside, 9))
-            if (address := str(unused.getsockname()[0])) in own:
-                return address
+    for outside in _UNASSIGNED_ADDRESSES:
+        if (address := source_address(outside)) in own:
+            return address
     if not own:
         raise StartError("this machine has no network connection: connect it to the same network as the phone")
     return own[0]

@@ -98,7 +98,7 @@ class EmbeddedSettings:
                 raise SettingsError(f"{where}: cluster.{name} has no effect while cluster.enabled is false")
         if cluster.enabled and not has_keys:
             raise SettingsError(f"{where}: cluster.enabled requires auth.keys or auth.jwks, the same at all nodes")
-        if cluster.enabled and cluster.admission != "open" and not settings.node.state_dir:
+        if cluster.enabled and cluster.admission != "open" and not (settings.node.state_dir or cluster.secret):
             raise SettingsError(
                 f"{where}: a cluster that admits nodes by {cluster.admission} requires node.state_dir, for this node's key"
             )

@@ -569,9 +569,11 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     name: Annotated[
         str, "Cluster name of 1 to 64 characters without spaces. Packets with another name are ignored."
     ] = "palaver"
-    host: Annotated[str, "IP address for gossip. Any except loopback requires admission by keys or authorities."] = (
-        "127.0.0.1"
-    )
+    host: Annotated[
+        str,
+        "IP address for gossip. auto: this machine's address towards cluster.seeds. A network, such as 10.0.0.0/8: this machine's "
+        "address in that network. Any except loopback requires cluster.secret, or admission by keys or authorities.",
+    ] = "127.0.0.1"
     port: Annotated[Port, "UDP and TCP port for gossip; 0 picks a free one."] = DEFAULT_PORT
     advertise: Annotated[
         str,
@@ -643,6 +645,11 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Number of machines that the cluster normally has at least. A new cluster serves clients only when that many have met, "
         "and a stopped machine keeps its vote. 0: a node may found a cluster alone, and the voters follow the running machines.",
     ] = 0
+    secret: Annotated[
+        Secret,
+        "Random secret of at least 32 bytes that admits every node that has it, with any number of workers. Replaces "
+        "cluster.invitation, cluster.keys and cluster.authorities.",
+    ] = ""
 
 
 class LogSettings(Struct, frozen=True, forbid_unknown_fields=True):

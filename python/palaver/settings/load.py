@@ -18,6 +18,8 @@ from msgspec.structs import replace
 
 from palaver.errors import SettingsError
 from palaver.settings.addresses import without_userinfo
+from palaver.settings.cluster_host import find_host
+from palaver.settings.cluster_rules import is_host_selector
 from palaver.settings.describe import ENV_PREFIX, WORKERS_PATH, Setting, all_settings
 from palaver.settings.domain import (
     SECRETS_FOLDER,
@@ -135,6 +137,11 @@ def read(
     if reader.problems:
         return None, reader.problems
     settings = msgspec.convert(reader.values, Settings)
+    if files and settings.cluster.enabled and is_host_selector(settings.cluster.host):
+        try:
+            settings = replace(settings, cluster=replace(settings.cluster, host=find_host(settings.cluster)))
+        except ValueError as error:
+            reader.report_violation(("cluster.host",), str(error))
     if not dev:
         settings = _with_authority_admission(settings, state, environ)
     for broken in broken_rules(settings, dev=dev, files=files):
@@ -152,6 +159,11 @@ def secret_files(path: str | Path | None, environ: Mapping[str, str], overrides:
 def has_auto_workers(path: str | Path | None, environ: Mapping[str, str], overrides: Iterable[Override]) -> bool:
     """Return whether gateway.workers is "auto" with these arguments. `load` returns only the resulting number."""
     return _SettingsReader(path, environ, overrides).has_auto_workers
+
+
+def has_host_selector(path: str | Path | None, environ: Mapping[str, str], overrides: Iterable[Override]) -> bool:
+    """Return whether cluster.host is "auto" or a network with these arguments. `load` returns only the chosen address."""
+    return is_host_selector(_SettingsReader(path, environ, overrides).values["cluster"]["host"])
 
 
 def given_values(path: str | Path | None, overrides: Iterable[Override]) -> dict[str, Any]:
@@ -176,12 +188,12 @@ def settings_of_node(report: Mapping[str, Mapping[str, Any]]) -> Settings:
 
 
 def _with_authority_admission(settings: Settings, state: str | Path | None, environ: Mapping[str, str]) -> Settings:
-    """Change cluster.admission from "open" to "authorities" if the node has an invitation, or stored credentials from one."""
+    """Change cluster.admission from "open" to "authorities" if the node has a secret, an invitation or stored credentials."""
     cluster = settings.cluster
     if not cluster.enabled or cluster.admission != "open":
         return settings
     with suppress(SettingsError):  # there is no state directory
-        if cluster.invitation or was_invited(state_dir(state, environ=environ, settings=settings)):
+        if cluster.secret or cluster.invitation or was_invited(state_dir(state, environ=environ, settings=settings)):
             return replace(settings, cluster=replace(cluster, admission="authorities"))
     return settings
 

@@ -139,7 +139,7 @@ def _broken_cluster_rules(cluster: ClusterSettings, files: bool) -> Iterator[Inv
     if cluster.seeds:
         message = "cluster.seeds are for gossip, which cluster.nats replaces: leave one of them empty"
         yield InvalidSetting(("cluster.seeds", "cluster.nats"), message)
-    if not cluster.enabled or cluster.admission != "open" or cluster.invitation or not files:
+    if not cluster.enabled or cluster.admission != "open" or cluster.invitation or cluster.secret or not files:
         return  # without files, the node's stored credentials are unknown
     with suppress(ValueError):  # reported by `_broken_access_rules`
         remote = next((server for server in parse_servers(cluster.nats) if not server.is_on_loopback), None)

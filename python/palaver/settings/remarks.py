@@ -100,7 +100,7 @@ def _cluster_remarks(cluster: ClusterSettings) -> Iterator[str]:
         for name in ("nats", "invitation", "seeds"):
             if getattr(cluster, name):
                 yield f"cluster.{name} has no effect while cluster.enabled is false"
-    elif not cluster.nats and ipaddress.ip_address(cluster.host).is_loopback:
+    elif not cluster.nats and is_loopback(cluster.host):
         for seed in filter(_is_remote, cluster.seeds):
             yield (
                 f"cluster.host is {cluster.host}, from which {seed} is unreachable: set cluster.host to an address "

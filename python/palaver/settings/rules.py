@@ -25,7 +25,7 @@ from palaver.settings.addresses import (
     split_host_and_port,
     suggest_ice_url,
 )
-from palaver.settings.cluster_rules import broken_cluster_rules, broken_record_rules
+from palaver.settings.cluster_rules import broken_cluster_rules, broken_record_rules, broken_secret_rules
 from palaver.settings.describe import all_secrets
 from palaver.settings.groups import (
     S3_BUCKET_PATTERN,
@@ -67,6 +67,7 @@ def broken_rules(settings: Settings, *, dev: bool = False, files: bool = True) -
     yield from _broken_signing_rules(settings, "webhooks.key", "webhooks.urls")
     yield from _broken_signing_rules(settings, "auth.ask_key", "auth.ask")
     yield from broken_cluster_rules(settings.cluster, files)
+    yield from broken_secret_rules(settings)
     yield from broken_record_rules(settings)
     yield from broken_nats_rules(settings, files)
     yield from broken_worker_rules(settings)
