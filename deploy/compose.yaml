@@ -8,26 +8,33 @@
 #
 # With ADDRESS=203.0.113.7, an address of this machine that clients reach, the nodes also forward audio and video. A firewall must allow
 # UDP and TCP on ports 7883 to 7885.
+#
+# Commands run in a node: `docker compose exec node-1 palaver doctor`.
 name: palaver
 
 x-node: &node
   image: palaver
   build: {context: .., dockerfile: deploy/Containerfile}
-  # The other nodes connect to the address of the node's container.
   entrypoint:
     - sh
     - -c
-    - exec palaver serve --config /etc/palaver/palaver.toml --set cluster.host="$$(hostname -i)"
+    - exec palaver serve --config /etc/palaver/palaver.toml
       $${ADDRESS:+--set media.embedded=true --set media.advertise=$$ADDRESS}
+  # The alias has the addresses of all nodes in this network only. So they gossip here, whichever other networks they join.
+  networks:
+    default: {aliases: [palaver-nodes]}
   environment: &environment
     ADDRESS: ${ADDRESS:-}
     PALAVER_CLUSTER__ENABLED: "true"
     PALAVER_CLUSTER__EXPECTED_MACHINES: "3"
+    PALAVER_CLUSTER__HOST: auto
+    PALAVER_CLUSTER__SEEDS: palaver-nodes:7882
     PALAVER_CLUSTER__INVITATION: file:/var/lib/palaver/invitation
+    PALAVER_HTTP__ADMIN_TOKEN: file:/var/lib/palaver/admin-token
     PALAVER_GATEWAY__URL: wss://${SITE:-localhost}/v1
     PALAVER_GATEWAY__DRAIN_SECONDS: "10"
     # Only the proxy and the nodes can connect to a gateway, and all of them have private addresses.
-    PALAVER_GATEWAY__TRUSTED_PROXIES: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
+    PALAVER_GATEWAY__TRUSTED_PROXIES: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16,fc00::/7
   secrets: [auth.keys.prod]
   depends_on:
     invitations: {condition: service_completed_successfully}
@@ -57,7 +64,8 @@ services:
     environment: {<<: *environment, PALAVER_MEDIA__PORT: "7885", PALAVER_TURN__PORT: "3480"}
     ports: ["7885:7885", "7885:7885/udp", "3480:3480/udp"]
 
-  # Invites the three nodes to one cluster at the first start. The invitations do not expire, so later starts do nothing.
+  # Invites the three nodes to one cluster, and creates their random admin token. Neither expires, so later starts change only
+  # an empty volume.
   invitations:
     image: palaver
     user: "0"
@@ -65,8 +73,11 @@ services:
     command:
       - |
         [ -e /var/lib/palaver/authority ] || palaver cluster init
+        umask 077
+        [ -s /var/lib/palaver/admin-token ] || head -c 32 /dev/urandom | base64 > /var/lib/palaver/admin-token
         cd /nodes
         for node in *; do
+            install -C -m 600 -o 10001 -g 10001 /var/lib/palaver/admin-token $$node
             [ -s $$node/invitation ] || [ -e $$node/cluster/credentials ] || palaver cluster invite --name $$node --ttl 36500d \
                 --seed node-1:7882 --seed node-2:7882 --seed node-3:7882 > $$node/invitation
         done

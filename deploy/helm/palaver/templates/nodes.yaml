@@ -26,6 +26,7 @@ spec:
         palaver/settings: {{ .Values.settings | sha256sum }}
         prometheus.io/scrape: "true"
         prometheus.io/port: "7881"
+        prometheus.io/param_workers: all
         prometheus.io/scheme: {{ include "palaver.scheme" . | lower }}
     spec:
       automountServiceAccountToken: false
