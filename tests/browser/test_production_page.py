@@ -141,8 +141,11 @@ async def test_production_page_leads_from_empty_machines_to_a_call_a_stream_and_
     collect, invite, start_node, start_nginx, check, stream = code_blocks(PAGE, "sh")
     await computer.run(collect)
     await computer.run(invite)
-    for step in (start_node, start_nginx):
-        await asyncio.gather(*(machine.run(step) for machine in machines.values()))
+    first, *others = machines.values()
+    await first.run(start_node)  # returns although the node waits for the other machines
+    await first.run("curl -si http://10.0.0.11:7881/readyz | grep 503")
+    await asyncio.gather(*(machine.run(start_node) for machine in others))
+    await asyncio.gather(*(machine.run(start_nginx) for machine in machines.values()))
     await wait_until(lambda: has_all_members(machines["a"]))
     (link,) = re.findall(r"https://call.example.org/#\S+", await machines["a"].run(check))
 
@@ -168,7 +171,6 @@ async def test_production_page_leads_from_empty_machines_to_a_call_a_stream_and_
         await wait_until(lambda: "stage" in {peer["identity"] for peer in joined()})
 
     # The node restarts without its invitation. Meanwhile, its machine serves the meeting page of the other nodes.
-    first = machines["a"]
     await first.run("systemctl kill --signal KILL palaver; systemctl stop palaver.socket palaver")
     for _ in NODES:
         page = await first.run(

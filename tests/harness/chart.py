@@ -32,9 +32,9 @@ def merge_values(values: dict[str, Any], more: dict[str, Any]) -> dict[str, Any]
     return both
 
 
-def render_with_helm(values: dict[str, Any]) -> Objects:
+def render_with_helm(values: dict[str, Any], chart: Path = CHART) -> Objects:
     assert HELM is not None
-    place = [RELEASE["Name"], str(CHART), "--namespace", RELEASE["Namespace"]]
+    place = [RELEASE["Name"], str(chart), "--namespace", RELEASE["Namespace"]]
     return _run([HELM, "template", *place, "--kube-version", VERSION, "--values", "-"], values)
 
 

@@ -571,8 +571,8 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = "palaver"
     host: Annotated[
         str,
-        "IP address for gossip. auto: this machine's address towards cluster.seeds. A network, such as 10.0.0.0/8: this machine's "
-        "address in that network. Any except loopback requires cluster.secret, or admission by keys or authorities.",
+        "IP address for gossip. auto: this machine's address towards cluster.seeds. A network, such as 10.0.0.0/8: this "
+        "machine's address in that network. Any except loopback requires cluster.secret, or admission by keys or authorities.",
     ] = "127.0.0.1"
     port: Annotated[Port, "UDP and TCP port for gossip; 0 picks a free one."] = DEFAULT_PORT
     advertise: Annotated[

@@ -1,88 +1,118 @@
-"""deploy/compose.yaml without containers: its commands and variables make three processes a cluster."""
+"""deploy/compose.yaml without an engine: its commands and variables make three nodes in network namespaces a cluster."""
 
 from __future__ import annotations
 
-import os
 import re
-import stat
-import subprocess
-import sys
 import time
-import urllib.request
-from contextlib import ExitStack
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
-from harness.command import clean_environ
-from harness.ports import free_port
-from harness.settings import KEY_ID, SECRET
-from harness.waiting import TIMEOUT_SECONDS, poll_until
+from harness.containers import (
+    DEPLOY,
+    Container,
+    Platform,
+    advised_force_leave,
+    container_platform,
+    poll_until_cluster,
+    stop,
+)
+from harness.host_network import needs_hosts
+from harness.settings import SECRET
+from harness.suites import for_release
 from palaver.gossip.invitation import read_invitation
 
-DEPLOY = Path(__file__).parents[3] / "deploy"
-COMPOSE: dict[str, Any] = yaml.safe_load((DEPLOY / "compose.yaml").read_text())
-A_LIFE = 20 * 365 * 86_400
-"""Of a machine, in seconds, and more."""
-NODES = {name: service for name, service in COMPOSE["services"].items() if name.startswith("node-")}
+SERVICES: dict[str, Any] = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]
+NODES = {name: service for name, service in SERVICES.items() if name.startswith("node-")}
+MACHINE_LIFE_SECONDS = 20 * 365 * 86_400
 
 
-def put_program(folder: Path, name: str, line: str) -> None:
-    path = folder / name
-    path.write_text(f"#!/bin/sh\n{line}\n")
-    path.chmod(path.stat().st_mode | stat.S_IXUSR)
+def interpolate(text: str, **variables: str) -> str:
+    """Replace ${NAME:-default} and $$, as Compose does."""
+    return re.sub(
+        r"\$\$|\$\{(\w+):-(\w*)\}", lambda match: variables.get(match[1], match[2]) if match[1] else "$", text
+    )
 
 
-def asked(url: str) -> str:
-    try:
-        with urllib.request.urlopen(url, timeout=TIMEOUT_SECONDS) as answer:
-            return answer.read().decode()
-    except OSError:
-        return ""
+@pytest.fixture
+def platform(tmp_path: Path) -> Iterator[Platform]:
+    with container_platform(tmp_path) as platform:
+        (platform.secrets / "auth.keys.prod").write_text(SECRET)
+        *nodes, invitations = map(platform.add, (*NODES, "invitations"))
+        volumes = invitations.mounts["/nodes"] = tmp_path / "nodes"
+        volumes.mkdir()
+        for node in nodes:
+            (volumes / node.name).symlink_to(node.state)
+        yield platform
 
 
-def test_docker_compose_services_form_a_cluster_of_three(tmp_path: Path) -> None:
-    """The places of a container are folders of ours, and its address is on loopback."""
-    programs = tmp_path / "bin"
-    programs.mkdir()
-    put_program(programs, "palaver", f'exec {sys.executable} -m palaver.cli "$@"')
-    put_program(programs, "hostname", "echo 127.0.0.1")
-    put_program(programs, "chown", ":")
-    (tmp_path / "secrets").mkdir()
-    (tmp_path / "secrets" / f"auth.keys.{KEY_ID}").write_text(SECRET)
-    gossip = {name: free_port() for name in NODES}
-    http = {name: free_port() for name in NODES}
-    for name in NODES:
-        (tmp_path / "nodes" / name).mkdir(parents=True)
+def invite(platform: Platform) -> str:
+    """Run the service `invitations`, and return the admin token."""
+    *nodes, invitations = platform.containers
+    invitations.run(*SERVICES["invitations"]["entrypoint"], *map(interpolate, SERVICES["invitations"]["command"]))
+    files = [node.state / "admin-token" for node in nodes]
+    assert {(file.stat().st_uid, file.stat().st_mode & 0o777) for file in files} == {(10001, 0o600)}
+    (token,) = {file.read_text().strip() for file in files}
+    return token
 
-    def here(text: str, state: Path) -> str:
-        ours = {"/var/lib/palaver": state, "/nodes": tmp_path / "nodes", "/etc/palaver": DEPLOY / "container"}
-        ours |= {f"{name}:7882": f"127.0.0.1:{port}" for name, port in gossip.items()}
-        ours |= {"${SITE:-localhost}": "localhost", "${ADDRESS:-}": "127.0.0.1", "$$": "$"}
-        return re.sub("|".join(map(re.escape, ours)), lambda found: str(ours[found[0]]), text)
 
-    path, secrets = f"{programs}:{os.environ['PATH']}", str(tmp_path / "secrets")
-    base = clean_environ(PATH=path, CREDENTIALS_DIRECTORY=secrets)
-    admission = COMPOSE["services"]["invitations"]
-    (script,) = (here(each, tmp_path / "authority") for each in admission["command"])
-    there = base | {"PALAVER_STATE_DIR": str(tmp_path / "authority")}
-    subprocess.run([*admission["entrypoint"], script], env=there, check=True)
-    invited = [read_invitation(f"file:{tmp_path}/nodes/{name}/invitation") for name in NODES]
-    assert min(each.not_after for each in invited) > time.time() + A_LIFE, "nobody invites them again"
-    with ExitStack() as stack:
-        for name, service in NODES.items():
-            state = tmp_path / "nodes" / name
-            own = {each: here(value, state) for each, value in service["environment"].items()}
-            own |= {"PALAVER_STATE_DIR": str(state), "PALAVER_GATEWAY__PORT": "0", "PALAVER_NODE__NAME": name}
-            own |= {"PALAVER_HTTP__PORT": str(http[name]), "PALAVER_CLUSTER__PORT": str(gossip[name])}
-            media, turn = own["PALAVER_MEDIA__PORT"], own["PALAVER_TURN__PORT"]
-            assert service["ports"] == [f"{media}:{media}", f"{media}:{media}/udp", f"{turn}:{turn}/udp"]
-            own |= {"PALAVER_MEDIA__PORT": str(free_port()), "PALAVER_TURN__PORT": "0"}
-            command = [here(each, state) for each in service["entrypoint"]]
-            process = subprocess.Popen(command, env=base | own, stderr=subprocess.DEVNULL)
-            stack.callback(process.wait)
-            stack.callback(process.kill)
-        poll_until(lambda: all(asked(f"http://127.0.0.1:{port}/readyz") == "ok\n" for port in http.values()))
-        assert all("palaver_media_transports" in asked(f"http://127.0.0.1:{port}/metrics") for port in http.values())
-        assert all("palaver_turn_allocations" in asked(f"http://127.0.0.1:{port}/metrics") for port in http.values())
+def bring_up(platform: Platform, networks: str, **variables: str) -> list[Container]:
+    nodes, token = platform.containers[:-1], invite(platform)
+    records: dict[str, list[str]] = {}
+    for node in nodes:
+        addresses = [platform.add_ipv6(node)] if "IPv6" in networks else []
+        addresses += [node.address] if "IPv4" in networks else []
+        for name in (node.name, *NODES[node.name]["networks"]["default"]["aliases"]):
+            records.setdefault(name, []).extend(addresses)
+        if "second" in networks:
+            records[node.name].insert(0, platform.add_second_network(node))
+    platform.publish(records)
+    for node in nodes:
+        service = NODES[node.name]
+        node.variables = {name: interpolate(value, **variables) for name, value in service["environment"].items()}
+        node.headers = {"Authorization": f"Bearer {token}"}
+        node.start([*map(interpolate, service["entrypoint"])])
+    poll_until_cluster(nodes)
+    return nodes
+
+
+def test_each_node_publishes_its_media_and_turn_ports() -> None:
+    for service in NODES.values():
+        media, turn = (service["environment"][f"PALAVER_{group}__PORT"] for group in ("MEDIA", "TURN"))
+        assert service["ports"] == [f"{media}:{media}", f"{media}:{media}/udp", f"{turn}:{turn}/udp"]
+
+
+@needs_hosts()
+@pytest.mark.parametrize("networks", ["IPv4+IPv6+second", *for_release("IPv6+second")])
+def test_services_form_a_cluster_of_three(platform: Platform, networks: str) -> None:
+    nodes = bring_up(platform, networks, ADDRESS="127.0.0.1")
+    for node in nodes:
+        assert read_invitation(f"file:{node.state}/invitation").not_after > time.time() + MACHINE_LIFE_SECONDS
+        metrics = node.ask("/metrics").text
+        assert "palaver_media_transports" in metrics and "palaver_turn_allocations" in metrics
+    members = nodes[0].run("palaver", "members")
+    assert members.count("10.77.0." if "IPv4" in networks else "[fd77::") == len(nodes)
+    assert nodes[0].headers == {"Authorization": f"Bearer {invite(platform)}"}, "a later start keeps the token"
+
+
+@needs_hosts()
+@pytest.mark.release
+def test_doctor_and_force_leave_work_in_a_container(platform: Platform) -> None:
+    first, *others = bring_up(platform, "IPv4")
+    assert "looked at" in first.run("palaver", "doctor")
+    stop(*others)
+    first.run(*advised_force_leave(first, *others))
+    poll_until_cluster([first])
+
+
+@needs_hosts()
+@pytest.mark.release
+def test_volumes_without_an_admin_token_get_a_random_one_and_keep_their_invitations(platform: Platform) -> None:
+    token, invitation = invite(platform), (platform.containers[0].state / "invitation").read_text()
+    for container in platform.containers:
+        (container.state / "admin-token").unlink()
+    assert invite(platform) != token
+    assert (platform.containers[0].state / "invitation").read_text() == invitation

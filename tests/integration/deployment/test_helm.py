@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -28,10 +29,13 @@ from harness.chart import (
     render_with_helm,
 )
 from harness.command import clean_environ
+from harness.earlier_release import RELEASE_0_6, ROOT
 from harness.go import GO
 from harness.proxies import SDK_CONNECT_SECONDS
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.settings import ClusterSettings, read
+from palaver.settings.groups import MAX_WORKERS
+from palaver.settings.workers import gossip_port
 
 HOST = {"host": "call.example.org"}
 ALL = HOST | {
@@ -394,6 +398,7 @@ def test_every_helm_chart_value_has_a_comment_and_a_schema_entry() -> None:
         {"host": "https://call.example.org"},
         {"hots": "x"},
         {"replicas": 0},
+        {"expectedMachines": "three"},
         {"media": {"stunServer": "stun.example.org"}},
         {"env": {"HTTPS_PROXY": "http://proxy"}},
         {"drainSeconds": "30s"},
@@ -407,3 +412,58 @@ def test_helm_chart_schema_refuses_invalid_values(wrong: dict[str, Any]) -> None
     values = yaml.safe_load((CHART / "values.yaml").read_text())
     with pytest.raises(jsonschema.ValidationError):
         jsonschema.validate(values | HOST | wrong, SCHEMA)
+
+
+@needs_go
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ({}, "3"),
+        ({"replicas": 1}, "1"),
+        ({"autoscaling": {"enabled": True, "minReplicas": 2}}, "2"),
+        ({"expectedMachines": 0}, "0"),
+        ({"expectedMachines": 5, "seeds": ["us.example.org:7882"]}, "5"),
+    ],
+)
+def test_expected_machines_follow_the_replicas_unless_set(values: dict[str, Any], expected: str) -> None:
+    assert environ_of(container_of(render(HOST | values)))["PALAVER_CLUSTER__EXPECTED_MACHINES"] == expected
+
+
+@needs_go
+@pytest.mark.parametrize("values", [{"expectedMachines": 5}, {"settings": "[cluster]\nexpected_machines = 3"}])
+def test_expected_machines_that_cannot_take_effect_are_refused(values: dict[str, Any]) -> None:
+    with pytest.raises(AssertionError, match="expectedMachines"):
+        render(HOST | values)
+
+
+@needs_go
+def test_scaling_above_three_restarts_no_pod() -> None:
+    three, nine = (render(HOST | {"replicas": count})["StatefulSet", "calls"]["spec"] for count in (3, 9))
+    assert three["template"] == nine["template"]
+
+
+@needs_go
+def test_unready_pods_start_in_parallel_and_reach_all_workers_of_the_others(made: Objects) -> None:
+    assert made["StatefulSet", "calls"]["spec"]["podManagementPolicy"] == "Parallel"
+    assert made["Service", "calls-nodes"]["spec"]["publishNotReadyAddresses"]
+    ports = {port["port"] for port in made["NetworkPolicy", "calls"]["spec"]["ingress"][-1]["ports"]}
+    assert ports == {
+        "gossip",
+        "links",
+        *(gossip_port(ClusterSettings(), number) for number in range(2, MAX_WORKERS + 1)),
+    }
+
+
+@pytest.mark.skipif(HELM is None, reason="helm is not installed")
+def test_upgrade_from_chart_0_6_with_its_values_changes_no_immutable_field(tmp_path: Path) -> None:
+    archive = subprocess.run(["git", "archive", f"{RELEASE_0_6}:deploy/helm"], cwd=ROOT, capture_output=True)
+    if archive.returncode:
+        pytest.skip("needs the git history")
+    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=tmp_path, check=True)
+    before = render_with_helm(HOST, tmp_path / "palaver")
+    # With --reuse-values, the new chart's defaults do not apply.
+    shutil.copytree(CHART, tmp_path / "palaver", ignore=shutil.ignore_patterns("values.yaml"), dirs_exist_ok=True)
+    after = render_with_helm(HOST, tmp_path / "palaver")
+    assert after == render_with_helm(HOST)
+    for key in (("StatefulSet", "calls"), ("Service", "calls"), ("Service", "calls-nodes")):
+        assert before[key]["spec"] | {"template": None} == after[key]["spec"] | {"template": None}

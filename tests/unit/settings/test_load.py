@@ -243,6 +243,8 @@ def test_trailing_newline_of_a_secret_setting_is_stripped_from_every_source(
     secret = "nats://hush@127.0.0.1:4222" if setting.name == "nats" else SECRET.replace(" ", "-")
     (tmp_path / setting.path).write_text(f"{secret}\n")
     user = {"PALAVER_MEDIA__TURN_USERNAME": "tenant"} if setting.name == "turn_password" else {}
+    if setting.path == "cluster.secret":
+        user = {"PALAVER_CLUSTER__ENABLED": "true"}
     if setting.name.startswith("s3_"):
         store = {"FOLDER": str(tmp_path), "S3_BUCKET": "calls", "S3_ACCESS_KEY": "key", "S3_SECRET": SECRET}
         user = {f"PALAVER_RECORDING__{name}": value for name, value in store.items() if name != setting.name.upper()}

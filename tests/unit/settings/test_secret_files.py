@@ -21,11 +21,13 @@ SECRETS = {
     "media.turn_password": SECRET,
     "recording.s3_access_key": SECRET,
     "recording.s3_secret": SECRET,
+    "cluster.secret": SECRET,
     "cluster.nats": "nats://node:a-password@127.0.0.1:4222",
     "events.nats": "nats://node:a-password@127.0.0.1:4222",
 }
 RECORDING = {"recording.folder": "calls", "recording.s3_bucket": "calls", "auth.keys.prod": SECRET}
 REQUIRED = {
+    "cluster.secret": {"cluster.enabled": "true"},
     "media.turn_password": {"media.turn_username": "node"},
     "recording.s3_access_key": RECORDING | {"recording.s3_secret": "secret"},
     "recording.s3_secret": RECORDING | {"recording.s3_access_key": "key"},
