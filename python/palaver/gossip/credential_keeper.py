@@ -171,7 +171,7 @@ class NodeCredentialManager:
         if isinstance(notice, AuthorityKeysUpdate):
             if notice.serial <= credentials.serial:
                 return ""
-            self._save(replace(credentials, authorities=notice.keys, serial=notice.serial))
+            self._save(credentials.with_authorities(notice.keys, notice.serial))
             return f"authorities, set {notice.serial}"
         if credentials.worker_tickets.get(notice.public_key, notice.ticket) != notice.ticket:
             # Only stored for the next start of that worker, which may not run now.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import socket
 import time
 from contextlib import suppress
@@ -22,7 +23,11 @@ from palaver.settings.keys import CREDENTIALS as CREDENTIALS_PATH
 from palaver.settings.keys import public_key_error, was_invited
 from palaver.storage.private_file import read_private, write_private
 
+log = logging.getLogger(__name__)
+
 CREDENTIALS_FILE: Final = CREDENTIALS_PATH.name
+MAX_REVOKED_KEYS: Final = 256
+"""Maximum number of revoked keys that a node remembers. The oldest stay, because its invitation has one of those."""
 
 
 class DamagedCredentials(SettingsError):
@@ -41,6 +46,8 @@ class Credentials(Struct, frozen=True):
     """Name of the node in its latest invitation that had one."""
     worker_tickets: dict[bytes, bytes] = {}
     """Admission tickets of the machine's workers after the first, by public key."""
+    revoked: tuple[bytes, ...] | None = None
+    """Keys that the authority has revoked since the invitation. None in credentials from a release before 0.7."""
 
     @classmethod
     def of(cls, invitation: Invitation) -> Credentials:
@@ -52,7 +59,23 @@ class Credentials(Struct, frozen=True):
             invitation.seeds,
             invitation.name,
             invitation.worker_tickets,
+            revoked=(),
         )
+
+    def with_authorities(self, keys: tuple[bytes, ...], serial: int) -> Credentials:
+        """Return the credentials after the authority has changed its keys."""
+        dropped = (key for key in self.authorities if key not in keys)
+        revoked = None if self.revoked is None else (*self.revoked, *dropped)[:MAX_REVOKED_KEYS]
+        return replace(self, authorities=keys, serial=serial, revoked=revoked)
+
+    def has_authority_of(self, invitation: Invitation) -> bool | None:
+        """Return whether an invitation is from the same authority, so that serial numbers compare, or None if unknown."""
+        if not {*self.authorities, *(self.revoked or ())}.isdisjoint(invitation.authorities):
+            return True
+        # It takes a rotation and a revocation to replace all keys. Neither changes the expiry of a ticket.
+        if self.revoked is not None or self.serial < invitation.serial + 2:
+            return False
+        return True if self.not_after == invitation.not_after else None
 
     @property
     def not_after(self) -> int:
@@ -106,17 +129,32 @@ class IdentityStore:
         Raises SettingsError if the invitation has expired or is for a node with another key.
         """
         has_key = (self.directory / IDENTITY_FILE).exists()
+        stored = None
         if has_key:
             self._check_key(invitation)
-            if self.has_newer_credentials(invitation):
-                return
+            with suppress(DamagedCredentials):
+                stored = self.credentials()
+        is_related = stored is None or stored.has_authority_of(invitation)
+        if has_key and self.has_newer_credentials(invitation):
+            if not is_related:
+                log.warning(
+                    "cluster.invitation is ignored, because it is older than the stored credentials; if it is from a new "
+                    "authority, delete %s and restart",
+                    self.directory / CREDENTIALS_FILE,
+                )
+            return
         if invitation.not_after < time.time():
             raise SettingsError("the invitation has expired: request a new one (`palaver cluster invite`)")
         if not has_key:
             if invitation.private_key:
                 save_keys(self.directory / IDENTITY_FILE, KeyManager(invitation.private_key))
             self._check_key(invitation)
-        self.save(replace(Credentials.of(invitation), name=self.invited_name(invitation)))
+        revoked: tuple[bytes, ...] | None = ()
+        if not is_related:
+            log.warning("cluster.invitation has other authority keys than the stored credentials, and replaces them")
+        elif stored is not None:
+            revoked = stored.with_authorities(invitation.authorities, invitation.serial).revoked
+        self.save(replace(Credentials.of(invitation), name=self.invited_name(invitation), revoked=revoked))
 
     def check_workers(self, workers: int, invitation: Invitation | None) -> None:
         """Raise SettingsError unless the invitation, or else newer stored credentials, admit this number of workers."""
@@ -186,6 +224,8 @@ class IdentityStore:
         is_newer = (stored.serial, stored.not_after) > (invitation.serial, invitation.not_after)
         if stored.serial == invitation.serial and len(stored.worker_tickets) < len(invitation.worker_tickets):
             is_newer = False  # an invitation that adds workers is the later one, even if it expires earlier
+        if stored.has_authority_of(invitation) is False:
+            is_newer = False
         return is_newer or invitation.not_after < time.time() <= stored.not_after
 
     holds_later = has_newer_credentials  # name in release 0.2.0

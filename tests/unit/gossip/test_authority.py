@@ -7,6 +7,7 @@ import stat
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -514,3 +515,35 @@ def test_invitation_with_a_damaged_ticket_of_a_worker_is_refused(authority: Auth
         tickets = invitation.worker_tickets | {next(iter(invitation.worker_tickets)): ticket}
         with pytest.raises(SettingsError, match="is damaged"):
             read_invitation(replace(invitation, worker_tickets=tickets).token())
+
+
+def rotated(authority: Authority, directory: Path, *, revokes: bool, is_legacy: bool) -> str:
+    """Store a node's credentials after a key rotation, and return its invitation. `is_legacy`: as release 0.6 stores them."""
+    token, first_key = authority.invite(name="a", ttl_seconds=YEAR).token(), authority.ledger.keys[0].id
+    keeper = NodeCredentialManager(ClusterSettings(invitation=token), directory)
+    for notice in (*authority.rotate(), *(authority.revoke_key(first_key) if revokes else ())):
+        with suppress(NoticeError):  # a set of keys is signed by each of them
+            keeper.take(notice)
+    if is_legacy:
+        IdentityStore(directory).save(replace(keeper.credentials, revoked=None))
+    return token
+
+
+@pytest.mark.parametrize("is_legacy", [False, True])
+@pytest.mark.parametrize("revokes", [False, True])
+def test_rotated_credentials_outrank_their_own_invitation_but_not_that_of_a_new_authority(
+    authority: Authority, tmp_path: Path, caplog: pytest.LogCaptureFixture, revokes: bool, is_legacy: bool
+) -> None:
+    store = IdentityStore(tmp_path / "node")
+    store.adopt(read_invitation(rotated(authority, store.directory, revokes=revokes, is_legacy=is_legacy)))
+    assert (store.credentials().authorities, caplog.text) == (authority.trusted, "")
+
+    new = Authority.create(tmp_path / "new", "test")
+    invitation = new.invite(name="a", ttl_seconds=YEAR // 2, public_key=store.keys().public_key)
+    store.adopt(invitation)
+    assert "cluster.invitation" in caplog.text
+    if revokes and is_legacy:  # nothing tells this invitation from one that a revoked key has signed
+        assert f"delete {store.directory / 'credentials'} and restart" in caplog.text
+        (store.directory / "credentials").unlink()
+        store.adopt(invitation)
+    assert store.credentials().authorities == new.trusted
