@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from palaver.admin.audit_log import log_operation
 from palaver.admin.cluster_client import ClusterAdminClient
@@ -23,6 +23,11 @@ from palaver.admin.views import room_sort_key
 from palaver.protocol.errors import ProtocolError
 from palaver.version import VERSION
 
+NODE_PATHS: Final = ("/v1/cluster", "/v1/node", "/v1/drain", "/v1/undrain", "/v1/events", "/v1/refusals", "/v1/openapi")
+"""Prefixes of the operations that need neither the rooms nor the records of the cluster."""
+RETRY_SECONDS: Final = 5
+"""Time after which a caller should repeat a request to an unavailable node, in seconds."""
+
 
 class AdminApi:
     """Dispatcher of all admin operations, independent of HTTP. The caller must have authenticated the operator."""
@@ -35,6 +40,8 @@ class AdminApi:
     ) -> None:
         """`notify_participants` sends pending events to clients after each operation. `nodes` is None without a cluster."""
         self._notify_participants = notify_participants
+        self.why_unavailable: Callable[[], str | None] = lambda: None
+        """Function that returns why the node refuses all operations outside NODE_PATHS, or None."""
         self._forwarder = None if nodes is None else RequestForwarder(nodes)
         self.operations = (
             *operations,
@@ -47,6 +54,11 @@ class AdminApi:
         """Make further operations available to `execute`, without routes or entries in the OpenAPI document."""
         self._operations_by_id |= {operation.id: operation for operation in operations}
 
+    def check_available(self, operation: Operation) -> None:
+        """Raise ProtocolError unavailable if the operation needs a cluster that the node has not joined."""
+        if (reason := self.why_unavailable()) is not None and not operation.path.startswith(NODE_PATHS):
+            raise ProtocolError("unavailable", reason, after_ms=RETRY_SECONDS * 1000)
+
     async def execute(self, request: AdminRequest, *, is_direct: bool = False) -> AdminResponse:
         """Execute a request here or at the node that owns its room. Never raises.
 
@@ -55,6 +67,7 @@ class AdminApi:
         operation = self._operations_by_id[request.operation]
         is_change = operation.method != "GET" and not is_direct
         try:
+            self.check_available(operation)
             call = decode_request(operation, request)
             if not self._forwarder or (response := await self._forwarder.forward(operation, request, call)) is None:
                 response = encode_result(operation, await operation.execute(call))

@@ -13,7 +13,7 @@ from typing import Any, Final
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from palaver.admin.api import AdminApi
+from palaver.admin.api import RETRY_SECONDS, AdminApi
 from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_request, error_response, failure_response
 from palaver.protocol.compression import ENCODING_RULE, ENCODINGS, decompress
@@ -145,6 +145,7 @@ class AdminHttpHandlers:
                     chunks: Any = operation.handler(decode_request(operation, admin_request))
                     return await self.streams.send(request, chunks)
                 if operation.result is BufferedReader:
+                    self._api.check_available(operation)
                     return web.Response(body=await operation.execute(decode_request(operation, admin_request)))
             except Exception as error:
                 return _http_response(failure_response(operation, error))
@@ -201,4 +202,5 @@ async def _read_body(request: web.Request) -> bytes:
 
 def _http_response(response: AdminResponse, headers: dict[str, str] | None = None) -> web.Response:
     headers = {"WWW-Authenticate": "Bearer"} if response.status == 401 else headers
+    headers = {"Retry-After": str(RETRY_SECONDS)} if response.status == 503 else headers
     return web.Response(body=response.body, status=response.status, content_type="application/json", headers=headers)

@@ -74,11 +74,19 @@ def run_node(
     release_free_memory()
     create_node = _load_app(settings.node.app) if settings.node.app else SignalingNode
 
-    async def run() -> None:
+    async def run(settings: Settings) -> Settings | None:
+        """Run one node. Return the settings for the next one if a displaced node must be replaced in this process."""
         loop, main_task = asyncio.get_running_loop(), asyncio.current_task()
         assert main_task is not None, "a coroutine of the runner has a task"
         await StateLock.of(Path(settings.node.state_dir)).wait_and_acquire()
         node = create_node(settings, source, worker, engine_build)
+        needs_restart = asyncio.Event()
+
+        def restart() -> None:
+            needs_restart.set()
+            node.stop(at_once=True)
+
+        node.on_restart_needed = restart
         # Until here, a signal ends the process: the constructor may block for STUN or DNS, and cannot be cancelled.
         process_stop.set_listener(lambda _: loop.call_soon_threadsafe(main_task.cancel))
         heartbeat_task = asyncio.create_task(notifier.send_heartbeat(lambda: status_line(node)), name="service manager")
@@ -86,7 +94,7 @@ def run_node(
         collect_garbage_rarely()
         try:
             try:
-                await node.start(listeners)
+                await node.start(listeners if worker else [listener.dup() for listener in listeners])
             except OSError as error:
                 raise StartError(f"the node cannot start: {error.strerror or error}") from error
             if (debug_warning := debug_build_warning()) is not None:  # the start has loaded the media engine
@@ -123,16 +131,21 @@ def run_node(
                     await announcing
                 notifier.ready()
                 await stopped
+                if needs_restart.is_set():
+                    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the next node handles it
         finally:
             process_stop.set_listener(None)
             await node.close()
             heartbeat_task.cancel()
             trim_task.cancel()
+        # The supervisor replaces a worker that ends.
+        return node.settings if needs_restart.is_set() and worker is None and not process_stop.urgency else None
 
     process_stop.install_handlers()
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         try:
-            runner.run(run())
+            while (reloaded := runner.run(run(settings))) is not None:
+                settings = reloaded
         except asyncio.CancelledError:  # the node was stopped during its start
             if not process_stop.urgency:
                 raise

@@ -35,7 +35,10 @@ class RunningNode(Struct, frozen=True):
     @property
     def is_overloaded(self) -> bool:
         """Whether the node reports an overload. New connections then wait at its gateway, so a timeout shows no other fault."""
-        return any(issue.kind == "overload" for issue in self.report.attention or ())
+        return self.has_issue("overload")
+
+    def has_issue(self, *kinds: str) -> bool:
+        return any(issue.kind in kinds for issue in self.report.attention or ())
 
     @property
     def lacks_certificate(self) -> bool:

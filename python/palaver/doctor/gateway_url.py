@@ -49,7 +49,8 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
         async with asyncio.timeout(target.timeout):
             # Behind a proxy, this machine may be unable to resolve outside names.
             address = "" if proxy else (await resolve_host(parts.hostname or "", 0))[0]
-            if target.running is None or target.running.is_overloaded or target.running.lacks_certificate:
+            running = target.running
+            if running is None or running.lacks_certificate or running.has_issue("overload", "joining", "displaced"):
                 return []
             status, _ = await run_in_daemon_thread(request_url, url, _UPGRADE, target.timeout, verifies=True)
     except ssl.SSLCertVerificationError as error:

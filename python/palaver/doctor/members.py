@@ -47,14 +47,14 @@ async def check_majority(target: CheckTarget) -> list[Finding]:
 
 async def check(target: CheckTarget) -> list[Finding]:
     running = target.running
-    if running is None or not target.settings.cluster.enabled:
+    if running is None or not target.settings.cluster.enabled or running.has_issue("displaced"):
         return []
     own = running.report.advertised
     view, members, reachability, (unlinked, nodes), recent, is_reachable = await asyncio.gather(
         run_in_daemon_thread(running.query, "/v1/cluster"),
         run_in_daemon_thread(running.query, "/v1/cluster/members"),
         run_in_daemon_thread(running.query, "/v1/cluster/reachability"),
-        _query_members(running.query),
+        _query_members(running.query, has_joined=not running.has_issue("joining")),
         run_in_daemon_thread(running.query, "/v1/cluster/events", limit=1000),
         _is_reachable(own, target.timeout),
     )
@@ -97,17 +97,21 @@ async def check(target: CheckTarget) -> list[Finding]:
     return findings
 
 
-async def _query_members(query: AdminQuery) -> tuple[dict[str, str], dict[str, Any]]:
+async def _query_members(query: AdminQuery, *, has_joined: bool) -> tuple[dict[str, str], dict[str, Any]]:
     """Query a running node, and return the names of members that do not answer it (by id), and all members' /v1/nodes reports."""
-    return await _members_without_link(query), await run_in_daemon_thread(query, "/v1/nodes", cluster="true")
+    unlinked = await _members_without_link(query, has_joined=has_joined)
+    return unlinked, await run_in_daemon_thread(query, "/v1/nodes", cluster="true")
 
 
-async def _members_without_link(query: AdminQuery) -> dict[str, str]:
+async def _members_without_link(query: AdminQuery, *, has_joined: bool) -> dict[str, str]:
     """Return the names of members that do not answer over the TCP link between nodes, by id. Retries for LINK_SECONDS."""
     began = time.monotonic()
     while True:
-        rooms = await run_in_daemon_thread(query, "/v1/rooms", cluster="true", limit=1)
-        silent = {node["id"]: node["name"] or node["id"] for node in rooms.get("silent", ())}
+        if has_joined:  # members of all releases answer this query
+            page = await run_in_daemon_thread(query, "/v1/rooms", cluster="true", limit=1)
+        else:
+            page = await run_in_daemon_thread(query, "/v1/nodes", cluster="true")
+        silent = {node["id"]: node["name"] or node["id"] for node in page.get("silent", ())}
         if not silent or time.monotonic() - began > LINK_SECONDS:
             return silent
         await asyncio.sleep(0.1)

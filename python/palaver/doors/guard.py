@@ -21,7 +21,7 @@ from palaver.doors.websocket import DoorWebSocket, PendingSocket, new_socket_tab
 from palaver.gateway import ClientGateway
 from palaver.gateway.handshake import AcceptedUpgrade, Request, host_name, origin_refusal, upgrade_refusal
 from palaver.gateway.refusal import HttpRefusal
-from palaver.gateway.upgrade import record_refusal
+from palaver.gateway.upgrade import availability_refusal, record_refusal
 from palaver.net.turn_share import TurnShare
 from palaver.protocol.compression import ENCODING_RULE, ENCODINGS, decompress
 from palaver.protocol.errors import ProtocolError
@@ -158,6 +158,8 @@ class EntranceGuard:
             self.refuse_if(origin_refusal(headers, headers.all("origin"), gateway.policy), head, address)
         if entrance.needs_capacity:
             self.refuse_if(gateway.capacity_refusal(address), head, address)
+        elif head.method != "OPTIONS":  # a browser would hide the refusal of the request that follows a preflight
+            self.refuse_if(availability_refusal(gateway.table), head, address)
         token = entrance.token_of(head) if entrance.holder else ""
         claims = await self._verify(entrance, token, address) if entrance.holder else None
         budget = self.plane.admission.new_budget(address, claims)

@@ -6,7 +6,8 @@ import asyncio
 import socket
 import ssl
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, Final, TypeVar, cast
 
 from msgspec.structs import replace
@@ -257,6 +258,13 @@ class ClientGateway:
             self.table.stop()
             raise StartError(explain_bind_error("gateway", host, failing_port, error)) from error
 
+    @contextmanager
+    def holding_clients(self) -> Iterator[None]:
+        """Let clients wait in the backlog of the listeners that the block opens, until the block has ended without an error."""
+        self._acceptor.hold()
+        yield
+        self._acceptor.release()
+
     def add_listeners(self, listeners: Sequence[socket.socket]) -> None:
         """Accept clients from further listening sockets, which the gateway closes. The gateway must be serving."""
         if listeners:
@@ -446,7 +454,7 @@ class ClientGateway:
         return self._policy.client_address(normal_address(peer) or "", split_list(",".join(forwarded_for)))
 
     def capacity_refusal(self, address: str) -> HttpRefusal | None:
-        """Return the HTTP refusal for a new client from this address if the gateway is full or draining; otherwise None."""
+        """Return the HTTP refusal for a new client from this address if the gateway accepts none now; otherwise None."""
         return capacity_refusal(self.table, address)
 
     def handle_upgrade(self, transport: asyncio.Transport, head: bytes) -> None:

@@ -188,6 +188,8 @@ class ConnectionTable:
         self.turn: TurnEntrance | None = None
         self.followers: list[ConnectionTable] = []
         """Other tables that get the same settings at a reload."""
+        self.why_unavailable: Callable[[], str | None] = lambda: None
+        """Function that returns why the node serves no request at any entrance, or None."""
         self.closing = False
         self.draining = False
         self.is_write_blocked = False

@@ -440,10 +440,18 @@ def record_refusal(table: ConnectionTable, refusal: HttpRefusal, peer: str, addr
         table.report_refusal(address or peer, f"http_{int(refusal.status)}", refusal.advice)
 
 
+def availability_refusal(table: ConnectionTable) -> HttpRefusal | None:
+    """Return the HTTP refusal for any request while the node serves nobody; otherwise None."""
+    reason = table.why_unavailable()
+    return None if reason is None else _unavailable(reason)
+
+
 def capacity_refusal(table: ConnectionTable, address: str) -> HttpRefusal | None:
-    """Return the HTTP refusal for a new client from this address if the gateway is full or draining; otherwise None."""
+    """Return the HTTP refusal for a new client from this address if the gateway accepts none now; otherwise None."""
     if table.closing:
         return _unavailable("this node is shutting down")
+    if (refusal := availability_refusal(table)) is not None:
+        return refusal
     if table.draining:
         advice = handshake_advice.CLIENTS_DURING_DRAIN if table.is_drain_ignored(address) else ""
         return _unavailable("this node is draining", advice)

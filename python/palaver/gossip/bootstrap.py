@@ -60,6 +60,8 @@ class BootstrapConfig:
         self._resolver = resolver
         self.problems: tuple[str, ...] = ()
         """Messages about the seeds that the last `get_seed_nodes` skipped."""
+        self.failures: tuple[str, ...] = ()
+        """Those of `problems` that concern a name or a file that could not be resolved."""
         for entry in self.entries:
             if not entry.startswith("file:"):
                 try:
@@ -81,6 +83,7 @@ class BootstrapConfig:
             except (ValueError, OSError) as error:
                 reason = getattr(error, "strerror", None) or error
                 problems.append(f"seed {entry}: {reason}")
+        self.failures = tuple(problems)
         if len(addresses) > MAX_SEEDS:
             problems.append(f"there are {len(addresses)} seeds; the first {MAX_SEEDS} are used")
         self.problems = tuple(problems)

@@ -98,6 +98,7 @@ class ClusterMember:
         """Whether no seed and no previously known member has answered."""
         self._is_only_seed = False
         """Whether all seeds are addresses of this node, as for the first node when all nodes share one settings file."""
+        self._muted_until: dict[str, float] = {}
         self._acknowledged = 0
         self._event_descriptor: int | None = None
         self.has_link: Callable[[str], bool] = lambda node: True
@@ -121,8 +122,7 @@ class ClusterMember:
         """Bind the port, load the stored state, and contact the seeds. Raises StartError and stops everything if this fails."""
         if self._is_running:
             raise StartError("this node has been started, and is in its cluster")
-        lookup = asyncio.create_task(self._resolve_seeds(), name="cluster seeds")
-        await asyncio.wait({lookup}, timeout=MAX_SEED_LOOKUP_SECONDS)
+        lookup = await self._begin_lookup()
         bind = format_address((self.settings.host, self.settings.port))
         try:
             await asyncio.to_thread(self.driver.start, bind, advertise=self._advertised_address(), seeds=[])
@@ -148,6 +148,12 @@ class ClusterMember:
         if self.bootstrap.entries and not (lookup.done() and lookup.result()):
             # The engine has no address to try, so it reports no problem.
             log.warning("no seed address can be resolved; the node is alone and keeps trying")
+
+    async def _begin_lookup(self) -> asyncio.Task[Sequence[Address]]:
+        """Return the task that resolves the seeds, once it is done or MAX_SEED_LOOKUP_SECONDS have passed."""
+        lookup = asyncio.create_task(self._resolve_seeds(), name="cluster seeds")
+        await asyncio.wait({lookup}, timeout=MAX_SEED_LOOKUP_SECONDS)
+        return lookup
 
     def _explain_start_error(self, error: OSError | CoreError) -> str:
         match error:
@@ -213,6 +219,13 @@ class ClusterMember:
             dead=tuple(member.node_id for member in members if member.status == "dead"),
         )
 
+    def counters(self) -> dict[str, float]:
+        """Return the counters of the driver, of which there are none before `start`."""
+        try:
+            return dict(self.driver.counters())
+        except StoppedError:
+            return {}
+
     def _with_link_status(self, member: events.Member) -> events.Member:
         """Return the member, with its proven status, or "unreachable" if it answers no probe and its link is closed.
 
@@ -231,7 +244,7 @@ class ClusterMember:
         return default
 
     def why_alone(self) -> str | None:
-        """Return why the node is isolated (banned, or no member has answered), or None. The node serves clients in any case."""
+        """Return why the node is isolated (banned, or no member has answered), or None."""
         if self.is_banned:
             return "banned from its cluster"
         reachability = self._query_driver(self.driver.reachability, None)
@@ -418,16 +431,28 @@ class ClusterMember:
         """Resolve the seeds repeatedly, because names and files can change."""
         while True:
             seeds = await lookup
-            if self._set_seeds(seeds):
+            if self._set_seeds(seeds) and self._may_log("changed"):
                 log.info("the addresses of the seeds have changed", extra={"seeds": list(map(format_address, seeds))})
-            await asyncio.sleep(self.settings.seed_seconds)
+            await self._wait_for_next_lookup()
             lookup = self._resolve_seeds()
+
+    async def _wait_for_next_lookup(self) -> None:
+        await asyncio.sleep(self.settings.seed_seconds)
 
     async def _resolve_seeds(self) -> Sequence[Address]:
         seeds = await asyncio.to_thread(self.bootstrap.get_seed_nodes)
-        for problem in self.bootstrap.problems:
+        for problem in filter(self._may_log, self.bootstrap.problems):
             log.warning(problem)
         return seeds
+
+    def _may_log(self, message: str) -> bool:
+        """Return True once in cluster.seed_seconds for each message, however often the seeds are resolved."""
+        now = time.monotonic()
+        self._muted_until = {muted: until for muted, until in self._muted_until.items() if until > now}
+        if message in self._muted_until:
+            return False
+        self._muted_until[message] = now + self.settings.seed_seconds
+        return True
 
     def _set_seeds(self, seeds: Sequence[Address]) -> bool:
         """Replace the seeds, except this node itself. Return whether they have changed."""

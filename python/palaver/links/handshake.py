@@ -21,6 +21,8 @@ from palaver.links.port import NodeIncarnation
 
 MAGIC: Final = b"PLNK"
 """First bytes of a link's TCP connection, which distinguish it from gossip connections on the same port."""
+QUERY_PREFIX: Final = b"palaver identity query v1\0"
+"""First bytes of an identity query (identity_query.py), which takes the place of the first Greeting."""
 VERSION: Final = 1
 MAX_GREETING_BYTES: Final = 4096
 LENGTH_BYTES: Final = 4
@@ -82,6 +84,8 @@ class Handshaker:
         self._cluster = cluster
         self._me = me
         self._refused = refused
+        self.answer_query: Callable[[bytes], bytes] = lambda query: b""
+        """Function that returns the answer to an identity query, or b"" for none."""
 
     async def connect(self, connection: socket.socket, node: str, link: int, *, is_outgoing: bool) -> LinkConnection:
         """Run the handshake on a connection that this process has opened to a node. Raises OSError and CoreError."""
@@ -102,7 +106,12 @@ class Handshaker:
         `admit` must raise an exception for unwanted nodes. The call comes before the signature is checked and before keys of an
         earlier process of the node are replaced.
         """
-        greeting = _decode(await _receive_frame(connection), Greeting)
+        frame = await _receive_frame(connection)
+        if frame.startswith(QUERY_PREFIX):
+            if answer := self.answer_query(frame):
+                await _send(connection, with_length(answer))
+            raise HandshakeError("the connection has only carried an identity query")
+        greeting = _decode(frame, Greeting)
         node = self._sender_of(greeting)
         await admit(node)
         self.pairwise.establish(greeting.hello)
@@ -128,6 +137,12 @@ class Handshaker:
         if packet is None or packet.sender_id != node:
             raise HandshakeError("the introduction was replayed, or comes from another node")
         return _decode(packet.payload, HandshakeProof)
+
+
+async def exchange_query(connection: socket.socket, query: bytes) -> bytes:
+    """Send an identity query on a new connection, and return the unverified answer. Raises OSError and CoreError."""
+    await _send(connection, MAGIC + with_length(query))
+    return await _receive_frame(connection)
 
 
 def sender_of_hello(hello: bytes, cluster: str) -> NodeIncarnation:

@@ -24,6 +24,7 @@ from typing import Final
 from palaver.core import CoreError, Status, events
 from palaver.gossip.member import ClusterMember
 from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, configure_socket
+from palaver.links.identity_query import IdentityQueries
 from palaver.links.link import Link
 from palaver.links.open_links import OpenLinks
 from palaver.links.port import (
@@ -80,6 +81,8 @@ class ClusterLinks(OpenLinks[Link]):
         self._answered: dict[str, float] = {}
         """Time of the last acknowledged ping, by node id."""
         self.handshaker = Handshaker(cluster.keeper.keys, cluster.keeper.cluster, self.me, self.refused)
+        queries = IdentityQueries(cluster.keeper, self.me.life)
+        self.handshaker.answer_query = partial(queries.answer, locate=self._locate)
         self._unpaired: dict[tuple[NodeIncarnation, int], tuple[LinkConnection, asyncio.TimerHandle]] = {}
         """Connections after the handshake that wait for the second connection of their link."""
         self._diallers: dict[str, Dialler] = {}
@@ -254,6 +257,14 @@ class ClusterLinks(OpenLinks[Link]):
                 connection.close()
         if link_connection is not None:
             self._pair(link_connection)
+
+    def _locate(self, node: str) -> tuple[str, bool]:
+        """Return a node's address, or "" if unknown, and whether a process of the node gives signs of life."""
+        member, link = self._cluster.member(node), self._links.get(node)
+        if member is None:
+            return "", False
+        is_linked = link is not None and not (link.is_quiet or link.end_reason)
+        return member.address or "", is_linked or self.is_running(NodeIncarnation(node, member.incarnation))
 
     async def _admit(self, node: str) -> None:
         """Raise HandshakeError for a node that is not a member, and wait until a member's previous link has been read completely.

@@ -127,6 +127,7 @@ class Acceptor:
         self._loop: asyncio.AbstractEventLoop
         self._listeners: list[socket.socket] = []
         self._retry_timer: asyncio.TimerHandle | None = None
+        self._is_held = False
         self.pauses = 0
         """Number of times that accepting was paused."""
         self.pace = AcceptPace()
@@ -154,9 +155,20 @@ class Acceptor:
         self._listeners += listeners
         for listener in listeners:
             listener.setblocking(False)
-            self._loop.add_reader(listener, self._accept, listener)
+            if not self._is_held:
+                self._loop.add_reader(listener, self._accept, listener)
         bound = listeners[0].getsockname()
         return bound[0], bound[1]
+
+    def hold(self) -> None:
+        """Leave connections in the backlog until `release`. Must be called before the acceptor listens."""
+        self._is_held = True
+
+    def release(self) -> None:
+        if self._is_held:
+            self._is_held = False
+            for listener in self._listeners:
+                self._loop.add_reader(listener, self._accept, listener)
 
     def close_listeners(self, listeners: Sequence[socket.socket]) -> None:
         """Close some listeners, unless the acceptor has closed them already."""

@@ -83,7 +83,7 @@ class GossipClusterAdmin:
             tool.report_heartbeat_health(time.monotonic()),
         )
         views = [DiagnosticReportView(report.subject, report.healthy, list(report.findings)) for report in reports]
-        return DiagnosticsView(views, dict(self._member.driver.counters()))
+        return DiagnosticsView(views, self._member.counters())
 
     def events(self, after: int, limit: int) -> ClusterEventPage:
         entries = self._member.journal.after(after, limit)

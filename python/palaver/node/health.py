@@ -35,6 +35,8 @@ class HealthIssuePolicy(NamedTuple):
 
 ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "draining": HealthIssuePolicy(refuses_clients=True, log_after_seconds=3_600),
+    "joining": HealthIssuePolicy(refuses_clients=True, log_after_seconds=10),
+    "displaced": HealthIssuePolicy(refuses_clients=True, log_after_seconds=0),
     "descriptors": HealthIssuePolicy(refuses_clients=True),
     "disk": HealthIssuePolicy(refuses_clients=True),
     "overload": HealthIssuePolicy(log_after_seconds=3_600),

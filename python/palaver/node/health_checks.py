@@ -43,6 +43,7 @@ RESOURCE_ADVICE: Final[dict[Resource, tuple[str, str]]] = {
 
 def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
     """Yield all health issues, first those that keep clients away."""
+    yield from check_gate(node)
     yield from check_readiness(node)
     yield from check_load(node)
     yield from check_state_directory(node)
@@ -59,6 +60,28 @@ def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
     yield from check_refusals(node)
     yield from check_recording(node)
     yield from check_tracing(node)
+
+
+def check_gate(node: NodeParts) -> Iterator[HealthIssue]:
+    if node.gate is None or node.rooms is None or (closure := node.gate.closure()) is None:
+        return
+    cluster = node.live.tree.cluster
+    if closure.kind == "displaced":
+        then = "restart this node" if node.rooms.has_started else "this node joins by itself"
+        advice = (
+            f"stop the other process, and {then}; to run both, start this one with an empty state directory and, "
+            "if it has cluster.invitation, with an invitation of its own (`palaver cluster invite`)"
+        )
+    elif cluster.nats:
+        advice = (
+            "start a server of cluster.nats and the other machines, or correct this node's credentials or the network"
+        )
+    else:
+        advice = (
+            "start the other machines, or correct cluster.seeds, this node's credentials or the network (`palaver doctor`); "
+            "only for the first machine of a new cluster, add its own address to cluster.seeds"
+        )
+    yield HealthIssue(closure.kind, closure.summary, advice)
 
 
 def check_readiness(node: NodeParts) -> Iterator[HealthIssue]:
@@ -153,10 +176,13 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
         advice = "stop the node; to bring it back, start it with a new identity and invitation (palaver cluster invite)"
         yield HealthIssue("banned", why_alone or "banned from its cluster", advice)
         return
-    if why_alone is not None:
+    if cluster.why_displaced() is not None:
+        return
+    has_joined = rooms.why_not_joined() is None
+    if why_alone is not None and has_joined:
         advice = "check that other nodes run and are reachable from this one (palaver reachability); leases need them"
         yield HealthIssue("alone", why_alone, advice)
-    if rooms.has_started and rooms.router.majority.is_minority:
+    if has_joined and rooms.router.majority.is_minority:
         issue = _majority_issue(rooms, is_over_nats=bool(node.live.tree.cluster.nats))
         if why_alone is None or issue.kind == "parted" or rooms.router.majority.voter_names:
             yield issue

@@ -43,6 +43,13 @@ class Membership(Protocol):
     def may_know_others(self) -> bool:
         """Whether there may be other members that have not answered yet, as when seeds are configured."""
 
+    @property
+    def may_found_soon(self) -> bool:
+        """Whether at most a short wait keeps this machine from founding a cluster."""
+
+    async def find_twin(self) -> bool:
+        """Return whether another process runs with this node's key. If so, the node is displaced until `start` is called."""
+
     async def start(self) -> None: ...
     async def close(self) -> None: ...
     def members(self) -> list[events.Member]:

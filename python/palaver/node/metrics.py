@@ -229,7 +229,7 @@ def agent_metrics(agents: AgentDispatcher) -> list[Metric]:
 
 def cluster_metrics(member: ClusterMember) -> list[Metric]:
     members, reachability, summary = member.members(), member.reachability(), member.tracker.get_summary()
-    numbers = dict(member.driver.counters())
+    numbers = member.counters()
     is_alone = member.why_alone() is not None and not member.is_banned
     levels = {
         "size": (reachability.members if reachability else 0, SIZE_HELP),

@@ -17,6 +17,7 @@ from palaver.ledger import SqliteBanStorage
 from palaver.node.engine_switch import EngineBuild
 from palaver.node.event_delivery import start_event_delivery
 from palaver.node.load_sampler import LoadSampler
+from palaver.node.membership import Membership
 from palaver.node.reload import ReloadContext
 from palaver.node.shared_port import SharedPort
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
@@ -34,6 +35,8 @@ CATCH_UP_SECONDS: Final = 0.25
 """Interval at which a worker looks for changes in the shared file, in seconds. Its links bring them sooner."""
 QUICK_CLOSE_SECONDS: Final = 0.2
 """Timeout for closing handshakes after a drain or a second stop signal, in seconds."""
+RESTART_SECONDS: Final = 1.0
+"""Minimum time from a displacement to the restart, in seconds, which bounds the rate of restarts."""
 ERROR_LOG_SECONDS: Final = 60.0
 """Interval at which a lasting error of a part is logged, in seconds."""
 
@@ -83,6 +86,9 @@ class SignalingNode:
         """Function that `start` awaits before it binds a port."""
         self.on_close: Callable[[], Awaitable[None]] | None = None
         """Function that `close` awaits after the last call of the application, while the admin API still works."""
+        self.on_restart_needed: Callable[[], None] = lambda: None
+        """Function that is called when this node is displaced for good, so that only a new SignalingNode can join again."""
+        self._standby: asyncio.Task[None] | None = None
         self.has_left_others = False
         """Whether `close` has disconnected this node from other nodes, so that the admin API no longer covers the cluster."""
         self._drain = parts.drain
@@ -131,6 +137,7 @@ class SignalingNode:
     async def start(self, listeners: Sequence[socket.socket] = ()) -> None:
         """Read the key sets, bind all ports and start serving. `listeners` replace the gateway's own listening sockets.
 
+        A new node of a cluster waits a few seconds for its join, and may still refuse clients afterwards (`why_not_ready`).
         Raises StartError, or SettingsError for an invalid key set file. In both cases the node is closed for good.
         """
         async with AsyncExitStack() as on_failure, self._transition:
@@ -146,34 +153,70 @@ class SignalingNode:
             if self.on_start is not None:
                 await self.on_start()
             await parts.key_sets.start()
-            own_port = worker.own_ports[worker.number - 1] if worker and worker.own_ports else None
-            await parts.doors.start()
-            if worker is not None and not listeners:
-                listeners = SharedPort(worker).listen(worker.number)
-            await self.gateway.start(own_port=own_port, listeners=listeners, shared=worker is not None)
-            await parts.turn.start(has_port=worker is None or worker.is_first)
-            await self.side_port.start(shared=worker is not None)
-            self._http_address = self.side_port.address
-            if self.settings.http.demo:
-                ports = (*worker.side_ports, *worker.own_ports) if worker else (self.http_address[1],)
-                self.gateway.allow_page_ports((*ports, self.gateway.address[1]))
-            if self.cluster is not None and self.rooms is not None:
-                await self.cluster.start()
-                self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request)
-                parts.turn.join_cluster()
-            if self.webhooks is not None:
-                await start_event_delivery(self.webhooks, parts.admin.events, self.rooms)
-            parts.tasks.start(self._run_timers(LoadSampler(parts, TICK_SECONDS)), "session timers")
+            has_twin = self.cluster is not None and await self.cluster.find_twin()
+            with self.gateway.holding_clients():  # a restarted node would refuse them until it has read its state
+                await self._open_ports(listeners)
+                if has_twin:
+                    self._standby = parts.tasks.start(self._replace_twin(), "standby")
+                else:
+                    await self._start_rooms()
             parts.tasks.start(self.health.run(), "health report")
-            parts.tasks.start(self.recorders.run(), "recorders")
-            parts.tasks.start(parts.engine_switch.run(), "engine switch")
-            parts.tasks.start(parts.address_watcher.run(), "address watcher")
-            if parts.certificates is not None:
-                parts.tasks.start(parts.certificates.run(), "certificates")
+            if parts.gate is not None and not has_twin:
+                await parts.gate.wait_for_join()
             on_failure.pop_all()
         self.started.set()
         self.reloader.log_warnings()
         log.info("serving", extra={"node": self.name, "gateway": self.gateway_address, "http": self.http_address})
+
+    async def _open_ports(self, listeners: Sequence[socket.socket]) -> None:
+        parts, worker = self._parts, self._parts.worker
+        own_port = worker.own_ports[worker.number - 1] if worker and worker.own_ports else None
+        await parts.doors.start()
+        if worker is not None and not listeners:
+            listeners = SharedPort(worker).listen(worker.number)
+        await self.gateway.start(own_port=own_port, listeners=listeners, shared=worker is not None)
+        await parts.turn.start(has_port=worker is None or worker.is_first)
+        await self.side_port.start(shared=worker is not None)
+        self._http_address = self.side_port.address
+        if self.settings.http.demo:
+            ports = (*worker.side_ports, *worker.own_ports) if worker else (self.http_address[1],)
+            self.gateway.allow_page_ports((*ports, self.gateway.address[1]))
+
+    async def _start_rooms(self) -> None:
+        """Start all that a copy of a running node must not do: the membership, rooms, and deliveries of events and files."""
+        parts = self._parts
+        if self.cluster is not None and self.rooms is not None:
+            await self.cluster.start()
+            self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request)
+            parts.turn.join_cluster()
+            parts.tasks.start(self._give_way_to_twin(self.cluster), "displacement")
+        if self.webhooks is not None:
+            await start_event_delivery(self.webhooks, parts.admin.events, self.rooms)
+        parts.tasks.start(self._run_timers(LoadSampler(parts, TICK_SECONDS)), "session timers")
+        parts.tasks.start(self.recorders.run(), "recorders")
+        parts.tasks.start(parts.engine_switch.run(), "engine switch")
+        parts.tasks.start(parts.address_watcher.run(), "address watcher")
+        if parts.certificates is not None:
+            parts.tasks.start(parts.certificates.run(), "certificates")
+
+    async def _replace_twin(self) -> None:
+        assert self._parts.gate is not None, "only a node in a cluster has a twin"
+        self.health.log_issues()
+        await self._parts.gate.wait_for_end_of_twin()
+        try:
+            async with self._transition:
+                await self._start_rooms()
+        except StartError as error:
+            log.error("this node cannot take the place of the process that had its key: %s", error)
+            self.on_restart_needed()
+
+    async def _give_way_to_twin(self, cluster: Membership) -> None:
+        """Send the clients elsewhere once a twin has taken this node's place. Members never accept this incarnation again."""
+        while cluster.why_displaced() is None:  # noqa: ASYNC110
+            await asyncio.sleep(CATCH_UP_SECONDS)
+        self.health.log_issues()
+        await asyncio.gather(self.gateway.drain(0.0), asyncio.sleep(RESTART_SECONDS))
+        self.on_restart_needed()
 
     @contextmanager
     def _isolate(self, part: str) -> Iterator[None]:
@@ -323,6 +366,7 @@ class SignalingNode:
         patience = QUICK_CLOSE_SECONDS if self._closes_quickly else None
         return {
             "drain": self._drain.close,  # first, so that no new client arrives
+            "standby": lambda: cancel_and_wait(self._standby),
             "recorders": self.recorders.close,  # while their processes can still reach their rooms
             "TURN": parts.turn.close,
             "router": self._leave_rooms,  # before the cluster, which carries its links

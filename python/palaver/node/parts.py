@@ -12,6 +12,7 @@ from palaver.node.agents import AgentDispatcher
 from palaver.node.cluster_rooms import RoomRouterDriver
 from palaver.node.drain import NodeDrain
 from palaver.node.engine_switch import EngineSwitch
+from palaver.node.join_gate import JoinGate
 from palaver.node.machine_drain import MachineDrain
 from palaver.node.overload import OverloadMonitor
 from palaver.node.reload import ReloadableParts, SettingsReloader
@@ -45,6 +46,7 @@ class NodeParts(ReloadableParts, Protocol):
     spans: BackgroundSpanExporter | None
     webhooks: WebhookService | None
     rooms: RoomRouterDriver | None
+    gate: JoinGate | None
     media: EmbeddedMediaNode | None
     engine_switch: EngineSwitch
     certificates: CertificateManager | None

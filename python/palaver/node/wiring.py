@@ -36,6 +36,7 @@ from palaver.node.engine_switch import EngineBuild, EngineSwitch
 from palaver.node.event_delivery import abandoned_journals, create_webhooks, has_event_readers
 from palaver.node.health import HealthReport
 from palaver.node.health_checks import find_issues
+from palaver.node.join_gate import JoinGate
 from palaver.node.machine_drain import MachineDrain
 from palaver.node.membership import create_membership
 from palaver.node.metrics import metric_sources
@@ -296,10 +297,11 @@ class NodeComponents(NodeParts):
 
         # Other nodes.
         is_new = bool(worker and worker.invitation)
-        self.cluster = self.other_nodes = nodes = None
+        self.cluster = self.other_nodes = self.gate = nodes = None
         if rooms is not None:
             self.cluster = create_membership(settings, name, lambda: node_vitals(self), is_new=is_new, worker=worker)
             nodes = self.other_nodes = LinkedClusterAdminClient(rooms, self.cluster, plane.sessions)
+            self.gate = JoinGate(settings, worker, self.cluster, rooms)
         self.turn = TurnDriver(self, rooms, lambda: self.media)
         drain.end_allocations = self.turn.drain
 
@@ -343,6 +345,7 @@ class NodeComponents(NodeParts):
         self.health = HealthReport(lambda: find_issues(self))
         gateway.table.is_ready = lambda: self.health.why_not_ready() is None
         self.admin = create_admin(self)
+        self._install_gate()
 
         def config_for(host: str | None) -> dict[str, Any]:
             return page_config(live.tree, gateway.address, worker, directory.nodes, host, self.turn.stun_urls)
@@ -360,6 +363,12 @@ class NodeComponents(NodeParts):
             worker=worker,
         )
         self.reloader = SettingsReloader(self, source)
+
+    def _install_gate(self) -> None:
+        if self.gate is not None:
+            self.gateway.table.why_unavailable = self.gate.reason_for_clients
+            for api in filter(None, (self.door_api, self.admin.api)):
+                api.why_unavailable = self.gate.reason_for_operators
 
     def release_locks(self, node: object) -> None:
         """Release the state directory that `node` has reserved, and the directories of former workers."""

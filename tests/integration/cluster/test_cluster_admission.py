@@ -11,7 +11,6 @@ import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster
 from harness.command import palaver, palaver_in_process
-from harness.live_files import copy_live_folder
 from harness.operator import ADMIN_TOKEN, ask
 from harness.waiting import poll_until
 
@@ -152,17 +151,6 @@ def test_cluster_key_allowlist_admits_only_listed_nodes(tmp_path: Path, cluster:
     assert set(first.statuses()) == {"a", "b"}
     said = palaver("doctor", "--state-dir", str(tmp_path / "x" / "state"), code=1)
     assert "the key of this node is missing in cluster.keys" in said
-
-
-def test_copied_state_directory_is_reported_as_a_duplicate_node_key(tmp_path: Path) -> None:
-    with process_cluster(tmp_path, "ab") as cluster:
-        copy_live_folder(tmp_path / "b" / "state" / "cluster", tmp_path / "c" / "state" / "cluster")
-        cluster.start("c", forms=False)
-        second = cluster.nodes["b"]
-        poll_until(lambda: any(event["kind"] == "identityConflict" for event in second.events()))
-        poll_until(lambda: second.statuses()["a"] == "unreachable")
-        said = palaver("doctor", "--state-dir", str(tmp_path / "b" / "state"), code=1)
-        assert "another process uses the key of this node" in said
 
 
 def test_cluster_that_admits_any_node_refuses_to_bind_to_a_non_loopback_address(tmp_path: Path) -> None:

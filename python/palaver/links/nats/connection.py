@@ -9,6 +9,7 @@ import asyncio
 import logging
 import secrets
 from collections import deque
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from typing import Final, Protocol
@@ -60,6 +61,8 @@ class NatsConnection:
         self._subjects = subjects
         self._confirmation_subject = subjects[-1].removesuffix("*") + "mark"
         self._listener = listener
+        self.prepare: Callable[[Client], Awaitable[None]] | None = None
+        """Function that is awaited for each new connection, before the first subscription."""
         self.is_connected = False
         self.max_payload = 0
         """Maximum message size of the server, in bytes."""
@@ -137,6 +140,8 @@ class NatsConnection:
             raise NatsConnectionError(
                 f"the server's max_payload is {self.max_payload}, but {MIN_PAYLOAD_BYTES} bytes are needed"
             )
+        if self.prepare is not None:
+            await self.prepare(client)
         self._mark, self._heartbeats_since_mark = b"", 0
         self._outbox.clear()
         self._client, self._ended = client, ended

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import logging
 import secrets
-from collections.abc import Container
+from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from msgspec import Struct
 from msgspec.msgpack import decode, encode
 
-from palaver.core import Opened
+from palaver.core import KeyManager, Opened, PairwiseLinks
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.links.nats.handshake import (
     HANDSHAKE_PROOF,
@@ -37,6 +37,8 @@ ANNOUNCE_HEARTBEATS: Final = 20
 """Interval at which this node announces itself to all members, in heartbeat intervals."""
 SEARCH_HEARTBEATS: Final = 4
 """Interval at which this node announces itself while a known member has no link, in heartbeat intervals."""
+REFUSAL_HEARTBEATS: Final = ANNOUNCE_HEARTBEATS + SEARCH_HEARTBEATS
+"""Time for which a refused node counts as running after its last greeting, in heartbeat intervals."""
 
 
 class NatsSubjects:
@@ -71,15 +73,26 @@ class NatsDiscovery:
         self._me = links.me
         self._name = name
         self._links = links
+        self._cluster = keeper.cluster
+        self.on_later_twin: Callable[[], None] = lambda: None
+        """Function that is called for a greeting of a later process with this node's key, which the members prefer."""
+        self._latest: dict[str, tuple[int, Greeting]] = {}
+        """Incarnation and greeting of the latest process with which keys were exchanged, by node id."""
         self._pending_requests: dict[str, _PendingRequest] = {}
         self._greeting_count = 0
         """Number of discovery messages processed in the current heartbeat interval, for the rate limit."""
         self._heartbeats_since_announcement = 0
+        self.recent_refusal = ""
+        """Reason for which a running node is refused, or empty. This node's own credentials may be the wrong ones."""
+        self._heartbeats_since_refusal = 0
 
     def tick(self, has_missing_members: bool) -> None:
         """Expire unanswered link requests, and greet all members if due. Call this every HEARTBEAT_SECONDS while connected."""
         self._greeting_count = 0
         self._heartbeats_since_announcement += 1
+        self._heartbeats_since_refusal += 1
+        if self._heartbeats_since_refusal > REFUSAL_HEARTBEATS:
+            self.recent_refusal = ""
         for pending in list(self._pending_requests.values()):
             pending.heartbeats += 1
             if pending.heartbeats > REQUEST_RETRY_HEARTBEATS:
@@ -108,8 +121,13 @@ class NatsDiscovery:
         The reply goes to the sender's own subject, and the sender greets back on this process's subject. That greeting arrives
         after all messages from an earlier process of the sender's node, so a new link cannot overtake them.
         """
-        member = self._admit(greeting)
-        if member is not None and not self._is_linked(member):
+        member = self._admit(greeting, is_announcement=True)
+        if member is None:
+            return
+        life, latest = self._latest.get(member.node, (0, greeting))
+        if life > member.life:  # the sender gets no link any more, and may have missed its twin's announcements
+            self._links.connection.publish(self.subjects.of(member, "greeting"), encode(latest))
+        elif not self._is_linked(member):
             self._greet(member)
 
     def handle_greeting(self, greeting: Greeting) -> None:
@@ -125,17 +143,23 @@ class NatsDiscovery:
             self._establish(member, greeting)
             self._request_link(member, greeting)
 
-    def _admit(self, greeting: Greeting) -> NodeIncarnation | None:
+    def _admit(self, greeting: Greeting, *, is_announcement: bool = False) -> NodeIncarnation | None:
         """Return the sender of a greeting, or None if it is not admitted or the rate limit is exceeded."""
         self._greeting_count += 1
         if self._greeting_count > GREETINGS_PER_HEARTBEAT:
             return None
         member = self.admission.sender_of(greeting)
+        if member.node == self._me.node and member.life > self._me.life:
+            PairwiseLinks(KeyManager(), cluster=self._cluster).establish(greeting.hello)  # verifies the signature
+            self.on_later_twin()
         if member.node == self._me.node or self._links.refuses_greeting(member):
             return None
         refusal = self.admission.refusal_reason(greeting)
         if refusal is not None:
             self._log_refusal(member, refusal)
+            self.recent_refusal, self._heartbeats_since_refusal = refusal, 0
+            if is_announcement:  # a new node with wrong credentials must learn that a cluster exists
+                self._greet(member)
             return None
         return member
 
@@ -151,6 +175,7 @@ class NatsDiscovery:
     def _establish(self, member: NodeIncarnation, greeting: Greeting) -> None:
         """Derive the link keys from a member's signed greeting. If the member has restarted, end the link to its old process."""
         self.pairwise.establish(greeting.hello)
+        self._latest[member.node] = member.life, greeting
         link = self._links.link_with(member.node)
         if link is not None and link.member != member:
             self._links.end_replaced_link(link, "the other node has restarted")

@@ -13,13 +13,17 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from nats.aio.client import Client
+
 from palaver.core import CoreError, PairwiseLinks, StateStore, events
 from palaver.errors import SettingsError, StartError
 from palaver.gossip.credential_keeper import NodeCredentialManager, log_notice_error
 from palaver.gossip.notice import NoticeError, is_notice
+from palaver.links.nats.client import NatsConnectionError
 from palaver.links.nats.handshake import machine_id
 from palaver.links.nats.links import NatsLinks
 from palaver.links.nats.roster import NatsMemberList, as_gossip_member
+from palaver.links.nats.twin_search import NatsTwinSearch
 from palaver.settings.groups import ClusterSettings
 from palaver.settings.nats import redacted_servers
 from palaver.settings.workers import Worker
@@ -27,6 +31,7 @@ from palaver.storage.private_file import read_private, write_private
 
 log = logging.getLogger(__name__)
 
+TWIN_RUNS: Final = "a process with the same key is connected to NATS"
 BANS: Final = "nats-bans"
 BAN_CONTEXT: Final = b"palaver ban v1\0"
 BAN_BYTES: Final = 120
@@ -120,11 +125,23 @@ class NatsMembership:
         self._roster = NatsMemberList(self._notify_watchers)
         self._notices = AuthorityNoticeReceiver(self.keeper, directory)
         self._links: NatsLinks | None = None
+        self._twins = NatsTwinSearch(settings, self.keeper, name)
+        self._has_lasting_key = bool(directory or settings.invitation)
+        self._displacement: str | None = None
+        self._stopping: asyncio.Task[None] | None = None
 
     @property
     def address(self) -> str:
         """Addresses of the NATS servers without credentials."""
         return redacted_servers(self._settings.nats)
+
+    async def find_twin(self) -> bool:
+        """Return whether another process runs with this node's key. While NATS cannot be reached, the last result stays."""
+        if self._has_lasting_key:
+            await self._twins.connect_and_search()
+        if self._twins.has_twin:
+            self._displacement = TWIN_RUNS
+        return bool(self._twins.has_twin)
 
     async def start(self) -> None:
         """Start to connect in the background. Raises StartError if the state directory is unusable."""
@@ -144,9 +161,27 @@ class NatsMembership:
             banned=self._notices.bans,
             on_notice=self._handle_notice,
         )
+        self._displacement = None
+        if self._has_lasting_key:
+            self._links.connection.prepare = self._prepare_connection
+            reason = "the members have accepted a later process with the same key"
+            self._links.discovery.on_later_twin = partial(self._give_way, reason)
+
+    async def _prepare_connection(self, client: Client) -> None:
+        if self._twins.has_twin is None:  # NATS could not be reached at the start
+            await self._twins.search(client)
+        if self._twins.has_twin:
+            self._give_way(TWIN_RUNS)
+            raise NatsConnectionError(TWIN_RUNS)
+        await self._twins.answer_queries(client)
+
+    def _give_way(self, reason: str) -> None:
+        if self._stopping is None:
+            self._displacement = reason
+            self._stopping = asyncio.create_task(self.open_links().stop(), name="end of links")
 
     def open_links(self) -> NatsLinks:
-        """Return this node's links with the other members. Must be called once, after `start`."""
+        """Return this node's links with the other members. Must be called after `start`."""
         assert self._links is not None, "links exist only after `start`"
         return self._links
 
@@ -175,7 +210,7 @@ class NatsMembership:
         return self._roster.machines() | {self.node_id: machine_id() or self.node_id}
 
     def why_alone(self) -> str | None:
-        """Return why the node is isolated (no connection, or banned), or None. The node serves clients in any case."""
+        """Return why the node is isolated (no connection, or banned), or None."""
         if self.is_banned:
             return "banned from its cluster"
         if self._links is None or self._links.connection.is_connected:
@@ -188,12 +223,19 @@ class NatsMembership:
             return "this node is starting"
         if not self._links.connection.is_connected:
             return f"NATS cannot be reached: {self._links.connection.disconnect_reason}"
+        if refusal := self._links.discovery.recent_refusal:
+            return f"a node on NATS has the same cluster name but other credentials: {refusal}"
         if self._worker is not None and not self._worker.is_first:
             return "the first worker of this machine has not joined"
-        return None if self._roster.is_discovery_done else "it listens for members"
+        return None if self._roster.is_discovery_done else "this node listens for members before it founds a cluster"
 
     def why_displaced(self) -> str | None:
-        return None
+        return self._displacement
+
+    @property
+    def may_found_soon(self) -> bool:
+        links = self._links
+        return links is not None and links.connection.is_connected and not links.discovery.recent_refusal
 
     @property
     def is_banned(self) -> bool:
@@ -231,6 +273,8 @@ class NatsMembership:
 
     async def close(self) -> None:
         """End all links and leave the cluster. Can be called repeatedly."""
-        if self._links is not None:
+        if self._stopping is not None:
+            await self._stopping
+        elif self._links is not None:
             await self._links.stop()
         await self.keeper.close()

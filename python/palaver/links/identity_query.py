@@ -1,0 +1,110 @@
+"""Query by which a process finds a twin (another process with its key), or learns which node runs at an address.
+
+Members prefer the later of two processes with one key, so a starting node must ask without announcing itself. A query changes no
+state at its receiver. Over TCP, a query takes the place of a link's Greeting, and releases before 0.7 close the connection.
+
+| message | from | to | purpose |
+|---|---|---|---|
+| query | any process | a gossip port, or the NATS subject of the sender's node id | shows the sender's key and ticket |
+| answer | a twin, or a node that admits the sender | the sender | shows key and ticket, and where the sender's key runs |
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from msgspec import DecodeError, Struct
+from msgspec.msgpack import decode, encode
+
+from palaver.core import CoreError, PairwiseLinks
+from palaver.gossip.bootstrap import Address
+from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.links.handshake import QUERY_PREFIX, configure_socket, exchange_query
+from palaver.links.nats.handshake import Greeting, MemberAdmission
+from palaver.links.port import NodeIncarnation
+
+ANSWER_PREFIX: Final = b"palaver identity answer v1\0"
+SIGNATURE_BYTES: Final = 64
+CONNECT_SECONDS: Final = 0.5
+"""Timeout for a TCP connection, in seconds. An earlier address that drops packets delays a node's start by this time."""
+ANSWER_SECONDS: Final = 1.0
+"""Timeout for an answer, in seconds."""
+
+
+class _Message(Struct, frozen=True):
+    greeting: Greeting
+    nonce: bytes
+    """Random bytes of a query, which the answer repeats to rule out a replay."""
+    known_address: str = ""
+    is_running: bool = False
+
+
+class IdentityAnswer(Struct, frozen=True):
+    """Verified answer of a twin or of an admitted node."""
+
+    sender: NodeIncarnation
+    known_address: str
+    """Address as `host:port` that the sender knows for the asking node, or empty."""
+    is_running: bool
+    """Whether the sender gets signs of life from a process with the asking node's key."""
+
+
+class IdentityQueries:
+    """Both sides of the query. A process that only asks needs no `life`, which is its incarnation."""
+
+    def __init__(self, keeper: NodeCredentialManager, life: int = 1) -> None:
+        self._keeper = keeper
+        self._admission = MemberAdmission(keeper, life)
+
+    def new_query(self) -> tuple[bytes, bytes]:
+        """Return a query, and the nonce for `read_answer`."""
+        nonce = secrets.token_bytes(16)
+        return self._sign(QUERY_PREFIX, _Message(self._admission.greeting, nonce)), nonce
+
+    def answer(self, query: bytes, locate: Callable[[str], tuple[str, bool]] = lambda node: ("", False)) -> bytes:
+        """Return the answer to a query, or b"" for an invalid one. `locate` returns a node's address and whether it runs."""
+        if (message := self._verify(QUERY_PREFIX, query)) is None:
+            return b""
+        address, is_running = locate(self._admission.sender_of(message.greeting).node)
+        return self._sign(ANSWER_PREFIX, _Message(self._admission.greeting, message.nonce, address, is_running))
+
+    def read_answer(self, data: bytes, nonce: bytes) -> IdentityAnswer | None:
+        """Return the content of an answer, or None if it is invalid or belongs to another query."""
+        message = self._verify(ANSWER_PREFIX, data)
+        if message is None or message.nonce != nonce:
+            return None
+        return IdentityAnswer(self._admission.sender_of(message.greeting), message.known_address, message.is_running)
+
+    async def ask(self, address: Address) -> IdentityAnswer | None:
+        """Query a gossip port. Return None without a valid answer in time."""
+        family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+        with suppress(OSError, CoreError), socket.socket(family) as connection:  # TimeoutError is an OSError
+            configure_socket(connection)
+            async with asyncio.timeout(CONNECT_SECONDS):
+                await asyncio.get_running_loop().sock_connect(connection, address)
+            query, nonce = self.new_query()
+            async with asyncio.timeout(ANSWER_SECONDS):
+                return self.read_answer(await exchange_query(connection, query), nonce)
+        return None
+
+    def _sign(self, prefix: bytes, message: _Message) -> bytes:
+        data = prefix + encode(message)
+        return data + self._keeper.keys.sign(data)
+
+    def _verify(self, prefix: bytes, data: bytes) -> _Message | None:
+        """Return a message that a twin or an admitted node has signed, or None. A twin's ticket may be outdated."""
+        signed, signature, keys = data[:-SIGNATURE_BYTES], data[-SIGNATURE_BYTES:], self._keeper.keys
+        if not signed.startswith(prefix):
+            return None
+        try:
+            message = decode(signed.removeprefix(prefix), type=_Message)
+            key = PairwiseLinks.greeter(message.greeting.hello, cluster=self._keeper.cluster)
+        except (CoreError, DecodeError, UnicodeDecodeError, RecursionError):
+            return None
+        is_admitted = key == keys.public_key or self._admission.refusal_reason(message.greeting) is None
+        return message if is_admitted and keys.verify_signature(signed, signature, key) else None
