@@ -8,6 +8,9 @@
 mod package;
 
 mod arguments;
+#[cfg(not(feature = "standalone"))]
+#[cfg_attr(not(feature = "consensus"), path = "without_consensus.rs")]
+mod consensus;
 mod convert;
 mod error;
 mod exit;
@@ -89,6 +92,7 @@ mod _native {
     #[cfg(not(feature = "standalone"))]
     #[pymodule_export]
     use crate::{
+        consensus::RaftReplica,
         gossip::link_pipe::EncryptedLinkPipe,
         tls::stream::{TlsServerConfig, TlsStream},
         tools::{LoadRun, simulate, simulation_scenarios},
@@ -97,6 +101,10 @@ mod _native {
 
     #[pymodule_export]
     const IS_DEBUG_BUILD: bool = cfg!(debug_assertions);
+
+    #[cfg(not(feature = "standalone"))]
+    #[pymodule_export]
+    const HAS_CONSENSUS: bool = cfg!(feature = "consensus");
 
     #[pymodule_init]
     fn init(_module: &pyo3::Bound<'_, pyo3::types::PyModule>) -> pyo3::PyResult<()> {

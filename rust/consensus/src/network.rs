@@ -1,0 +1,159 @@
+//! Remote calls of openraft as messages, which the caller carries over ordered, reliable links.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::v2::RaftNetworkV2;
+use openraft::network::{RPCOption, RaftNetworkFactory};
+use openraft::raft::{
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::{AnyError, Raft};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::sync::oneshot;
+
+use crate::storage::{MapState, Storage};
+use crate::types::{Types, Values, VoterId, encode, lock};
+
+#[derive(Serialize, Deserialize)]
+enum Request {
+    Append(AppendEntriesRequest<Types>),
+    PreVote(VoteRequest<Types>),
+    Vote(VoteRequest<Types>),
+    Snapshot(VoteOf<Types>, MapState),
+    Transfer(TransferLeaderRequest<Types>),
+}
+
+#[derive(Serialize, Deserialize)]
+enum Message {
+    Request(u64, Request),
+    /// Answer to the request with the same number, or null after an error.
+    Reply(u64, Value),
+}
+
+#[derive(Default)]
+struct Calls {
+    last_number: u64,
+    linked: BTreeSet<VoterId>,
+    unanswered: BTreeMap<(VoterId, u64), oneshot::Sender<Value>>,
+    outgoing: Vec<(VoterId, Vec<u8>)>,
+}
+
+/// Handle of a voter's calls. A call has no timeout, and fails when its link ends.
+#[derive(Clone)]
+pub(crate) struct Network(Arc<Mutex<Calls>>);
+
+impl Network {
+    pub(crate) fn new(last_number: u64) -> Self {
+        Self(Arc::new(Mutex::new(Calls { last_number, ..Calls::default() })))
+    }
+
+    pub(crate) fn set_linked(&self, peer: VoterId, is_linked: bool) {
+        let mut calls = lock(&self.0);
+        if is_linked {
+            calls.linked.insert(peer);
+        } else {
+            calls.linked.remove(&peer);
+            calls.unanswered.retain(|(receiver, _), _| *receiver != peer);
+        }
+    }
+
+    pub(crate) fn take_outgoing(&self) -> Vec<(VoterId, Vec<u8>)> {
+        std::mem::take(&mut lock(&self.0).outgoing)
+    }
+
+    /// Answer a request, or complete a call. Skip a message that only a later release knows.
+    pub(crate) async fn receive(self, raft: Raft<Types, Storage>, sender: VoterId, message: Vec<u8>) {
+        match serde_json::from_slice(&message) {
+            Ok(Message::Request(number, request)) => {
+                let reply = Message::Reply(number, answer(&raft, request).await.unwrap_or_default());
+                lock(&self.0).outgoing.push((sender, encode(&reply)));
+            }
+            Ok(Message::Reply(number, reply)) => {
+                if let Some(caller) = lock(&self.0).unanswered.remove(&(sender, number)) {
+                    drop(caller.send(reply));
+                }
+            }
+            Err(_) => {}
+        }
+    }
+
+    fn send(&self, receiver: VoterId, request: Request) -> oneshot::Receiver<Value> {
+        let (caller, reply) = oneshot::channel();
+        let calls = &mut *lock(&self.0);
+        if calls.linked.contains(&receiver) {
+            calls.last_number = calls.last_number.wrapping_add(1);
+            calls.unanswered.insert((receiver, calls.last_number), caller);
+            calls.outgoing.push((receiver, encode(&Message::Request(calls.last_number, request))));
+        }
+        reply
+    }
+}
+
+async fn answer(raft: &Raft<Types, Storage>, request: Request) -> serde_json::Result<Value> {
+    use serde_json::to_value;
+    match request {
+        Request::Append(request) => to_value(raft.append_entries(request).await.ok()),
+        Request::PreVote(request) => to_value(raft.pre_vote(request).await.ok()),
+        Request::Vote(request) => to_value(raft.vote(request).await.ok()),
+        Request::Snapshot(vote, state) => to_value(raft.install_full_snapshot(vote, state.into_snapshot()).await.ok()),
+        Request::Transfer(request) => to_value(raft.handle_transfer_leader(request).await.ok()),
+    }
+}
+
+impl RaftNetworkFactory<Types> for Network {
+    type Network = Peer;
+
+    async fn new_client(&mut self, id: VoterId, _name: &String) -> Peer {
+        Peer { network: self.clone(), id }
+    }
+}
+
+pub(crate) struct Peer {
+    network: Network,
+    id: VoterId,
+}
+
+impl Peer {
+    async fn call<T: DeserializeOwned>(&self, request: Request) -> Result<T, Unreachable<Types>> {
+        let reply = self.network.send(self.id, request).await.ok();
+        let decoded = reply.and_then(|reply| serde_json::from_value(reply).ok());
+        decoded.ok_or_else(|| Unreachable::new(&AnyError::error("the voter has no link, or has failed")))
+    }
+}
+
+type CallResult<T> = Result<T, RPCError<Types>>;
+
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = Values;
+
+    async fn append_entries(&mut self, request: AppendEntriesRequest<Types>, _: RPCOption) -> CallResult<AppendResult<Types>> {
+        Ok(self.call(Request::Append(request)).await?)
+    }
+
+    async fn pre_vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> CallResult<VoteResponse<Types>> {
+        Ok(self.call(Request::PreVote(request)).await?)
+    }
+
+    async fn vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> CallResult<VoteResponse<Types>> {
+        Ok(self.call(Request::Vote(request)).await?)
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: VoteOf<Types>,
+        snapshot: SnapshotOf<Types, Values>,
+        _cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        Ok(self.call(Request::Snapshot(vote, MapState { meta: snapshot.meta, values: snapshot.snapshot })).await?)
+    }
+
+    async fn transfer_leader(&mut self, request: TransferLeaderRequest<Types>, _: RPCOption) -> CallResult<TransferLeaderResponse<Types>> {
+        Ok(self.call(Request::Transfer(request)).await?)
+    }
+}
