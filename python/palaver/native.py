@@ -4,6 +4,7 @@
 from palaver.core._native import *
 
 __all__ = [
+    "HAS_CONSENSUS",
     "ClientProxy",
     "ClientTrafficLink",
     "EncryptedLinkPipe",
@@ -20,6 +21,7 @@ __all__ = [
     "Outbox",
     "Outboxes",
     "ProcessStallDetector",
+    "RaftReplica",
     "RateLimit",
     "RelayReplicationQueue",
     "RequestTracker",

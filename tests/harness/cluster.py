@@ -15,7 +15,6 @@ from harness.command import palaver_in_process
 from harness.formation import poll_until_formed
 from harness.operator import ADMIN_TOKEN, ask
 from harness.process import NodeProcess, serving_process
-from palaver.node.voter import MACHINE_FILE
 
 
 class ClusterNode:
@@ -160,12 +159,6 @@ def open_room_at(node: ClusterNode) -> str:
         if room in node.rooms():
             return room
     raise AssertionError(f"{node.name} owns no room")
-
-
-def set_machine_id(directory: Path, machine_id: str) -> None:
-    """Choose the id of the machine with workers that `serving_process` will run in `directory`. The lowest id wins a tie."""
-    (directory / "state").mkdir(mode=0o700, parents=True)
-    (directory / "state" / MACHINE_FILE).write_text(machine_id)
 
 
 def kill_together(nodes: Sequence[NodeProcess]) -> None:

@@ -9,6 +9,7 @@ from functools import partial
 from itertools import count, permutations
 from typing import Any
 
+import msgspec
 from msgspec.structs import replace
 
 from harness.memory_links import MemoryNetwork
@@ -21,11 +22,11 @@ from palaver.node.wiring import ClusterRoomDirectory
 from palaver.rooms.observer import Observer
 from palaver.rooms.turns import TurnScheduler
 from palaver.sharing import wire
-from palaver.sharing.majority import Voter
 from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
 from palaver.sharing.roster import DEFAULT_REGION
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
+from palaver.sharing.voting.voter_store import RECORD_ROW, RowChanges, Voter, VoterRecord
 from palaver.signaling.plane import NodePressure, SignalingPlane
 from palaver.signaling.ports import Connection, MediaEventListener, MediaNode, Tracer
 
@@ -108,12 +109,7 @@ class Node:
             is_routed=lambda connection: stage.is_routed(connection),
             is_running=lambda member: stage.gives_sign_of_life(member, name),
             name=name,
-            voter=Voter(
-                "one" if name in stage.workers else "",
-                name,
-                stage.electorates.get(name, b""),
-                partial(stage.electorates.__setitem__, name),
-            ),
+            voter=self._load_voter(stage),
         )
         if life > 1:
             self.plane.reservations.mark_restarted()
@@ -132,6 +128,29 @@ class Node:
         self._waiting: list[Callable[[], object]] = []
         self._stage = stage
         self._tick()
+
+    def _load_voter(self, stage: Cluster) -> Voter:
+        name, is_worker = self.name, self.name in stage.workers
+        disk = stage.votes.setdefault(name, {})
+        voter = random.Random(f"voter {name} {self.member.life}").getrandbits(53)
+        disk.setdefault(RECORD_ROW, msgspec.msgpack.encode(VoterRecord(_id(name), voter, stage.is_one_machine)))
+
+        def write(rows: RowChanges) -> None:
+            if name in stage.full_disks:
+                raise OSError("no space left on device")
+            for key, value in rows.items():
+                disk.pop(key, None) if value is None else disk.update({key: value})
+
+        return Voter(
+            name=name,
+            machine="one" if is_worker else _id(name),
+            record=msgspec.msgpack.decode(disk[RECORD_ROW], type=VoterRecord),
+            rows=dict(disk),
+            write=write,
+            uses_consensus=not stage.is_one_machine,
+            is_first_worker=not is_worker or name == stage.workers[0],
+            expected_machines=stage.expected_machines,
+        )
 
     def _read_work_clock(self) -> float:
         """Return the time by which the node measures the shares of a turn."""
@@ -295,6 +314,8 @@ class Cluster(Stage):
     """Time until a node continues the work that did not fit into a room's share of a turn, in seconds."""
     workers: tuple[str, ...] = ()
     """Nodes that are workers on one machine and hand clients to each other."""
+    expected_machines = 0
+    """`cluster.expected_machines` of each node's next process."""
     apps: Mapping[str, tuple[str, ...]] = {}
     """`NodeStatus.app` of each node's next process, by name."""
     app_rules: Mapping[str, str] = {}
@@ -317,8 +338,11 @@ class Cluster(Stage):
         """Names of the nodes on each side of a partition."""
         self.ledgers: dict[str, Any] = {names[-1]: self.ledger}
         """Persistent ledger of each node."""
-        self.electorates: dict[str, bytes] = {}
-        """Stored electorate of each node."""
+        self.votes: dict[str, dict[int, bytes]] = {}
+        """Rows that each node has stored as a voter."""
+        self.full_disks: set[str] = set()
+        """Nodes that cannot store their votes."""
+        self.is_one_machine = {*names} <= {*self.workers}
         self.skews: dict[str, float] = {}
         """Clock skew of each node in seconds. Positive values are ahead."""
         self.remembering_app: set[str] = set()
@@ -367,6 +391,7 @@ class Cluster(Stage):
         """Kill a node's process, which breaks its client connections. With its machine, data in flight are lost, too."""
         node = self.nodes[name]
         node.runs = node.is_loop_stalled = False
+        self.votes[name] = dict(self.votes[name])  # the process's pending timers must not write to the disk
         (self.network.lose_machine if with_machine else self.network.kill)(node.member)
         for client in node.clients:
             client.closed = client.closed or (1006, "")

@@ -60,7 +60,6 @@ class ProxiedTestbed(SimulatedTestbed):
 
 @pytest.mark.slow
 @pytest.mark.untimed
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="closed links give both halves of a cluster a majority")
 def test_a_lease_has_one_holder_when_a_proxy_closes_the_links() -> None:
     for seed in range(3):
         scenario = Scenario(seed, 2, "serve", ("split_brain",))

@@ -63,7 +63,7 @@ BUGS = {
         fault="cut_power_unsent",
     ),
     "with refuse, decisions do not wait for the majority": Bug(
-        target="palaver.sharing.majority.Majority.confirm",
+        target="palaver.sharing.voting.majority.Majority.confirm",
         replacement=confirm_at_once,
         violation="minority decision",
         fault="pair_off",

@@ -37,6 +37,8 @@ class ClusterAdmin(Protocol):
     async def ban(self, ban: bytes) -> None: ...
     async def leave(self) -> LeaveView: ...
     async def force_leave(self, node_id: str) -> ForceLeaveView: ...
+    def dismiss_voter(self, name: str) -> bool:
+        """Remove a missing voter if the majority is lost, and return whether that voter no longer counts."""
 
 
 class ClusterApi:
@@ -63,7 +65,7 @@ class ClusterApi:
                       "Leave the cluster. Clients of this node stay connected.",
                       self.leave, LeaveView, body=EmptyBody),
             Operation("POST", "/v1/cluster/members/{node}/force-leave", "forceLeave",
-                      "Declare an unreachable member dead at once.",
+                      "Declare an unreachable member dead at once. Without a majority, also remove a missing voter.",
                       self.force_leave, ForceLeaveView, body=EmptyBody),
             Operation("POST", "/v1/cluster/credentials", "putCredentials",
                       "Publish key notices or a ban, signed by an authority, to the cluster.",
@@ -88,7 +90,15 @@ class ClusterApi:
         return await self._cluster.leave()
 
     async def force_leave(self, call: OperationCall) -> ForceLeaveView:
-        return await self._cluster.force_leave(self._find_member(call.path["node"]).node_id)
+        name = call.path["node"]
+        if not self._cluster.dismiss_voter(name):
+            return await self._cluster.force_leave(self._find_member(name).node_id)
+        # Gossip may have forgotten the voter, and a rebuilt machine may have taken its name.
+        result = ForceLeaveView("", "dead")
+        for member in self._cluster.members():
+            if member.name == name and member.status != "alive":
+                result = await self._cluster.force_leave(member.node_id)
+        return ForceLeaveView(result.node_id, result.status, lost_vote=True)
 
     async def put_credentials(self, call: OperationCall) -> CredentialsUpdateResult:
         body: CredentialsBody = call.body

@@ -38,7 +38,13 @@ class ClusterView(Result):
     root: str
     """Hash of the membership list. Two nodes have the same hash exactly if they agree on all members."""
     voters: list[str] = []
-    """Names of the machines that count for the majority. The first one wins a tie. Empty beside nodes before 0.6."""
+    """Names of the machines that count for the majority. Empty beside nodes before 0.6."""
+    missing_voters: list[str] = []
+    """Names of the voters that this node does not reach."""
+    leader: str = ""
+    """Name of the voter that decides about leases. Omitted if this node knows none, or if the cluster needs none."""
+    cluster_id: str = ""
+    """Random id that the cluster got at its founding. Omitted before, and for workers that form a cluster by themselves."""
 
 
 class MemberView(Result):
@@ -66,6 +72,8 @@ class MemberView(Result):
     """Resource that `load` refers to, such as cpu or sessions. Omitted if the member has not announced one."""
     full: bool = False
     """Whether new rooms and calls avoid the member because of its load."""
+    vote: Literal["", "voter", "leader"] = ""
+    """Role of the member in the majority. Omitted unless the member votes for its machine, and has a link with this node."""
 
 
 class MemberPage(Result):

@@ -4,41 +4,62 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import typer
 
-from palaver.cli.local_node import AdminToken, Url, find_node, member_path
+from palaver.cli.local_node import AdminToken, LocalNodeClient, Url, find_node, member_path
 from palaver.cli.options import Json, StateDir, Verbose
-from palaver.cli.output import EXIT_FAILED, print_result
+from palaver.cli.output import EXIT_FAILED, print_error, print_result
 
 
 def force_leave(
-    member: Annotated[str, typer.Argument(help="Id or name of the member, or name of a machine with workers.")],
+    member: Annotated[
+        list[str], typer.Argument(help="Id or name of each member, or name of a voter or of a machine with workers.")
+    ],
     url: Url = None,
     admin_token: AdminToken = None,
     state_dir: StateDir = None,
     json: Json = False,
     verbose: Verbose = False,
 ) -> None:
-    """Declare an unreachable member dead.
+    """Declare unreachable members dead, and restore a lost majority.
 
-    This has no effect if the member answers or most of the cluster reaches it. Then ban it instead (`palaver cluster keys
-    revoke`). A node that reaches no majority also stops counting the member's machine for the majority. Do that only if the
-    machine has ended for good: otherwise both sides grant leases.
+    This has no effect if a member answers or most of the cluster reaches it. Then ban it instead (`palaver cluster keys
+    revoke`). At a node without a majority, name the missing voters, and the remaining machines become the voters. Do that only
+    if the missing ones have stopped: otherwise both sides grant the same leases.
 
-    Example: palaver force-leave node-b
+    Example: palaver force-leave node-b node-c
     """
     node = find_node(url, admin_token, state_dir)
-    targets = _find_workers(node.members(), member) or {member: member}
+    outcomes = [_force_leave(node, name) for name in member]
+    results, lines = [outcome.result for outcome in outcomes], [line for outcome in outcomes for line in outcome.lines]
+    print_result(results[0] if len(results) == 1 else {"members": results}, "\n".join(lines), json=json)
+    if any(outcome.lost_vote for outcome in outcomes) and not json:
+        print_error("palaver: a removed machine that runs without reaching this one may grant the same leases")
+    if not all(outcome.lost_vote or outcome.is_gone for outcome in outcomes):
+        raise typer.Exit(EXIT_FAILED)
+
+
+class _Outcome(NamedTuple):
+    result: Mapping[str, Any]
+    lines: list[str]
+    lost_vote: bool
+    is_gone: bool
+
+
+def _force_leave(node: LocalNodeClient, member: str) -> _Outcome:
+    members = node.members()
+    targets = _find_workers(members, member)
+    if not targets or any(listed["self"] and listed["nodeId"] in targets for listed in members):
+        targets = {member: member}  # a rebuilt machine has the name of the voter that it replaces
     results = [node.post(member_path(id, "/force-leave")) for id in targets]
     states = ("has left" if result["status"] == "left" else f"is {result['status']}" for result in results)
-    lines = (f"{name} {state}" for name, state in zip(targets.values(), states, strict=True))
-    lost_vote = any(result.get("lostVote") for result in results)
-    text = "\n".join([*lines, *([f"{member} no longer counts for the majority"] if lost_vote else [])])
-    print_result(results[0] if member in targets else {"workers": results}, text, json=json)
-    if not lost_vote and any(result["status"] in ("alive", "unreachable") for result in results):
-        raise typer.Exit(EXIT_FAILED)
+    lines = [f"{name} {state}" for name, state in zip(targets.values(), states, strict=True)]
+    if lost_vote := any(result.get("lostVote") for result in results):
+        lines.append(f"{member} no longer counts for the majority")
+    is_gone = not any(result["status"] in ("alive", "unreachable") for result in results)
+    return _Outcome(results[0] if member in targets else {"workers": results}, lines, lost_vote, is_gone)
 
 
 def _find_workers(members: Sequence[Mapping[str, Any]], machine: str) -> dict[str, str]:

@@ -11,9 +11,22 @@ from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
 from palaver.cli.view import TableView, show_or_watch
 
 COLOURS = {"alive": "green", "unreachable": "red", "dead": "red dim", "left": "dim", "banned": "magenta"}
-HEADINGS = ("name", "status", "address", "zone", "load", "sessions", "rtt", "heard", "id", "rooms", "limited by")
+HEADINGS = (
+    "name",
+    "status",
+    "address",
+    "zone",
+    "load",
+    "sessions",
+    "rtt",
+    "heard",
+    "id",
+    "rooms",
+    "limited by",
+    "vote",
+)
 RIGHT_ALIGNED = frozenset({"load", "sessions", "rtt", "heard", "rooms"})
-OPTIONAL_COLUMNS = ("id", "heard", "zone", "limited by", "rooms", "address", "sessions", "rtt", "load")
+OPTIONAL_COLUMNS = ("id", "heard", "zone", "limited by", "rooms", "address", "sessions", "rtt", "vote", "load")
 MAX_BANNED_ROWS = 8
 """Number of banned keys above which the table only counts them. The ban of one machine covers up to 64."""
 
@@ -30,7 +43,8 @@ def members(
     """Show the members of the cluster.
 
     The list is the view of one running node. The status "alive?" means that only this node misses answers of the member.
-    "limited by" is the resource that the load refers to. New rooms and calls avoid a node that is "full".
+    "limited by" is the resource that the load refers to. New rooms and calls avoid a node that is "full". "vote" marks
+    the members that count for the majority, and their leader.
 
     \b
     Examples:
@@ -53,6 +67,8 @@ def members_view(node: LocalNodeClient) -> TableView:
         remark = f"{banned} banned keys are not shown; --json lists them"
     else:
         shown = member_list
+    if member_list and (missing := view.get("missingVoters")):
+        remark = "; ".join(filter(None, (f"missing voters: {', '.join(missing)}", remark)))
     return TableView(member_list, MEMBER_COLUMNS, member_rows(shown), title, remark=remark)
 
 
@@ -84,6 +100,7 @@ def _row(member: Mapping[str, Any]) -> tuple[str, ...]:
         member["nodeId"],
         "-" if rooms is None else str(rooms),
         member.get("scarcestResource", "-").replace("_", " ") + (", full" if member.get("full") else ""),
+        member.get("vote", "-"),
     )
 
 

@@ -1275,9 +1275,11 @@ def sign_ban(authority: KeyManager, cluster: str, node_id: str | bytes) -> bytes
 
 # The package palaver-core omits the rest of this file.
 __all__ += [
+    "HAS_CONSENSUS",
     "ClientProxy", "ClientTrafficLink", "EncryptedLinkPipe", "EventLogTail", "FastPath", "FastPathContext",
     "FrameParser", "HeartbeatReplyCache", "HeartbeatReplyContext", "Histogram", "InputCounters", "LoadRun",
-    "OfferAnswer", "Outbox", "Outboxes", "ProcessStallDetector", "RateLimit", "RelayReplicationQueue", "RequestTracker",
+    "OfferAnswer", "Outbox", "Outboxes", "ProcessStallDetector", "RaftReplica", "RateLimit",
+    "RelayReplicationQueue", "RequestTracker",
     "RoomEventListener", "SocketReader", "TlsServerConfig", "TlsStream", "TurnServer", "broadcast_event",
     "first_bad_sdp_line", "hs256", "json_shape", "media_of_sdp", "narrow_sdp", "replace_lone_surrogates", "simulate",
     "simulation_scenarios", "split_sdp", "take_messages", "token_parts", "upgrade_request",
@@ -2280,3 +2282,49 @@ def simulate(
 
 def simulation_scenarios() -> dict[str, str]:
     """Return the built-in scenarios of docs/internals/gossip.md as TOML by name."""
+
+HAS_CONSENSUS: Final[bool]
+"""Whether this library has openraft. Without it, the constructor of RaftReplica raises CoreError."""
+
+@final
+class RaftReplica:
+    """Raft node that replicates a map of strings, and does no I/O. `Replica` in rust/consensus has the contract.
+
+    Call ``poll`` after any other method. Times are monotonic seconds. The constructor raises CoreError for damaged ``rows``.
+    """
+
+    def __new__(cls, voter: int, rows: dict[int, bytes], seed: int, now: float) -> RaftReplica: ...
+    def poll(
+        self, now: float
+    ) -> tuple[
+        list[tuple[int, bytes]],
+        list[tuple[int, bytes | None]] | None,
+        list[tuple[int, bool]],
+        tuple[int, list[dict[int, str]], int, bool] | None,
+        float,
+    ]:
+        """Return messages to send, a batch of rows to write, results by ticket, a changed status, and the time of the next call.
+
+        The status has the term as leader or 0, the groups of voters, their index in the log, and whether they are committed.
+        Raise CoreError if the replica has stopped for good.
+        """
+    def set_linked(self, peer: int, is_linked: bool) -> None:
+        """Report that the link with another replica has begun or ended."""
+    def receive(self, sender: int, message: bytes) -> None:
+        """Handle a message of another replica."""
+    def confirm_batch(self) -> None:
+        """Report that the oldest unconfirmed batch of rows is on the disk."""
+    def initialize(self, voters: dict[int, str]) -> None:
+        """Begin an empty log with its first voters, and start an election."""
+    def campaign(self) -> None:
+        """Start an election, if a majority would vote for this replica."""
+    def transfer_leadership(self, successor: int) -> None:
+        """Ask another voter to become the leader."""
+    def confirm(self, ticket: int, term: int) -> None:
+        """Check that a majority still follows this replica in ``term``."""
+    def write(self, ticket: int, term: int, changes: dict[str, str | None]) -> None:
+        """Change the map as the leader of ``term``. None deletes a key."""
+    def change_voters(self, ticket: int, voters: dict[int, str]) -> None:
+        """Replace the voters by joint consensus."""
+    def values(self) -> dict[str, str]:
+        """Return the map, as far as this replica has applied the log."""

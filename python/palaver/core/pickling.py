@@ -54,7 +54,7 @@ for _class in REASONS:
 # The package palaver-core omits the rest of this file.
 _NODE_REASONS: Final[dict[type, str]] = {
     **dict.fromkeys((_native.EncryptedLinkPipe, _native.TlsServerConfig, _native.TlsStream), REASONS[_native.PairwiseLinks]),
-    **dict.fromkeys((_native.LoadRun, _native.TurnServer), REASONS[_native.ClusterDriver]),
+    **dict.fromkeys((_native.LoadRun, _native.RaftReplica, _native.TurnServer), REASONS[_native.ClusterDriver]),
     **dict.fromkeys(
         (
             _native.ClientProxy, _native.ClientTrafficLink, _native.EventLogTail, _native.FastPath,

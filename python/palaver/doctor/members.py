@@ -31,18 +31,27 @@ CLOCK_TOLERANCE_SECONDS: Final = 2.0
 
 
 async def check_majority(target: CheckTarget) -> list[Finding]:
-    """Warn if a running cluster has an even number of machines, so that one half of them cannot continue without the other."""
+    """Warn if a running cluster would lose its majority with one machine, or if a voter is missing."""
     if target.running is None or not target.settings.cluster.enabled:
         return []
-    voters = (await run_in_daemon_thread(target.running.query, "/v1/cluster")).get("voters", ())
-    if not voters or len(voters) % 2:
+    view = await run_in_daemon_thread(target.running.query, "/v1/cluster")
+    if not view.get("leader"):  # the node reports a lost majority itself
         return []
+    voters, missing = view["voters"], view.get("missingVoters")
     effect = "refuses all clients" if target.settings.rooms.partition == "refuse" else "grants no leases"
-    message = (
-        f"the cluster has an even number of machines ({len(voters)}), so after a split into halves or a power loss of one "
-        f"half, the half without {voters[0]} {effect}: add a machine, which may have cluster.weight = 0"
-    )
-    return [warning(message)]
+    if missing:
+        message = (
+            f"{len(missing)} of {len(voters)} voters cannot be reached ({', '.join(missing)}), and without a majority the "
+            f"cluster {effect}: start or replace the missing machines, or lower cluster.expected_machines at all nodes"
+        )
+        return [warning(message)]
+    if len(voters) == 1 and view["members"] > target.settings.gateway.workers:
+        message = (
+            f"of two machines only {voters[0]} votes, so the cluster {effect} after that machine fails: add a machine, which "
+            "may have cluster.weight = 0"
+        )
+        return [warning(message)]
+    return []
 
 
 async def check(target: CheckTarget) -> list[Finding]:

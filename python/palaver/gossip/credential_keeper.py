@@ -45,6 +45,7 @@ class NodeCredentialManager:
         self._thread = ThreadPoolExecutor(1, "credentials")
         self._queued = 0
         self._store = IdentityStore(directory) if directory is not None else None
+        self.directory = None if self._store is None else self._store.directory
         self.keys, stored = self._load_identity(settings.invitation)
         needs_ticket = settings.admission == "authorities" or bool(settings.invitation or settings.secret)
         self.credentials: Credentials | None = stored if needs_ticket else None

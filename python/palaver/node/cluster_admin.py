@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Literal, NoReturn
@@ -22,10 +23,11 @@ from palaver.cluster import ClusterMember, NoticeError
 from palaver.core import CoreError
 from palaver.core import events as cluster_events
 from palaver.errors import SettingsError
+from palaver.node.cluster_rooms import hand_over_vote
 from palaver.node.membership import Membership
 from palaver.observe import DiagnosticTool
 from palaver.protocol.errors import ProtocolError
-from palaver.sharing.majority import Majority
+from palaver.sharing.voting.majority import Majority
 from palaver.sharing.wire import NodeStatus
 
 log = logging.getLogger(__name__)
@@ -59,7 +61,7 @@ class GossipClusterAdmin:
         )
 
     def members(self) -> list[MemberView]:
-        return _member_views(self._member, self._statuses())
+        return _member_views(self._member, self._statuses(), self._majority())
 
     def reachability(self) -> ReachabilityView:
         reachability = self._member.reachability()
@@ -103,6 +105,8 @@ class GossipClusterAdmin:
             raise ProtocolError("invalid_params", str(error)) from None
 
     async def leave(self) -> LeaveView:
+        if (majority := self._majority()) is not None:
+            await hand_over_vote(majority)
         try:
             return LeaveView(await self._member.leave())
         except CoreError as error:
@@ -118,9 +122,10 @@ class GossipClusterAdmin:
             self._member.manager.leave(node_id)
         except CoreError as error:
             raise ProtocolError("invalid_params", str(error)) from None
-        member, majority = self._member.member(node_id), self._majority()
-        lost_vote = majority is not None and majority.remove_by_force(node_id, "" if member is None else member.name)
-        return ForceLeaveView(node_id, "dead" if member is None else member.status, lost_vote)
+        return _dismiss_member(self._member, self._majority(), node_id)
+
+    def dismiss_voter(self, name: str) -> bool:
+        return (majority := self._majority()) is not None and majority.dismiss(name)
 
     def _require_membership(self) -> None:
         if not self._member.is_member:
@@ -179,7 +184,7 @@ class NatsClusterAdmin:
         )
 
     def members(self) -> list[MemberView]:
-        return _member_views(self._member, self._statuses())
+        return _member_views(self._member, self._statuses(), self._majority())
 
     def reachability(self) -> ReachabilityView:
         members, why_alone = self._member.members(), self._member.why_alone()
@@ -212,12 +217,25 @@ class NatsClusterAdmin:
         _raise_unsupported()
 
     async def force_leave(self, node_id: str) -> ForceLeaveView:
-        _raise_unsupported()
+        result = _dismiss_member(self._member, self._majority(), node_id)
+        return result if result.lost_vote else _raise_unsupported()
+
+    def dismiss_voter(self, name: str) -> bool:
+        return (majority := self._majority()) is not None and majority.dismiss(name)
+
+
+def _dismiss_member(membership: Membership, majority: Majority | None, node_id: str) -> ForceLeaveView:
+    """Remove a member's machine from the voters if the majority is lost, and return the member's status."""
+    if (member := membership.member(node_id)) is None:
+        return ForceLeaveView(node_id, "dead")
+    machine = re.sub(r"-\d+$", "", member.name)  # a worker's name ends in its number
+    lost_vote = majority is not None and (majority.dismiss(member.name) or majority.dismiss(machine))
+    return ForceLeaveView(node_id, member.status, lost_vote)
 
 
 def _raise_unsupported() -> NoReturn:
     message = "this command needs gossip, but the nodes communicate over NATS (cluster.nats): stop the node instead"
-    message += "; if it has ended and a majority is missing, palaver doctor says what to do"
+    message += "; force-leave only removes a missing voter after the loss of the majority"
     raise ProtocolError("wrong_state", message)
 
 
@@ -238,9 +256,19 @@ def _cluster_view(
         partition_suspected=reachability.partition_suspected,
         admission=keeper.kind,
         ticket_ends=None if keeper.credentials is None else keeper.credentials.not_after,
-        voters=[] if majority is None else majority.voter_names,
+        **({} if majority is None else _voting_fields(majority)),
         **specific,
     )
+
+
+def _voting_fields(majority: Majority) -> dict[str, Any]:
+    consensus = majority.consensus
+    return {
+        "voters": majority.voter_names,
+        "missing_voters": majority.missing_names,
+        "leader": consensus.voters.get(consensus.leader_id, ""),
+        "cluster_id": "" if consensus.cluster is None else f"{consensus.cluster.number:014x}",
+    }
 
 
 async def _apply_notice(member: Membership, notice: bytes) -> None:
@@ -254,10 +282,14 @@ async def _apply_notice(member: Membership, notice: bytes) -> None:
         raise ProtocolError("unavailable", "the node cannot store the notice") from None
 
 
-def _member_views(membership: Membership, statuses: Mapping[str, NodeStatus]) -> list[MemberView]:
+def _member_views(
+    membership: Membership, statuses: Mapping[str, NodeStatus], majority: Majority | None
+) -> list[MemberView]:
     now = time.monotonic()
     views = [member_view(member, membership.node_id, now) for member in membership.members()]
+    roles = {} if majority is None else majority.consensus.roles()
     for view in views:
+        view.vote = roles.get(view.node_id, "")
         status = statuses.get(view.node_id)
         if status is not None and status.scarcest_resource:
             view.scarcest_resource, view.full = status.scarcest_resource, status.is_full

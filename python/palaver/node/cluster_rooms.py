@@ -18,17 +18,17 @@ from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.links.tcp import ClusterLinks
 from palaver.net.turn_share import TurnShare
 from palaver.node.membership import InterNodeLinks, Membership, host_of, links_of, machines_of
-from palaver.node.voter import load_voter
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe.load import Load
 from palaver.settings import Settings
 from palaver.settings.addresses import url_host
 from palaver.settings.workers import Worker
-from palaver.sharing.majority import Majority
 from palaver.sharing.media.hosted_media import EngineFactory, MediaRpcServer
 from palaver.sharing.owner_requests import RequestHandler
 from palaver.sharing.roster import NodeRoster
 from palaver.sharing.router import DeferredRoomRouter, RoomRouter
+from palaver.sharing.voting.majority import Majority
+from palaver.sharing.voting.voter_store import Voter
 from palaver.sharing.wire import NodeStatus
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaNode
@@ -94,6 +94,8 @@ class RoomRouterDriver:
         self._has_worker_replicas = self._replicates_to_siblings = settings.gateway.worker_replicas
         self.app: tuple[str, ...] = ()
         """Value for `NodeStatus.app`, which must be set before `start`."""
+        self.voter: Voter
+        """Value for the router, which must be set before `start`."""
         self._is_draining = False
         self._load = Load()
         self._cluster: Membership
@@ -131,7 +133,7 @@ class RoomRouterDriver:
             has_time_for_sdp=TurnShare(seconds=TRANSLATION_SHARE_SECONDS).try_enter,
             client_url=client_url(self._settings, gateway.address[1], "" if gateway.is_mounted else cluster.advertised),
             name=cluster.name,
-            voter=load_voter(self._settings, self._worker, cluster),
+            voter=self.voter,
         )
         router.roster.set_location(*self._location)
         self._announce_app(router.roster)
@@ -171,10 +173,7 @@ class RoomRouterDriver:
 
     def why_not_joined(self) -> str | None:
         """Return why this node has never had the records of its cluster, or None once it has joined."""
-        if not self.has_started:
-            return "this node is starting"
-        majority = self.router.majority
-        return None if majority.electorate.lists else majority.why_no_majority() or None
+        return self.router.majority.why_not_joined() if self.has_started else "this node is starting"
 
     def _other_nodes(self) -> list[events.Member]:
         """Return the other members that support links, whatever their status."""
@@ -278,19 +277,18 @@ class RoomRouterDriver:
     async def stop(self) -> None:
         if self.links is not None:
             if self.has_started:
-                await self._leave_electorate()
+                await hand_over_vote(self.router.majority)
+                self.router.majority.close()
             if self._worker_handoff is not None:
                 self._worker_handoff.stop()
             if self.has_started:
                 self.router.replicas.clear()
             await self.links.stop()
 
-    async def _leave_electorate(self) -> None:
-        """Vote for this machine's own removal, so that the others keep a majority even if most nodes stop together."""
-        self.router.majority.leave()
-        deadline = time.monotonic() + LAST_HANDOVER_SECONDS
-        while self.router.majority.awaits_removal and time.monotonic() < deadline:  # noqa: ASYNC110
-            await asyncio.sleep(POLL_SECONDS)
+    def announce_stop(self) -> None:
+        """Tell the leader before the drain that this node stops, or the node with the longest drain would get all votes."""
+        if self.has_started:
+            self.router.majority.leave()
 
     def _handle_event(self, event: events.Event) -> None:
         match event:
@@ -314,6 +312,14 @@ class RoomRouterDriver:
         expected = {member.node_id for member in others if member.proven_status in awaited}
         unreachable = sum(member.proven_status == "unreachable" for member in others if member.node_id not in expected)
         self.router.roster.expect(expected, unreachable)
+
+
+async def hand_over_vote(majority: Majority) -> None:
+    """Wait until the machines that stay have taken over this machine's vote and leadership, as far as they can."""
+    majority.leave()
+    deadline = time.monotonic() + LAST_HANDOVER_SECONDS
+    while majority.awaits_handover and time.monotonic() < deadline:  # noqa: ASYNC110
+        await asyncio.sleep(POLL_SECONDS)
 
 
 def resolve_future(future: asyncio.Future[T], result: T) -> None:

@@ -71,6 +71,8 @@ class NodeDrain:
     async def drain_before_shutdown(self, seconds: float | None = None) -> None:
         """Drain before a shutdown. If another drain with a different deadline starts meanwhile, wait for that one as well."""
         self.is_stopping = True
+        if self._rooms is not None:
+            self._rooms.announce_stop()
         try:
             await self.drain(seconds)
             while self._drain_task is not None and not self._drain_task.done():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 import zlib
 from collections.abc import Iterable, Iterator
@@ -12,7 +13,6 @@ from palaver.node.cluster_rooms import RoomRouterDriver, may_link
 from palaver.node.connection_checks import check_peer_connections, check_sfu_connections
 from palaver.node.expiry import find_expiries
 from palaver.node.health import HealthIssue
-from palaver.node.voter import VOTERS_FILE
 from palaver.observe.load import Resource
 from palaver.settings.addresses import redacted_source
 from palaver.settings.tls import certificate_expiry
@@ -183,7 +183,7 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
         advice = "check that other nodes run and are reachable from this one (palaver reachability); leases need them"
         yield HealthIssue("alone", why_alone, advice)
     if has_joined and rooms.router.majority.is_minority:
-        issue = _majority_issue(rooms, is_over_nats=bool(node.live.tree.cluster.nats))
+        issue = _majority_issue(rooms)
         if why_alone is None or issue.kind == "parted" or rooms.router.majority.voter_names:
             yield issue
     if rooms.has_started and (skew := rooms.router.clock_skew):
@@ -220,20 +220,20 @@ def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
             yield HealthIssue("links", "there is no link to some members of the cluster", advice)
 
 
-def _majority_issue(rooms: RoomRouterDriver, *, is_over_nats: bool) -> HealthIssue:
+def _majority_issue(rooms: RoomRouterDriver) -> HealthIssue:
     majority = rooms.router.majority
-    removal = "run palaver force-leave for each of them"
-    if is_over_nats:
-        removal = f"stop all nodes, delete the file {VOTERS_FILE} in their state directories, and start them again"
-    advice = (
-        f"{majority.why_no_majority()}; repair the network between the nodes, or start the missing ones; "
-        f"only if those have ended for good, {removal}"
-    )
-    if not majority.voter_names:
+    cure = "start the other nodes, or repair the network"
+    if majority.voter.why_outside():
+        cure = "restart it to join again"
+    elif missing := majority.missing_names:
         cure = (
-            "restart it to join again" if majority.voter.has_left() else "start the other nodes, or repair the network"
+            "repair the network between the nodes, or start the missing ones; only if those have stopped, run "
+            f"`palaver force-leave {shlex.join(dict.fromkeys(missing))}` here, because a removed machine that still runs "
+            "may grant the same leases"
         )
-        advice = f"{majority.why_no_majority()}; {cure}"
+    elif majority.consensus.awaits_other_machine:
+        cure += "; to run alone, restart this node with cluster.expected_machines = 1"
+    advice = f"{majority.why_no_majority()}; {cure}"
     if rooms.router.ownership.is_cut_off:
         summary = "the node reaches no majority of its cluster, and refuses clients because rooms.partition is refuse"
         return HealthIssue("parted", summary, advice)

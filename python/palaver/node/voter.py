@@ -1,64 +1,143 @@
-"""Identity with which a node's machine votes, and the file in which the node keeps its electorate."""
+"""Identity with which a node's machine votes, and the file in which the node keeps its votes."""
 
 from __future__ import annotations
 
+import errno
+import hashlib
 import logging
 import os
 import secrets
 import socket
-from contextlib import suppress
+import sqlite3
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
 from palaver.cluster import ClusterMember
+from palaver.errors import StartError
+from palaver.native import HAS_CONSENSUS
+from palaver.net.outgoing import is_loopback
 from palaver.node.membership import Membership
-from palaver.settings import Settings
+from palaver.settings import ClusterSettings, Settings
 from palaver.settings.workers import Worker, machine_directory
-from palaver.sharing.majority import Voter
-from palaver.storage.files import write_atomically
+from palaver.sharing.voting.voter_store import RECORD_ROW, RowChanges, Voter, VoterRecord
+from palaver.storage.database import LOCKED_SECONDS
+from palaver.storage.file_owner import explain_file_error
 
 log = logging.getLogger(__name__)
 
+CONSENSUS_FILE: Final = "consensus.sqlite"
+"""Name of the file with the node's record and log. It lies beside the node's key, so that both are deleted together."""
 VOTERS_FILE: Final = "voters"
-"""Name of the file with the electorate, in the state directory of each node or worker."""
+"""Name of the file in which release 0.6 keeps its voters, in the state directory of each node or worker."""
 MACHINE_FILE: Final = "machine-id"
-"""Name of the file with the id that the workers of a machine share, in the machine's state directory."""
+"""Name of the file in which release 0.6 keeps the id of a machine with workers, in the machine's state directory."""
+
+
+def needs_consensus(cluster: ClusterSettings) -> bool:
+    """Return whether a cluster may extend beyond this machine, and so cannot run on the core of the first `make run`."""
+    is_local = is_loopback(cluster.host) and not (cluster.nats or cluster.expected_machines > 1)
+    return cluster.enabled and not is_local
 
 
 def load_voter(settings: Settings, worker: Worker | None, cluster: Membership) -> Voter:
-    """Return a node's voter. Without a usable state directory, the node learns the electorate from the others at each start."""
+    """Return a node's voter. Must be called before the membership starts. Raises StartError."""
+    is_own_cluster = bool(worker and worker.invitation)
+    if needs_consensus(settings.cluster) and not HAS_CONSENSUS:
+        raise StartError("the build of the first `make run` forms a cluster only on loopback: run `make setup`")
     voter = Voter(
-        name=cluster.name,
-        is_seeking=lambda: cluster.why_alone() is not None and not (worker and worker.in_web_server),
-        has_left=lambda: not cluster.is_member if isinstance(cluster, ClusterMember) else cluster.is_banned,
+        name=cluster.name if worker is None else cluster.name.removesuffix(f"-{worker.number}"),
+        machine=cluster.node_id if worker is None else _supervisor_id(),
+        record=VoterRecord(cluster.node_id, 1 + secrets.randbits(53), has_joined=is_own_cluster),
+        uses_consensus=HAS_CONSENSUS and not is_own_cluster,
+        is_first_worker=worker is None or worker.is_first,
+        expected_machines=settings.cluster.expected_machines,
+        why_not_founding=cluster.why_not_founding,
+        why_outside=partial(_why_outside, cluster),
     )
-    if worker is not None:
-        machine = f"{socket.gethostname()}/{os.getppid()}"
-        voter = replace(voter, machine=machine, name=cluster.name.removesuffix(f"-{worker.number}"))
-    if not settings.node.state_dir or (
-        worker is not None and worker.invitation
-    ):  # the cluster ends with the supervisor
+    if (directory := cluster.keeper.directory) is None:
         return voter
-    path = Path(settings.node.state_dir) / VOTERS_FILE
+    path = directory / CONSENSUS_FILE
     try:
-        if worker is not None:
-            voter = replace(voter, machine=_machine_id(machine_directory(settings, worker) / MACHINE_FILE))
-        with suppress(FileNotFoundError):
-            voter = replace(voter, stored=path.read_bytes())
-    except OSError as error:
-        log.warning("the list of voters cannot be read", extra={"error": str(error)})
-    return replace(voter, store=partial(write_atomically, path))
+        record, rows = _load(path, voter.record)
+    except (OSError, sqlite3.Error) as error:
+        raise StartError(f"votes cannot be stored in {path}: {explain_file_error(path, error)}") from error
+    voter = replace(voter, record=record, rows=rows, write=partial(_write, path))
+    if not record.has_joined:  # the files of release 0.6 belong to the machine that this one was cloned from
+        return voter
+    machine = _read_if_present(machine_directory(settings, worker) / MACHINE_FILE) if worker else b""
+    earlier_voters = _read_if_present(Path(settings.node.state_dir, VOTERS_FILE))
+    return replace(voter, earlier_machine=machine.decode(errors="replace"), earlier_voters=earlier_voters)
 
 
-def _machine_id(path: Path) -> str:
-    """Read the id, which the first worker to start creates. Raise OSError."""
+def _why_outside(cluster: Membership) -> str | None:
+    has_left = not cluster.is_member if isinstance(cluster, ClusterMember) else cluster.is_banned
+    return cluster.why_displaced() or ("this node has left its cluster" if has_left else None)
+
+
+def _supervisor_id() -> str:
+    """Return an id of the parent process that differs between containers, and between clones of a machine."""
+    parts = [socket.gethostname(), os.getppid(), _read_if_present(Path("/proc/sys/kernel/random/boot_id"))]
+    with suppress(OSError):
+        parts.append(Path("/proc/self/ns/pid").stat().st_ino)
+    return hashlib.sha256(repr(parts).encode()).hexdigest()[:32]
+
+
+def _read_if_present(path: Path) -> bytes:
+    with suppress(OSError):
+        return path.read_bytes()
+    return b""
+
+
+def _load(path: Path, new: VoterRecord) -> tuple[VoterRecord, dict[int, bytes]]:
+    """Return the stored record and all rows. Replace a missing or damaged file, and that of another key, by a new record."""
+    # A view without a record is from a release before 0.7, whose nodes were members from their first start.
+    has_joined = path.with_name("view").exists()
+    try:
+        rows = _read(path)
+        if RECORD_ROW in rows:
+            record = msgspec.msgpack.decode(rows[RECORD_ROW], type=VoterRecord)
+            if record.node == new.node:
+                return record, rows
+            has_joined = False
+    except sqlite3.OperationalError:
+        raise
+    except (sqlite3.DatabaseError, msgspec.DecodeError, UnicodeDecodeError) as error:
+        log.warning("the file of votes is damaged, so this node is a new voter", extra={"error": str(error)})
+    path.unlink(missing_ok=True)
+    path.touch(mode=0o600)
+    record = replace(new, has_joined=has_joined)
+    _write(path, rows := {RECORD_ROW: msgspec.msgpack.encode(record)})
+    return record, rows
+
+
+def _connect(path: Path) -> closing[sqlite3.Connection]:
+    """Open the existing file. Votes are rare, so no connection stays open, and a deleted file is noticed."""
+    return closing(sqlite3.connect(f"{path.as_uri()}?mode=rw", uri=True, isolation_level=None, timeout=LOCKED_SECONDS))
+
+
+def _read(path: Path) -> dict[int, bytes]:
     if not path.exists():
-        own = path.with_name(f".{path.name}.{os.getpid()}")
-        write_atomically(own, secrets.token_hex(16).encode())
-        with suppress(FileExistsError):
-            os.link(own, path)
-        own.unlink()
-    return path.read_text("ascii", errors="replace")
+        return {}
+    with _connect(path) as database:
+        has_table = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'votes'").fetchone()
+        return dict(database.execute("SELECT key, CAST(value AS BLOB) FROM votes")) if has_table else {}
+
+
+def _write(path: Path, rows: RowChanges) -> None:
+    """Change rows in one durable transaction. Raises OSError."""
+    deleted = [(key,) for key, value in rows.items() if value is None]
+    changed = [(key, value) for key, value in rows.items() if value is not None]
+    try:
+        with _connect(path) as database, database:
+            database.execute("PRAGMA synchronous=EXTRA")  # also syncs the removal of the journal, which is the commit
+            database.execute("BEGIN IMMEDIATE")
+            database.execute("CREATE TABLE IF NOT EXISTS votes (key INTEGER PRIMARY KEY, value BLOB NOT NULL)")
+            database.executemany("DELETE FROM votes WHERE key = ?", deleted)
+            database.executemany("REPLACE INTO votes VALUES (?, ?)", changed)
+    except sqlite3.Error as error:
+        raise OSError(errno.EIO, str(error)) from error

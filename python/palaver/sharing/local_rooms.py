@@ -13,7 +13,6 @@ from palaver.links.port import CallSoon, NodeIncarnation
 from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.sharing import placement, wire
 from palaver.sharing.clients.remote_clients import RemoteClients
-from palaver.sharing.majority import Majority
 from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.owner_requests import OwnerRequestForwarder
 from palaver.sharing.ownership import Ownership
@@ -27,6 +26,7 @@ from palaver.sharing.takeover import (
     TakeoverLog,
     TakeoverReason,
 )
+from palaver.sharing.voting.majority import Majority
 from palaver.signaling.plane import SignalingPlane
 
 REPLICATION_DELAY_SECONDS: Final = 0.25

@@ -43,7 +43,7 @@ class NodeRoster:
     """List of the members that this node has links with. Decides when this node may own rooms.
 
     After a start or a stall, other members may own any room. So the node owns none until it has a link with every member that
-    gossip reports, and an answer from each.
+    gossip reports, and an answer from each. A new node must also have joined.
     """
 
     links: Links
@@ -52,13 +52,16 @@ class NodeRoster:
     on_change: MembershipCallback
     is_in_sync: Callable[[], bool]
     """Function that returns whether this node has all bans and other records of the linked members."""
+    try_to_join: Callable[[], bool] = lambda: True
+    """Function that returns whether this node belongs to its cluster, now that the linked members have answered."""
+    features: frozenset[str] = wire.FEATURES
     client_url: str
     name: str
 
     def __post_init__(self) -> None:
         self._statuses: dict[NodeIncarnation, wire.NodeStatus] = {}
         self._own_status = wire.NodeStatus(
-            1, self.client_url, name=self.name, features=wire.FEATURES, id_slot=self._free_slot()
+            1, self.client_url, name=self.name, features=self.features, id_slot=self._free_slot()
         )
         self._slotless: set[str] = set()
         """Ids of the linked and unreachable nodes of releases before 0.6."""
@@ -82,6 +85,7 @@ class NodeRoster:
         self._unconfirmed: set[NodeIncarnation] = set()
         """Members that have not answered a probe since this node started or stalled. This node waits for them before it owns
         rooms."""
+        self._is_starting, self._is_overdue = True, False
         self._timeout_number = 0
         """Number of the current timer that limits the wait for all members' answers after a start or stall. Older timers do
         nothing."""
@@ -95,13 +99,13 @@ class NodeRoster:
 
     def _start_timeout(self) -> None:
         self._timeout_number = number = self._timeout_number + 1
+        self._is_overdue = False
         self.later(SETTLE_TIMEOUT_SECONDS, lambda: self._time_out(number))
 
     def _time_out(self, number: int) -> None:
-        if number == self._timeout_number == 1 and not self.is_in_sync():  # a new process may lack any ban or lock
-            self.later(HEARTBEAT_SECONDS, lambda: self._time_out(number))
-        elif number == self._timeout_number:
-            self._settle()
+        if number == self._timeout_number:
+            self._is_overdue = True
+            self.settle_if_complete()
 
     def recover(self) -> bool:
         """Stop acting as an owner after a stall, until all members have answered a probe.
@@ -187,8 +191,8 @@ class NodeRoster:
 
     @property
     def reaches_all(self) -> bool:
-        """Whether this node is settled, and has a link with every member that gossip reports as alive or unreachable."""
-        return self.is_settled and self._expected is not None and len(self._statuses) >= self._cluster_size
+        """Whether this node has its answers, and a link with every member that gossip reports as alive or unreachable."""
+        return self.has_answers and self._expected is not None and len(self._statuses) >= self._cluster_size
 
     def is_complete(self, living: set[str]) -> bool:
         """Return whether this node has links with exactly these other nodes, and has their statuses and records."""
@@ -272,6 +276,8 @@ class NodeRoster:
             self.links.send(member, wire.encode(self._own_status))
         else:  # The member sends the list of its rooms before its answer.
             self._probe(member)
+            if self._is_overdue and len(self._statuses) == 1:  # a new node has found its cluster late
+                self._start_timeout()
         self.report_change()
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
@@ -313,18 +319,18 @@ class NodeRoster:
         if replace(before, **{name: getattr(after, name) for name in PLACEMENT_FIGURES}) != after:
             self.report_change()
 
-    def settle_if_complete(self) -> None:
-        """Allow this node to own rooms after a start or stall, once all expected members have answered and the bans are in sync.
-
-        Must be called several times a second.
-        """
+    @property
+    def has_answers(self) -> bool:
+        """Whether the wait for the members after a start or stall is over. A new process always needs their records."""
+        if self.is_settled or (self._is_overdue and not self._is_starting):
+            return True
         is_complete = self._expected is not None and not self.missing and not self._unconfirmed
-        if is_complete and not self.is_settled and self.is_in_sync():
-            self._settle()
+        return (is_complete or self._is_overdue) and self.is_in_sync()
 
-    def _settle(self) -> None:
-        if not self.is_settled:
-            self.is_settled = True
+    def settle_if_complete(self) -> None:
+        """Allow this node to own rooms after a start or stall, once it has its answers. Must be called several times a second."""
+        if not self.is_settled and self.has_answers and self.try_to_join():
+            self.is_settled, self._is_starting = True, False
             self._announce_status()
             self.report_change()
 

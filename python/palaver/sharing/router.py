@@ -22,7 +22,7 @@ from typing import Any, Final, get_args
 from palaver.links.indirect import IndirectLinks
 from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
 from palaver.native import HeartbeatReplyContext, ProcessStallDetector
-from palaver.rooms.reservations import LeaseRequest
+from palaver.rooms.reservations import LeaseRequest, VoteCallback
 from palaver.sharing import wire
 from palaver.sharing.client_links import ClientTrafficLinks
 from palaver.sharing.clients.proxies import (
@@ -34,7 +34,6 @@ from palaver.sharing.clients.proxies import (
 )
 from palaver.sharing.clients.remote_clients import RemoteClient, RemoteClients
 from palaver.sharing.local_rooms import LocalRooms
-from palaver.sharing.majority import Majority, VoteCallback, Voter
 from palaver.sharing.media.hosted_media import MediaRpcServer
 from palaver.sharing.media.media_nodes import MediaNodes, engine_status
 from palaver.sharing.media.media_placement import MediaPlacement
@@ -45,6 +44,8 @@ from palaver.sharing.records import BanReplication, RoomSetupReplication
 from palaver.sharing.replica.replica_sender import ReplicaSender
 from palaver.sharing.replica.replica_store import ReplicaStore
 from palaver.sharing.roster import PROBE_NUMBER, STALL_SECONDS, NodeRoster
+from palaver.sharing.voting.majority import Majority
+from palaver.sharing.voting.voter_store import Voter
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import SOCKET_LOST, SOCKET_NODE_LOST, Connection, ForwardedClient, MediaNode
@@ -95,7 +96,7 @@ class RoomRouter:
         has_time_for_sdp: Callable[[], bool] = lambda: True,
         client_url: str = "",
         name: str = "",
-        voter: Voter | None = None,
+        voter: Voter,
     ) -> None:
         """Create a router, which `DeferredRoomRouter.start` connects to the links.
 
@@ -141,20 +142,24 @@ class RoomRouter:
             clock=clock,
             on_change=self._membership_changed,
             is_in_sync=lambda: self.bans.is_in_sync and self.room_setup.is_in_sync,
+            try_to_join=lambda: self.majority.try_to_join(),
+            features=wire.FEATURES if voter.uses_consensus else wire.FEATURES - {wire.CONSENSUS},
             client_url=client_url,
             name=name,
         )
-        self.majority = Majority(
+        self.majority: Majority = Majority(
             links=links,
             roster=self.roster,
             reservations=plane.reservations,
-            voter=voter or Voter(name=name),
+            voter=voter,
             writes=plane.writes,
             later=later,
             soon=soon,
             clock=clock,
             wall=plane.wall,
+            random=random,
             on_change=self.roster.report_change,
+            give_up_leases=lambda: self.rooms.give_up_leases(),
         )
         self.ownership = Ownership(links, plane.sessions, self.replicas, later, clock, self.roster, is_sibling)
         self.client_links = ClientTrafficLinks(links, self.replicas)
@@ -229,7 +234,7 @@ class RoomRouter:
     def _keep_logs_for_merge(self) -> None:
         """Keep acknowledged events while rooms may be open on two sides, and until these have merged.
 
-        A node that has started during the partition has lost no member, and knows of the other side only from the electorate.
+        A node that has started during the partition has lost no member, and knows of the other side only from the list of voters.
         """
         now = self._clock()
         if not self.rooms.needs_majority and (self.has_recent_loss or self.majority.has_unreachable_voter):
@@ -310,7 +315,7 @@ class RoomRouter:
         the clients of a cluster that starts machine by machine would wait for sessions that no longer exist.
         """
         since = self._clock() - self._plane.sessions.settings.rooms.grace_ms / 1000
-        is_new = self.started_at > since and not self.majority.voter.stored
+        is_new = self.started_at > since and not self.majority.voter.record.has_joined
         if is_new and self.majority.has_unreachable_voter:
             return True
         return any(lost_at > since for lost_at in self.roster.lost_at.values())
@@ -471,9 +476,7 @@ class RoomRouter:
             ),
             wire.ReplicationAck: self._handle_confirmation,
             wire.NodeStatus: self._update_status,
-            wire.VoterStatus: self.majority.handle_status,
-            wire.VoteRequest: self.majority.handle_request,
-            wire.VoteReply: self.majority.handle_reply,
+            **self.majority.handlers,
             wire.TurnRevocations: lambda member, message: self.on_turn_revocations(message.revocations),
             wire.MediaRpcRequest: self.hosted_media.handle_call,
             wire.MediaRpcReply: self.media.handle_result,

@@ -15,7 +15,7 @@ from palaver.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
 from palaver.protocol.errors import ExceededLimit
 from palaver.rooms.peer_to_peer import Key
 from palaver.rooms.reservations import LeaseRequest
-from palaver.sharing.electorate import Electorate, VoterList
+from palaver.sharing.voting.voters import ClusterId, VoterList
 
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
 """Size of the pieces of a message that is too long for a link, in bytes."""
@@ -27,9 +27,9 @@ CENSUS: Final = "census"
 """Feature of a node that takes part in the census of room names, and understands `OwnershipClaim.scope`."""
 DECISIONS: Final = "decisions"
 """Feature of a node that understands `Snapshot.last_epoch` and the webhook event `decision_overruled`."""
-VOTES: Final = "votes"
-"""Feature of a node that belongs to the electorate, and votes on leases."""
-FEATURES: Final = REQUIRED_FEATURES | {CENSUS, DECISIONS, VOTES}
+CONSENSUS: Final = "consensus"
+"""Feature of a node that asks a leader about leases. It replaces "votes", without which nodes of 0.6 vote unanimously."""
+FEATURES: Final = REQUIRED_FEATURES | {CENSUS, DECISIONS, CONSENSUS}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"
@@ -226,15 +226,85 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     """Whether the sender knows that the cluster has an application, even if no node runs it at present."""
 
 
+class ConsensusStatus(Message, frozen=True):
+    """Role of the sender in its cluster's consensus, and the voters that the sender knows."""
+
+    route = "member", "member"
+    machine: str
+    name: str
+    """Name of the sender's machine."""
+    zone: str
+    voter: int
+    """Id under which the sender can vote, or 0 if it cannot."""
+    cluster: ClusterId | None
+    voters: VoterList
+    has_log: bool
+    """Whether the sender answers a `RaftMessage`."""
+    leader_term: int
+    """Term in which the sender leads and has links with a majority, or 0."""
+    has_joined: bool
+    is_leaving: bool
+    doubtful_seconds: float = 0.0
+    """Time for which a lease may still run that the log lacks."""
+
+
+class RaftMessage(Message, frozen=True):
+    """Call or reply of openraft: a vote, entries of the log, a snapshot, or a transfer of the leadership."""
+
+    route = "voter", "voter"
+    receiver: int
+    payload: bytes
+
+
+class LeaderRequest(Message, frozen=True):
+    """Request to reserve or release leases, or only to confirm that the leader has a majority."""
+
+    route = "owner", "leader"
+    number: int
+    leases: list[LeaseRequest]
+
+
+class LeaseVerdict(Struct, frozen=True, array_like=True):
+    """Decision of the leader about one request. Only a refusal has the other fields."""
+
+    is_accepted: bool
+    highest_number: int = 0
+    rivals: list[LeaseRequest] = []
+    """Reservations of a lease whose renewal was refused."""
+
+
+class LeaderReply(Message, frozen=True):
+    """Answer to the `LeaderRequest` with the same number."""
+
+    route = "leader", "owner"
+    number: int
+    verdicts: list[LeaseVerdict] | None
+    """Verdict on each lease, or None if no majority has confirmed the sender as its leader."""
+
+
+class EarlierVoterList(Struct, frozen=True, order=True, array_like=True):
+    """List of voters of release 0.6. The greater value is newer."""
+
+    number: int
+    voters: tuple[tuple[str, str], ...]
+    """Id and name of each machine, in the order of the ids."""
+
+
+class Electorate(Struct, frozen=True, array_like=True):
+    """Agreed list of voters of release 0.6, followed by later proposals. That release also stores this value."""
+
+    lists: tuple[EarlierVoterList, ...] = ()
+
+
 class VoterStatus(Message, frozen=True):
-    """Machine of the sender, with the electorate and the reservations of leases that the sender knows."""
+    """Machine of the sender, with the reservations that unanimous votes need, and the voters of release 0.6."""
 
     route = "member", "member"
     machine: str
     name: str
     electorate: Electorate
-    stored_list: VoterList | None
-    """Latest list of voters on the sender's disk."""
+    stored_list: EarlierVoterList | None
+    """Field that only release 0.6 reads, like `may_break_ties`."""
     may_break_ties: bool
     is_leaving: bool
     highest_number: int = 0
@@ -242,7 +312,7 @@ class VoterStatus(Message, frozen=True):
 
 
 class VoteRequest(Message, frozen=True):
-    """Request to reserve or release a lease, or only to show that the receiver is reachable."""
+    """Request in a unanimous vote to reserve or release a lease, or only to show that the receiver is reachable."""
 
     route = "owner", "member"
     number: int

@@ -436,7 +436,7 @@ class ClientForwarder(Protocol):
         """Return why this node cannot win a vote on a lease, or an empty string if it reaches a majority of its cluster."""
 
     def vote(self, request: LeaseRequest, on_result: Callable[[bool, int], None] | None) -> None:
-        """Send the other nodes a request that this node has applied to its own reservations.
+        """Send the cluster's majority a request that this node has applied to its own reservations.
 
         `on_result` gets whether a majority has accepted the request, and the highest fencing number that a voter has seen.
         """

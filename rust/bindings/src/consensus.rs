@@ -11,7 +11,7 @@ use pyo3::prelude::*;
 use crate::error::CoreError;
 use crate::lock::GilAwareMutex;
 
-type Status = (u64, Vec<Voters>, (u64, u64, bool));
+type Status = (u64, Vec<Voters>, u64, bool);
 type Output = (Vec<(VoterId, Vec<u8>)>, Option<Vec<Row>>, Vec<(u64, bool)>, Option<Status>, f64);
 
 /// Raft node that does no I/O.
@@ -28,7 +28,7 @@ impl RaftReplica {
 
     fn poll(&self, py: Python<'_>, now: f64) -> PyResult<Output> {
         let output = run_at(now, |now| self.0.lock(py).poll(now))?;
-        let status = output.status.map(|status| (status.leader_term, status.groups, status.version));
+        let status = output.status.map(|status| (status.leader_term, status.groups, status.index, status.is_committed));
         let deadline = output.deadline.map_or(f64::INFINITY, |deadline| deadline.as_secs_f64());
         Ok((output.messages, output.batch, output.results, status, deadline))
     }
@@ -77,6 +77,7 @@ impl RaftReplica {
 /// Run openraft, and raise its failure as CoreError. A log that contradicts the leader's can fail one of its assertions.
 fn run_at<T>(now: f64, step: impl FnOnce(Duration) -> Result<T, String>) -> PyResult<T> {
     let now = Duration::try_from_secs_f64(now).map_err(|error| PyValueError::new_err(error.to_string()))?;
-    let result = catch_unwind(AssertUnwindSafe(|| step(now))).unwrap_or_else(|_| Err("an assertion of openraft has failed".into()));
+    let result = catch_unwind(AssertUnwindSafe(|| step(now)))
+        .unwrap_or_else(|_| Err("an assertion of openraft has failed".into()));
     result.map_err(CoreError::new_err)
 }

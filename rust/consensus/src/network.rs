@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
+use openraft::type_config::alias::{LogIdOf, SnapshotOf, VoteOf};
 use openraft::{AnyError, Raft};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,32 @@ enum Request {
     Vote(VoteRequest<Types>),
     Snapshot(VoteOf<Types>, MapState),
     Transfer(TransferLeaderRequest<Types>),
+}
+
+/// Serializable form of `AppendResult`. The log is short, so the leader needs no hint at where a conflict begins.
+#[derive(Serialize, Deserialize)]
+enum AppendReply {
+    Matched(Option<LogIdOf<Types>>),
+    Conflict(LogIdOf<Types>),
+    HigherVote(VoteOf<Types>),
+}
+
+impl AppendReply {
+    fn from_result(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(last) => Self::Matched(last),
+            Err(AppendError::Conflict { log_id, .. }) => Self::Conflict(log_id),
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+
+    fn into_result(self) -> AppendResult<Types> {
+        match self {
+            Self::Matched(last) => Ok(last),
+            Self::Conflict(log_id) => Err(AppendError::Conflict { log_id, hint: None }),
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -97,7 +124,7 @@ impl Network {
 async fn answer(raft: &Raft<Types, Storage>, request: Request) -> serde_json::Result<Value> {
     use serde_json::to_value;
     match request {
-        Request::Append(request) => to_value(raft.append_entries(request).await.ok()),
+        Request::Append(request) => to_value(raft.append_entries(request).await.ok().map(AppendReply::from_result)),
         Request::PreVote(request) => to_value(raft.pre_vote(request).await.ok()),
         Request::Vote(request) => to_value(raft.vote(request).await.ok()),
         Request::Snapshot(vote, state) => to_value(raft.install_full_snapshot(vote, state.into_snapshot()).await.ok()),
@@ -131,8 +158,12 @@ type CallResult<T> = Result<T, RPCError<Types>>;
 impl RaftNetworkV2<Types> for Peer {
     type SnapshotData = Values;
 
-    async fn append_entries(&mut self, request: AppendEntriesRequest<Types>, _: RPCOption) -> CallResult<AppendResult<Types>> {
-        Ok(self.call(Request::Append(request)).await?)
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> CallResult<AppendResult<Types>> {
+        Ok(self.call::<AppendReply>(Request::Append(request)).await?.into_result())
     }
 
     async fn pre_vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> CallResult<VoteResponse<Types>> {
@@ -153,7 +184,11 @@ impl RaftNetworkV2<Types> for Peer {
         Ok(self.call(Request::Snapshot(vote, MapState { meta: snapshot.meta, values: snapshot.snapshot })).await?)
     }
 
-    async fn transfer_leader(&mut self, request: TransferLeaderRequest<Types>, _: RPCOption) -> CallResult<TransferLeaderResponse<Types>> {
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        _: RPCOption,
+    ) -> CallResult<TransferLeaderResponse<Types>> {
         Ok(self.call(Request::Transfer(request)).await?)
     }
 }

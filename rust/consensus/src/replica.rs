@@ -31,8 +31,10 @@ pub struct Status {
     pub leader_term: u64,
     /// Groups of which each must have a majority: one, or two while the voters change. Empty while the log is empty.
     pub groups: Vec<Voters>,
-    /// Term and index of the entry that has the groups, and whether the entry is known to be committed.
-    pub version: (u64, u64, bool),
+    /// Index of the entry that has the groups.
+    pub index: u64,
+    /// Whether that entry is known to be committed.
+    pub is_committed: bool,
 }
 
 /// Work that a replica has for its caller.
@@ -73,7 +75,8 @@ impl Replica {
         let (sender, mut started) = oneshot::channel();
         executor.spawn(async move { drop(sender.send(starting.await)) });
         executor.run(Instant::ORIGIN + now);
-        let raft = started.try_recv().map_err(|_| "the log and its snapshot disagree")?.map_err(|error| error.to_string())?;
+        let raft =
+            started.try_recv().map_err(|_| "the log and its snapshot disagree")?.map_err(|error| error.to_string())?;
         Ok(Self { raft, storage, network, results: Arc::default(), reported: Status::default(), executor })
     }
 
@@ -97,11 +100,11 @@ impl Replica {
         metrics.running_state.as_ref().map_err(ToString::to_string)?;
         let membership = &metrics.membership_config;
         let with_name = |id: &VoterId| (*id, membership.get_node(id).cloned().unwrap_or_default());
-        let is_committed = metrics.committed_membership_config.log_id() == membership.log_id();
         Ok(Status {
             leader_term: if metrics.state == ServerState::Leader { metrics.current_term } else { 0 },
             groups: membership.get_joint_config().iter().map(|ids| ids.iter().map(with_name).collect()).collect(),
-            version: membership.log_id().map_or((0, 0, false), |id| (id.leader_id.term, id.index, is_committed)),
+            index: membership.log_id().map_or(0, |id| id.index),
+            is_committed: membership.log_id().is_some() && metrics.last_applied >= *membership.log_id(),
         })
     }
 
@@ -156,7 +159,8 @@ impl Replica {
     pub fn write(&self, ticket: u64, term: u64, changes: Changes) {
         let raft = self.raft.clone();
         self.start(ticket, async move {
-            renew_leader_lease(&raft).await && raft.client_write(Command { term, changes }).await.is_ok_and(|reply| reply.data)
+            renew_leader_lease(&raft).await
+                && raft.client_write(Command { term, changes }).await.is_ok_and(|reply| reply.data)
         });
     }
 
@@ -165,7 +169,9 @@ impl Replica {
         let raft = self.raft.clone();
         let ids = voters.keys().copied().collect();
         let change = ChangeMembers::Batch(vec![ChangeMembers::AddNodes(voters), ChangeMembers::ReplaceAllVoters(ids)]);
-        self.start(ticket, async move { renew_leader_lease(&raft).await && raft.change_membership(change, false).await.is_ok() });
+        self.start(ticket, async move {
+            renew_leader_lease(&raft).await && raft.change_membership(change, false).await.is_ok()
+        });
     }
 
     /// Return the map, as far as this replica has applied the log.

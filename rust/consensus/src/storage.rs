@@ -6,8 +6,8 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Mutex};
 
 use futures_util::{Stream, StreamExt};
-use openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf};
 use openraft::storage::{EntryResponder, IOFlushed, LogState, RaftLogStorage, RaftStateMachine, Snapshot};
+use openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf};
 use openraft::{EntryPayload, RaftLogReader, RaftSnapshotBuilder, StoredMembership};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -38,7 +38,9 @@ impl MapState {
         self.meta.last_log_id = Some(entry.log_id);
         match entry.payload {
             EntryPayload::Blank => {}
-            EntryPayload::Membership(voters) => self.meta.last_membership = StoredMembership::new(Some(entry.log_id), voters),
+            EntryPayload::Membership(voters) => {
+                self.meta.last_membership = StoredMembership::new(Some(entry.log_id), voters)
+            }
             EntryPayload::Normal(command) if command.term != entry.log_id.leader_id.term => return false,
             EntryPayload::Normal(command) => {
                 for (key, value) in command.changes {

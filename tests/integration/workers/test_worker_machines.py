@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from harness.cluster import set_machine_id
 from harness.formation import poll_until_formed
 from harness.nats import needs_nats
 from harness.operator import ADMIN_SETTINGS, ask
@@ -40,12 +39,9 @@ async def test_rooms_survive_the_drain_of_one_machine_and_the_loss_of_the_other(
     tmp_path: Path, transport: tuple[str, ...]
 ) -> None:
     authority = Authority.create(tmp_path / "authority", "palaver")
-    # By gossip, the survivor of a kill has a majority even as the last voter. Over NATS, only the first voter has one.
-    voters = ["a", "b"] if transport else ["b", "a"]
     async with AsyncExitStack() as stack:
 
         def start(name: str, *flags: str) -> NodeProcess:
-            set_machine_id(tmp_path / name, str(voters.index(name)))
             token = authority.invite(name=name, ttl_seconds=3_600, workers=2).token()
             settings = f"{ADMIN_SETTINGS}[cluster]\nenabled = true\nport = 0\ninvitation = '{token}'\n"
             return stack.enter_context(serving_process(tmp_path / name, settings, "--workers", "2", *transport, *flags))
@@ -66,7 +62,7 @@ async def test_rooms_survive_the_drain_of_one_machine_and_the_loss_of_the_other(
         seeds = () if transport else ("--join", a.where["workers"][0]["gossip"])
         b = start("b", "--set", "gateway.worker_replicas=false", *seeds)
         poll_until_formed(lambda: [a, b])
-        assert ask(a.http, "/v1/cluster").json["voters"] == voters
+        assert ask(a.http, "/v1/cluster").json["voters"] == ["a"]
         hosts = [await join(a, f"host-{number}", f"room-{number}") for number in range(ROOM_COUNT)]
         peers = [host.room.you.id for host in hosts]
         await wait_for_placements("ab", "ba")

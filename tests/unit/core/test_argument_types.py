@@ -42,6 +42,7 @@ HOT = {
     "SocketReader",
     "TlsServerConfig",
     "TlsStream",
+    "RaftReplica",
     "TurnServer",
     "first_bad_sdp_line",
     "hs256",

@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 
-from harness.nodes import Cluster
+from harness.nodes import Cluster, WaitingClient
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.sharing import census, wire
 from unit.sharing.test_placement import TWO_REGIONS, cluster_of
@@ -97,7 +97,8 @@ def test_room_that_opens_without_a_claim_enters_the_census(opener: str) -> None:
 
 @pytest.mark.parametrize("has_closed", [True, False], ids=["closed by a node whose clock is ahead", "no replica"])
 def test_fencing_numbers_rise_when_a_room_reopens_after_its_owner_was_killed(has_closed: bool) -> None:
-    cluster = Cluster("a", "b")
+    cluster = Cluster("b", "a")  # the founder votes
+    cluster.client = WaitingClient
     cluster.skews["a"] = 100.0 if has_closed else 0.0
     alice = cluster.enter_at("a", "alice", room := room_of(cluster, "a"))
     number = alice.call("claim", name="floor")["number"]

@@ -135,6 +135,7 @@ def test_lease_survives_the_failure_of_the_rooms_owner_node_and_still_expires() 
     assert shown(bob) == {"job": {"peer": alice.peer, "number": number}}
     cluster.advance(3.0)
     assert [(each["number"], each["reason"]) for each in bob.take("leaseEnded")] == [(number, "expired")]
+    cluster.advance(1.0)  # a new leader counts the reservation anew
     assert bob.call("claim", name="job")["number"] > number
 
 

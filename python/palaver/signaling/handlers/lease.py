@@ -163,10 +163,9 @@ class LeaseHandler:
             self._end_reservation(room, participant, name, None)
 
     def _end_reservation(self, room: Room, participant: Participant, name: str, number: int | None) -> None:
-        holder = participant.session.session_id
-        if self._reservations.is_reserved_for(room.id, name, holder):
-            number = self._reservations.highest_number(room.id, name) if number is None else number
-            self._announce(LeaseRequest("release", room.id, name, holder, number))
+        if number is None:  # after a takeover, only the room knows the number
+            number = max(room.last_number, self._reservations.highest_number(room.id, name))
+        self._announce(LeaseRequest("release", room.id, name, participant.session.session_id, number))
 
     def _announce(self, request: LeaseRequest) -> None:
         self._reservations.apply(request)

@@ -1,0 +1,307 @@
+"""Membership of this node in a cluster's consensus: which cluster it belongs to, who votes, and who leads."""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Final, Literal
+
+from msgspec.structs import replace
+
+from palaver.core import CoreError
+from palaver.links.port import CallSoon, Links, NodeIncarnation
+from palaver.rooms.reservations import MAX_HOLD_SECONDS
+from palaver.sharing import wire
+from palaver.sharing.roster import NodeRoster
+from palaver.sharing.voting.raft_log import RaftLog
+from palaver.sharing.voting.voter_store import Voter, VoterStore
+from palaver.sharing.voting.voters import (
+    FOUNDING_INDEX,
+    Candidate,
+    ClusterId,
+    Group,
+    VoterList,
+    choose_voters,
+    is_majority,
+    merge_groups,
+)
+
+log = logging.getLogger(__name__)
+
+VACANT: Final = "vacant"
+"""Name of a founding voter that stands for a machine which the founder has not met."""
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class Consensus:
+    """View of the voters and the leader, which every node derives from the statuses of its members. Also owns a voter's log.
+
+    The caller must call `refresh` after any other method, and then `announce`. The view only decides whom to ask and what to
+    report. An outdated view grants nothing, because each grant needs the answers of a majority.
+    """
+
+    links: Links
+    roster: NodeRoster
+    voter: Voter
+    store: VoterStore
+    soon: CallSoon
+    clock: Callable[[], float]
+    wall: Callable[[], float]
+    random: Callable[[], float]
+    on_change: Callable[[], None]
+    on_other_cluster: Callable[[], None]
+    """Called when this node gives up its cluster for another one."""
+
+    def __post_init__(self) -> None:
+        self.log: RaftLog | None = None
+        self.statuses: dict[NodeIncarnation, wire.ConsensusStatus] = {}
+        """Latest statuses of the linked members."""
+        self.present: dict[int, wire.ConsensusStatus] = {}
+        """Statuses of the machines that can vote in this cluster, including this one, by voter id."""
+        self.leader: NodeIncarnation | None = None
+        self.leader_id = 0
+        self.is_leaving = False
+        self.has_met_other_machine = False
+        self.doubtful_until = -math.inf
+        """Time until which a lease may run that the log lacks, because a voter may have started from a backup."""
+        self._leaderless_since = self.clock()
+        self._machine_voter = 0
+        """Voter id that this machine's first worker has announced last."""
+        self._announced: wire.ConsensusStatus | None = None
+        self._is_outside = False
+        record = self.store.record
+        if record.has_joined and (record.cluster is None or record.voter in self.voters):
+            self.doubt_log()
+
+    @property
+    def cluster(self) -> ClusterId | None:
+        return self.store.record.cluster
+
+    @property
+    def committed(self) -> VoterList:
+        return self.store.record.voters
+
+    @property
+    def groups(self) -> tuple[Group, ...]:
+        """Groups of voters in each of which an election needs a majority."""
+        is_ahead = self.log is not None and self.log.latest.index > self.committed.index
+        return self.log.latest.groups if self.log is not None and is_ahead else self.committed.groups
+
+    @property
+    def voters(self) -> Group:
+        names = merge_groups(self.groups)
+        return {voter: self.present[voter].name if voter in self.present else name for voter, name in names.items()}
+
+    @property
+    def missing(self) -> Group:
+        return {voter: name for voter, name in self.voters.items() if voter not in self.present}
+
+    @property
+    def candidates(self) -> dict[int, Candidate]:
+        staying = (status for status in self.present.values() if not status.is_leaving)
+        return {status.voter: Candidate(status.name, status.zone) for status in staying}
+
+    @property
+    def own_id(self) -> int:
+        """Id under which this process votes, or 0 if it cannot."""
+        can_vote = self.voter.is_first_worker and self.store.is_usable and not self._is_outside
+        return self.store.record.voter if can_vote else 0
+
+    @property
+    def awaits_other_machine(self) -> bool:
+        """Whether this machine must meet another one before it decides alone, because its disk may be from before a handover."""
+        was_forced = self.cluster is not None and self.cluster.generation > 0 and self.committed.index <= 0
+        return self.voter.expected_machines > 1 and not (self.has_met_other_machine or was_forced)
+
+    @property
+    def is_sole_voter(self) -> bool:
+        """Whether this machine alone votes. Its other workers then remain a majority while the first one restarts."""
+        is_alone = bool(self.groups) and all(group.keys() == {self._machine_voter} for group in self.groups)
+        return is_alone and not self.awaits_other_machine
+
+    @property
+    def has_majority(self) -> bool:
+        can_elect = is_majority(self.present.keys(), self.groups) and not self.awaits_other_machine
+        return self.leader is not None or can_elect or (self.is_sole_voter and not self.voter.is_first_worker)
+
+    def roles(self) -> dict[str, Literal["", "voter", "leader"]]:
+        """Return the roles of the linked voters and of this one, by node id."""
+        voters, statuses = self.voters, self.statuses | {self.links.me: self._own_status()}
+        voting = (member for member, status in statuses.items() if status.voter in voters)
+        return {member.node: "leader" if member == self.leader else "voter" for member in voting}
+
+    def doubt_log(self, seconds: float = MAX_HOLD_SECONDS) -> None:
+        self.doubtful_until = max(self.doubtful_until, self.clock() + seconds)
+
+    # --- statuses ---
+
+    def handle_status(self, member: NodeIncarnation, status: wire.ConsensusStatus) -> None:
+        self.statuses[member] = status
+        self.has_met_other_machine |= status.machine != self.voter.machine and bool(status.voter)
+        self.doubt_log(status.doubtful_seconds)
+
+    def handle_message(self, member: NodeIncarnation, message: wire.RaftMessage) -> None:
+        if self.log is not None and message.receiver == self.own_id and member in self.statuses:
+            self.log.receive(self.statuses[member].voter, member, message.payload)
+
+    def _own_status(self) -> wire.ConsensusStatus:
+        location = self.roster.own_status
+        return wire.ConsensusStatus(
+            machine=self.voter.machine,
+            name=self.voter.name,
+            zone=f"{location.region}/{location.zone}",
+            voter=self.own_id,
+            cluster=self.cluster,
+            voters=self.committed,
+            has_log=self.log is not None,
+            leader_term=self._leader_term(),
+            has_joined=self.store.record.has_joined,
+            is_leaving=self.is_leaving,
+        )
+
+    def _leader_term(self) -> int:
+        """Return the term in which this node leads and has links with a majority, or 0."""
+        if self.log is None or not is_majority(self.present.keys(), self.log.latest.groups):
+            return 0
+        is_removed = self.log.is_committed and self.own_id not in merge_groups(self.log.latest.groups)
+        return 0 if is_removed else self.log.leader_term
+
+    def announce(self) -> None:
+        """Send this node's status to all members if it has changed. Only first workers repeat each new list of voters."""
+        status = self._own_status()
+        essentials = status if status.has_log else replace(status, voters=VoterList())
+        if essentials != self._announced:
+            self._announced = essentials
+            self.send_status(sorted(self.roster.members))
+
+    def send_status(self, members: Iterable[NodeIncarnation]) -> None:
+        seconds = max(0.0, self.doubtful_until - self.clock())
+        encoded = wire.encode(replace(self._own_status(), doubtful_seconds=seconds))
+        for member in members:
+            self.links.send(member, encoded)
+
+    # --- the view ---
+
+    def refresh(self, *, is_outside: bool) -> None:
+        self._is_outside = is_outside
+        if self.leader is not None:
+            self._leaderless_since = self.clock()
+        self._choose_cluster()
+        self._check_log()
+        self._open_log()
+        members = {member: each for member, each in self.statuses.items() if each.cluster in (None, self.cluster)}
+        self.present = {status.voter: status for status in (*members.values(), self._own_status()) if status.voter}
+        own = (voter for voter, status in self.present.items() if status.machine == self.voter.machine)
+        self._machine_voter = next(own, self._machine_voter)
+        if self.log is not None:
+            peers = {status.voter: member for member, status in members.items() if status.has_log}
+            self.log.set_peers(peers)
+        self._find_leader(members | {self.links.me: self._own_status()})
+
+    def _find_leader(self, statuses: dict[NodeIncarnation, wire.ConsensusStatus]) -> None:
+        """Set the leader, and take its list of voters. Without a leader, take the latest list that anybody has."""
+        if self.log is not None and self.log.is_committed:
+            is_newer = self.log.leader_term or self.log.latest.index > self.committed.index
+            own = self.log.latest if is_newer else self.committed
+            statuses[self.links.me] = replace(statuses[self.links.me], voters=own)
+
+        def rank(member: NodeIncarnation) -> tuple[bool, bool, int, int, int]:
+            status = statuses[member]
+            has_list = bool(status.voters.groups)
+            return bool(status.leader_term), has_list, status.voters.index, status.leader_term, status.voter
+
+        best = max(statuses, key=rank)
+        self.leader, self.leader_id = (best, statuses[best].voter) if statuses[best].leader_term else (None, 0)
+        self.store.update(voters=statuses[best].voters)
+
+    def _choose_cluster(self) -> None:
+        """Adopt the cluster of a member if that takes precedence over this node's."""
+        rivals = [status for status in self.statuses.values() if self._yields_to(status)]
+        if rivals:
+            best = min(rivals, key=lambda status: (not status.leader_term, status.cluster))
+            self._enter(best.cluster, best.voters)
+
+    def _yields_to(self, status: wire.ConsensusStatus) -> bool:
+        own, other = self.cluster, status.cluster
+        if own is None or other is None:
+            return other is not None
+        if own.number == other.number:
+            return other.replaces(own)
+        # The remnant of an older cluster, such as a forgotten volume, must not take the majority from a working one.
+        is_remnant = not self.has_majority and self.clock() > self._leaderless_since + MAX_HOLD_SECONDS
+        return bool(status.leader_term) and (other < own or is_remnant)
+
+    def _enter(self, cluster: ClusterId | None, voters: VoterList) -> None:
+        """Begin with an empty log. A voter keeps its id only if no leader of that cluster can have counted on it."""
+        before, voter = self.cluster, self.store.record.voter
+        self.close_log()
+        if before is not None and not (before != cluster and voters.index == FOUNDING_INDEX):
+            voter = self._random_id()
+        self.store.erase_log(cluster=cluster, voters=voters, voter=voter)
+        self._leaderless_since = self.clock()
+        if before is not None:
+            self.doubt_log()
+        if before is not None and before != cluster:
+            log.warning("this node has ended its leases, and follows the voters of another cluster or generation")
+            self.on_other_cluster()
+
+    def found(self, count: int, *, is_forced: bool = False) -> None:
+        """Begin a log with `count` voters, of which most must be present. A forced log replaces the cluster's previous one."""
+        cluster = self.cluster or ClusterId(int(self.wall() * 1000), self._random_id())
+        if is_forced:
+            cluster = replace(cluster, generation=cluster.generation + 1, nonce=self._random_id())
+            self.doubt_log()
+        vacancies = {self._random_id(): VACANT for _ in range(count)}
+        voters = choose_voters(count, vacancies, self.candidates, self.own_id)
+        self._enter(cluster, VoterList(groups=(voters,)))
+        self.store.update(has_joined=True)
+        if count > 1 or is_forced:
+            log.info("this node has chosen the first voters of its cluster", extra={"voters": sorted(voters.values())})
+
+    def _random_id(self) -> int:
+        return 1 + int(self.random() * 2**53)
+
+    # --- the log ---
+
+    def _open_log(self) -> None:
+        if not self.own_id:
+            self.close_log()
+        elif self.log is None and self.cluster is not None:
+            try:
+                self.log = RaftLog(
+                    links=self.links,
+                    store=self.store,
+                    seed=self._random_id(),
+                    soon=self.soon,
+                    clock=self.clock,
+                    on_change=self.on_change,
+                )
+            except CoreError as error:
+                self._discard_log(str(error), self.committed)
+
+    def close_log(self) -> None:
+        """Stop voting, and tell the members, so that they expect no answers to their calls."""
+        if self.log is not None:
+            self.log.close()
+            self.log = None
+            self.announce()
+
+    def _check_log(self) -> None:
+        """Discard a log that has failed, or that must be from a backup because its only voter has missed a change."""
+        if self.log is not None and self.log.failure:
+            self._discard_log(self.log.failure, self.committed)
+        elif self.log is not None and merge_groups(self.log.latest.groups).keys() == {self.own_id}:
+            lists = [status.voters for status in self.statuses.values() if status.cluster == self.cluster]
+            newest = max([self.committed, *lists], key=lambda voters: voters.index)
+            if newest.index > self.log.latest.index:
+                self._discard_log("the state directory is an old copy", newest)
+
+    def _discard_log(self, reason: str, voters: VoterList) -> None:
+        log.warning("this node has discarded its log of votes", extra={"reason": reason})
+        if merge_groups(voters.groups).keys() == {self.own_id} and not self.awaits_other_machine:
+            self.present = {self.own_id: replace(self._own_status(), is_leaving=False)}
+            self.found(1, is_forced=True)  # no other machine can be the leader
+        else:
+            self._enter(self.cluster, voters)

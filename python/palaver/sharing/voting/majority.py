@@ -1,0 +1,418 @@
+"""This node's part in the cluster's majority: whether it has joined, whether it reaches a majority, and where its votes go."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
+from palaver.rooms.reservations import LeaseRequest, LeaseReservations, VoteCallback
+from palaver.sharing import wire
+from palaver.sharing.roster import NodeRoster
+from palaver.sharing.voting.consensus import Consensus
+from palaver.sharing.voting.earlier_voters import EarlierVoters
+from palaver.sharing.voting.elections import Elections
+from palaver.sharing.voting.leader_requests import LeaderRequests
+from palaver.sharing.voting.lease_leader import LeaseLeader, Reply
+from palaver.sharing.voting.unanimous_votes import UnanimousVotes
+from palaver.sharing.voting.voter_store import Voter, VoterStore
+from palaver.sharing.voting.voters import is_majority, voters_among
+from palaver.signaling.write_queue import WriteQueue
+
+RETRY_SECONDS: Final = 0.1
+"""Delay before a failed confirmation by the majority is repeated, in seconds."""
+MAX_ELECTION_SECONDS: Final = 15.0
+"""Time without a leader after which enough linked voters no longer count as a majority, in seconds."""
+COMMAND_SECONDS: Final = 600.0
+"""Time in which an operator may still name the other missing voters after the list has been replaced, in seconds."""
+WAITING_REFRESH_SECONDS: Final = 1.0
+"""Interval at which a node checks its timers while it can only wait for other nodes, in seconds."""
+MAX_NAMED: Final = 5
+"""Maximum number of unreachable machines that an explanation names."""
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class Majority:
+    """Facade of the package for the router. Votes go to the leader, or to all members in a cluster that can have none.
+
+    The caller must call `refresh` after each change of the roster, and `tick` regularly. `on_change` is called when `is_minority`
+    has changed for another reason.
+    """
+
+    links: Links
+    roster: NodeRoster
+    reservations: LeaseReservations
+    voter: Voter
+    writes: WriteQueue
+    later: CallLater
+    soon: CallSoon
+    clock: Callable[[], float]
+    wall: Callable[[], float]
+    random: Callable[[], float]
+    on_change: Callable[[], None]
+    give_up_leases: Callable[[], None]
+
+    def __post_init__(self) -> None:
+        self._store = VoterStore(self.voter, self.writes, self.later, self.soon, self._update)
+        self.consensus = Consensus(
+            links=self.links,
+            roster=self.roster,
+            voter=self.voter,
+            store=self._store,
+            soon=self.soon,
+            clock=self.clock,
+            wall=self.wall,
+            random=self.random,
+            on_change=self._update,
+            on_other_cluster=self._forget_leases,
+        )
+        self._elections = Elections(self.consensus, self.clock)
+        self._leader: LeaseLeader | None = None
+        self._requests = LeaderRequests(
+            send=self._send_to_leader, reservations=self.reservations, soon=self.soon, clock=self.clock
+        )
+        self._earlier = EarlierVoters(
+            links=self.links, reservations=self.reservations, voter=self.voter, wall=self.wall
+        )
+        self._unanimous = UnanimousVotes(
+            links=self.links,
+            roster=self.roster,
+            reservations=self.reservations,
+            machine=self._earlier.machine,
+            members=self._earlier.statuses,
+            later=self.later,
+            is_minority=lambda: self.is_minority,
+        )
+        self.is_minority = False
+        """Whether this node and its linked members are no majority."""
+        self.has_unreachable_voter = False
+        """Whether a voter that may still own rooms has no link with this node."""
+        self._ended: set[int] = set()
+        """Missing voters whose links were closed by the other end. That suggests the end of a process, but decides no vote."""
+        self._is_mixed = False
+        """Whether a linked member knows no consensus, although this node does."""
+        self._why_outside: str | None = None
+        self._next_refresh_at = -math.inf
+        self._election_began_at: float | None = None
+        self._dismissed: set[int] = set()
+        """Missing voters that have ended for good, by the operator's word."""
+        self._replaced_at = 0.0
+        self._replaced_names: set[str] = set()
+        """Names of the voters that were missing when the operator replaced the list."""
+        self._unconfirmed: list[Callable[[], None]] = []
+
+    # --- links and timers ---
+
+    @property
+    def handlers(self) -> dict[type[wire.Message], Callable[[NodeIncarnation, Any], object]]:
+        return {
+            wire.ConsensusStatus: partial(self._handle_status, self.consensus.handle_status),
+            wire.RaftMessage: self.consensus.handle_message,
+            wire.LeaderRequest: lambda member, request: self._lead(request, partial(wire.send, self.links, member)),
+            wire.LeaderReply: lambda member, reply: self._requests.handle_reply(reply),
+            wire.VoterStatus: partial(self._handle_status, self._earlier.handle_status),
+            wire.VoteRequest: self._unanimous.handle_request,
+            wire.VoteReply: self._unanimous.handle_reply,
+        }
+
+    def _handle_status(
+        self, handle: Callable[[NodeIncarnation, Any], None], member: NodeIncarnation, status: wire.Message
+    ) -> None:
+        handle(member, status)
+        self._update()
+        self.roster.settle_if_complete()
+
+    def linked(self, member: NodeIncarnation) -> None:
+        if self.voter.uses_consensus:  # first, because a VoterStatus alone marks a member without consensus
+            self.consensus.send_status([member])
+        self._earlier.send_status([member], with_reservations=self._is_unanimous)
+
+    def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
+        status = self.consensus.statuses.pop(member, None)
+        if status is not None and has_ended:
+            self._ended.add(status.voter)
+        self._earlier.statuses.pop(member, None)
+        self._unanimous.unlinked(member)
+
+    def tick(self) -> None:
+        has_failed = self._leader is not None and self._leader.is_closed
+        if self.clock() >= self._next_refresh_at or has_failed or self.voter.why_outside() != self._why_outside:
+            self._update()
+        for part in (self.consensus.log, self._leader, self._requests):
+            if part is not None:
+                part.tick()
+
+    def leave(self) -> None:
+        """Ask the others to take over this machine's vote and leadership, because this process is about to stop."""
+        if not self.consensus.is_leaving:
+            self.consensus.is_leaving = self._earlier.is_leaving = True
+            if self._is_mixed:
+                self._earlier.send_status(self._earlier.statuses, with_reservations=False)
+            self._update()
+
+    @property
+    def awaits_handover(self) -> bool:
+        return self._store.is_writing or (not self._is_unanimous and self._elections.awaits_handover)
+
+    def close(self) -> None:
+        self._store.is_closed = True
+        self.consensus.close_log()
+
+    # --- the state of this node ---
+
+    @property
+    def _is_unanimous(self) -> bool:
+        return self._is_mixed or not self.voter.uses_consensus
+
+    @property
+    def _has_earlier_voter(self) -> bool:
+        return not self._earlier.statuses.keys() <= self.consensus.statuses.keys()
+
+    @property
+    def _uses_earlier_list(self) -> bool:
+        applies = self._has_earlier_voter if self._is_mixed else self.consensus.cluster is None
+        return applies and self.voter.uses_consensus and bool(self._earlier.voters)
+
+    def _update(self) -> None:
+        was_minority = self.is_minority
+        self.refresh()
+        if self.is_minority != was_minority:
+            self.on_change()
+
+    def refresh(self) -> None:
+        """Take the steps that are due, and bring `is_minority` up to date."""
+        self._why_outside, self._next_refresh_at = self.voter.why_outside(), math.inf
+        if self.voter.uses_consensus:
+            self._refresh_consensus()
+        self.is_minority = self._why_outside is not None or not self._has_majority()
+        if self.is_minority or self._is_unanimous:
+            self._requests.fail_all()
+        if not self.is_minority:
+            self._dismissed.clear()
+
+    def _refresh_consensus(self) -> None:
+        consensus, is_outside = self.consensus, self._why_outside is not None
+        consensus.refresh(is_outside=is_outside)
+        self._follow_earlier_release()
+        is_founder = consensus.own_id == min(consensus.candidates, default=None)
+        if consensus.cluster is None and is_founder and not self._is_mixed and not self._why_not_founding():
+            machines = max(len(consensus.candidates), len(self._earlier.voters), self.voter.expected_machines)
+            consensus.found(min(voters_among(machines), 2 * len(consensus.candidates) - 1))
+            consensus.refresh(is_outside=is_outside)
+        self._elections.advance(may_change_voters=not self._is_mixed)
+        self._replace_leader()
+        consensus.announce()
+        self._requests.set_leader(consensus.leader)
+        if not self._elections.is_idle:
+            is_waiting = self._is_mixed or (consensus.cluster is not None and not consensus.has_majority)
+            self._next_refresh_at = self.clock() + WAITING_REFRESH_SECONDS * is_waiting
+        missing = consensus.missing.keys()
+        self._ended &= missing
+        self.has_unreachable_voter = missing != self._ended
+        if consensus.leader is not None or not consensus.has_majority or consensus.is_sole_voter:
+            self._election_began_at = None
+        elif self._election_began_at is None:
+            self._election_began_at = self.clock()
+
+    def _follow_earlier_release(self) -> None:
+        earlier, was_mixed = self._earlier, self._is_mixed
+        self._is_mixed = self._has_earlier_voter or self.roster.has_member_without(wire.CONSENSUS)
+        if self._is_mixed and not was_mixed:
+            earlier.send_status(earlier.statuses, with_reservations=True)
+        elif was_mixed and not self._is_mixed:  # the log lacks the leases of unanimous votes
+            self.consensus.doubt_log()
+        has_majority = earlier.has_majority if earlier.voters else self.roster.reaches_all
+        if self._has_earlier_voter and self.roster.is_settled and (has_majority or self.consensus.has_majority):
+            earlier.follow_members()
+
+    def _has_majority(self) -> bool:
+        if not self.voter.uses_consensus:
+            return True
+        if self._uses_earlier_list:
+            return self._earlier.has_majority and (self._is_mixed or not self._why_too_few())
+        if self._is_mixed:
+            return not self.roster.is_minority
+        if self.consensus.cluster is None:
+            return not (self.roster.is_minority or self._why_too_few())
+        began_at = self._election_began_at
+        return self.consensus.has_majority and (began_at is None or self.clock() < began_at + MAX_ELECTION_SECONDS)
+
+    # --- founding and joining ---
+
+    def _why_too_few(self) -> str:
+        """Return why the linked machines are too few to found a cluster, or an empty string."""
+        consensus, expected = self.consensus, self.voter.expected_machines
+        machines = len(consensus.candidates)
+        # Machines that have run together under an earlier release are no new cluster, so a majority of them suffices.
+        is_upgrade = any(status.has_joined for status in consensus.present.values())
+        is_alone = not (consensus.has_met_other_machine or self._earlier.voters)
+        causes = [self.voter.why_not_founding()] if is_alone else []
+        if machines < (voters_among(expected) // 2 + 1 if is_upgrade and expected else expected):
+            causes.append(f"only {machines} of {expected} machines have met (cluster.expected_machines)")
+        return ", and ".join(filter(None, causes))
+
+    def _why_not_founding(self) -> str:
+        roster, earlier = self.roster, self._earlier
+        has_enough = earlier.has_majority if earlier.voters else roster.reaches_all
+        has_heard = roster.has_answers and roster.members <= self.consensus.statuses.keys()
+        return self._why_too_few() or ("" if has_enough and has_heard else "this node waits for links with its members")
+
+    @property
+    def has_joined(self) -> bool:
+        """Whether this node has had the records of its cluster, also in an earlier process."""
+        return self._store.record.has_joined
+
+    def try_to_join(self) -> bool:
+        """Return whether this node has joined. The roster must have the answers and the records of the linked members."""
+        if not self.has_joined:
+            self.refresh()
+            if not self._why_not_admitted():
+                self._store.update(has_joined=True)
+        return self.has_joined
+
+    def _why_not_admitted(self) -> str:
+        if not self.voter.uses_consensus:
+            return "" if self.roster.members else self.voter.why_not_founding() or ""
+        if not (self._is_mixed or any(status.has_joined for status in self.consensus.statuses.values())):
+            cause = self._why_too_few() if self.consensus.cluster is None else ""
+            return cause or "this node has no link with a member that has joined"
+        return self.why_no_majority() if self.voter.expected_machines > 1 else ""  # a minority may lack recent bans
+
+    def why_not_joined(self) -> str | None:
+        return None if self.has_joined else self._why_not_admitted() or "this node waits for the records of its cluster"
+
+    # --- reports ---
+
+    @property
+    def voter_names(self) -> list[str]:
+        if not self.voter.uses_consensus:
+            return [self.voter.name]
+        if self._uses_earlier_list:
+            return [*self._earlier.voters.values()]
+        return [] if self._is_mixed else sorted(self.consensus.voters.values())
+
+    @property
+    def missing_names(self) -> list[str]:
+        """Names of the voters that have no link with this node, or cannot vote."""
+        if self._uses_earlier_list:
+            return sorted(self._earlier.missing.values())
+        return [] if self._is_unanimous else sorted(self.consensus.missing.values())
+
+    @property
+    def is_agreed(self) -> bool:
+        """Whether all linked members follow one leader, and no change of the voters is due."""
+        if self._is_unanimous or self.is_minority:
+            return not self.is_minority
+        consensus = self.consensus
+        is_united = all(status.cluster == consensus.cluster for status in consensus.statuses.values())
+        is_stable = consensus.leader is not None and not (self._elections.is_change_due or self._store.is_writing)
+        return is_united and is_stable
+
+    def why_no_majority(self) -> str:
+        """Return why this node reaches no majority, or an empty string if it does."""
+        if not self.is_minority or self._why_outside:
+            return self._why_outside or ""
+        if missing := self.missing_names:
+            shown = ", ".join(missing[:MAX_NAMED]) + (", …" if len(missing) > MAX_NAMED else "")
+            return f"this node reaches no majority of the voters ({len(missing)} of {len(self.voter_names)} missing: {shown})"
+        if self._is_mixed or self.consensus.cluster is None:
+            return self._why_too_few() or "this node reaches fewer than half of its cluster"
+        if self.consensus.awaits_other_machine:
+            return "this node has met no other machine since its start, and cluster.expected_machines is above 1"
+        return "the voters have elected no leader"
+
+    # --- the loss of a majority ---
+
+    def dismiss(self, name: str) -> bool:
+        """Stop counting the missing voters with this name, if the majority is lost. Return whether the name no longer counts.
+
+        The linked machines begin a new log once the other missing voters are too few to be a majority.
+        """
+        consensus, missing = self.consensus, set(self.missing_names)
+        if not (self.is_minority and consensus.candidates) or self._why_outside or name not in missing:
+            return name in self._replaced_names and self.clock() < self._replaced_at + COMMAND_SECONDS
+        if self._uses_earlier_list:
+            self._earlier.remove([machine for machine, other in self._earlier.missing.items() if other == name])
+            is_enough = self._earlier.has_majority
+        else:
+            self._dismissed |= {voter for voter, other in consensus.missing.items() if other == name}
+            is_enough = is_majority(self._dismissed | consensus.present.keys(), consensus.groups)
+        if is_enough:
+            self._replaced_names, self._replaced_at = missing, self.clock()
+            if not self._is_mixed:
+                consensus.found(voters_among(len(consensus.candidates)), is_forced=True)
+        self._update()
+        return True
+
+    def _forget_leases(self) -> None:
+        self._requests.fail_all()
+        self.reservations.forget_all()
+        self.give_up_leases()
+
+    # --- votes ---
+
+    def vote(self, request: LeaseRequest | None, on_result: VoteCallback) -> None:
+        """Ask the majority to accept a request that this node has applied. None only asks for a sign of life."""
+
+        def finish(is_won: bool, highest_number: int) -> None:
+            on_result(is_won and self.roster.is_settled, highest_number)  # a stall may have ended the ownership
+
+        if self._is_unanimous:
+            self._unanimous.vote(request, finish)
+        else:
+            self._requests.add(request, finish)
+
+    def notify(self, request: LeaseRequest) -> None:
+        """Pass on the end of a reservation. If that message is lost, the reservation expires."""
+        if self._is_unanimous:
+            self._unanimous.notify(request)
+        else:
+            self._requests.add(request, lambda is_won, highest_number: None)
+
+    def confirm(self, confirmed: Callable[[], None]) -> None:
+        """Call `confirmed` once a majority has answered a later message, which may be after a partition has ended."""
+        if not self.voter.uses_consensus or (self.consensus.is_sole_voter and not self._is_mixed):
+            confirmed()
+            return
+        if not self._unconfirmed:
+            self.soon(self._ask_for_confirmation)
+        self._unconfirmed.append(confirmed)
+
+    def _ask_for_confirmation(self) -> None:
+        waiting, self._unconfirmed = self._unconfirmed, []
+
+        def finish(is_won: bool, highest: int) -> None:
+            if not is_won:
+                self.later(RETRY_SECONDS, partial(self.vote, None, finish))
+                return
+            for confirmed in waiting:
+                confirmed()
+
+        self.vote(None, finish)
+
+    def _send_to_leader(self, leader: NodeIncarnation, request: wire.LeaderRequest) -> None:
+        if leader == self.links.me:
+            self._lead(request, self._requests.handle_reply)
+        else:
+            wire.send(self.links, leader, request)
+
+    def _lead(self, request: wire.LeaderRequest, reply: Reply) -> None:
+        if self._leader is None:
+            reply(wire.LeaderReply(request.number, None))
+        else:
+            self._leader.handle(request, reply)
+
+    def _replace_leader(self) -> None:
+        """Begin or end this node's work as the leader."""
+        consensus, leader = self.consensus, self._leader
+        log = None if self._is_mixed else consensus.log
+        if leader is not None and (leader.is_closed or leader.log is not log or leader.term != leader.log.leader_term):
+            self._leader = None
+            leader.close()
+        if self._leader is None and log is not None and consensus.leader == self.links.me:
+            self._leader = LeaseLeader(
+                log=log, reservations=self.reservations, clock=self.clock, doubtful_until=consensus.doubtful_until
+            )
