@@ -12,7 +12,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-senders bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn bench-web fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-regions bench-rooms bench-senders bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn bench-web fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-operations soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -265,7 +265,7 @@ sim: $(VENV)/.release ## simulate clusters with many seeds and check their figur
 	cargo build -q --release -p palaver-sim
 	$(BIN)/python -m benches.gossip.simulate $(ARGS)
 
-soak: soak-cluster soak-rooms soak-histories soak-sessions soak-media soak-agents soak-doors soak-mix soak-recordings ## run all nine soak tests
+soak: soak-cluster soak-rooms soak-histories soak-operations soak-sessions soak-media soak-agents soak-doors soak-mix soak-recordings ## run all ten soak tests
 
 soak-cluster: ## check the cluster's guarantees in random simulated histories (SEEDS=10000)
 	cargo run -q --release -p palaver-sim --bin palaver-soak -- $(or $(SEEDS),10000)
@@ -275,6 +275,9 @@ soak-rooms: $(VENV)/.tools ## check random histories of rooms whose nodes are ki
 
 soak-histories: $(VENV)/.tools ## judge the decisions, leases and locks that clients see in 10,000 histories (ARGS=--help)
 	$(BIN)/python tests/soak/histories.py $(ARGS)
+
+soak-operations: $(VENV)/.tools ## add, drain, clone and restore the chart's pods while clients hold leases (needs root; ARGS=--help)
+	$(BIN)/python tests/soak/operations.py $(ARGS)
 
 fuzz: ## fuzz the native decoders with libFuzzer (needs a C++ compiler; INPUTS=10000000)
 	INPUTS=$(or $(INPUTS),10000000) sh rust/lab/fuzz/run.sh

@@ -111,7 +111,7 @@ class History:
     messages: list[Request] = field(default_factory=list)
     grants: list[Grant] = field(default_factory=list)
     visits: list[Request] = field(default_factory=list)
-    """Joins of strangers."""
+    """Joins of strangers and of banned identities."""
     seen: list[Seen] = field(default_factory=list)
     listeners: list[str] = field(default_factory=list)
     """Clients that were in the room before the first message, and never leave."""

@@ -40,6 +40,7 @@ def judge(*histories: History) -> Verdict:
         _lost_decisions,
         _minority_decisions,
         _strangers,
+        _banned_visitors,
         _two_holders,
         _falling_numbers,
         _ambiguous_event_ids,
@@ -152,6 +153,13 @@ def _strangers(history: History) -> Iterator[Violation]:
             yield Violation(
                 "stranger", f"{visit.client} entered the locked room at {visit.ended:.2f} from {visit.home}"
             )
+
+
+def _banned_visitors(history: History) -> Iterator[Violation]:
+    banned_at = {ban.value: ban.ended for ban in history.decisions if (ban.key, ban.error) == ("ban", None)}
+    for visit in history.visits:
+        if visit.error is None and banned_at.get(visit.client, math.inf) < visit.sent:
+            yield Violation("banned visitor", f"{visit.client} entered at {visit.ended:.2f} from {visit.home}")
 
 
 # --- leases ---

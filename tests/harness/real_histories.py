@@ -8,7 +8,7 @@ import signal
 import subprocess
 import time
 import uuid
-from collections.abc import Awaitable, Collection, Coroutine
+from collections.abc import Awaitable, Callable, Collection, Coroutine
 from contextlib import ExitStack, suppress
 from itertools import permutations
 from pathlib import Path
@@ -123,12 +123,12 @@ class HostTestbed:
         token = self._cluster.nodes[1].running.token(identity, role)
         options = {"reconnect": False, "timeout": VISIT_SECONDS} if seen is None else {}
         self._clients.append(client := connect(url, token, **options))
-        session = ClientSession(self, client)
+        session = ClientSession(self.now, client)
         try:
             await client.join(room)
         except ClientError as error:
             self.spawn(client.leave(keeps_seat=True))
-            raise _failure(error) from error
+            raise failure_of(error) from error
         if seen is not None:
             self.spawn(session.record_events(identity, seen))
         return session
@@ -260,9 +260,9 @@ class HostTestbed:
 class ClientSession:
     """Palaver's client as a `Session`. The client itself decides for how long a lease is its own."""
 
-    def __init__(self, testbed: HostTestbed, client: Client) -> None:
+    def __init__(self, now: Callable[[], float], client: Client) -> None:
         self.joined: dict[str, Any] = {}
-        self._testbed = testbed
+        self._now = now
         self._client = client
         self._snapshot_ids: set[tuple[int, int]] = set()
         on_joined = client._session._on_joined
@@ -283,6 +283,10 @@ class ClientSession:
     def home(self) -> str:
         return urlsplit(self._client.url).hostname.rpartition(".")[2]
 
+    @property
+    def is_closed(self) -> bool:
+        return self._client.state == "closed"
+
     async def record_events(self, identity: str, seen: list[Seen]) -> None:
         try:
             async for event in self._client.events():
@@ -290,18 +294,18 @@ class ClientSession:
                 # The client gives the messages of a snapshot the snapshot's number.
                 has_id = event.seq is not None and id not in self._snapshot_ids
                 params = {"at": self.home} if event.name in ("resumed", "rejoined") else dict(event.params)
-                seen.append(Seen(self._testbed.now(), identity, event.name, params, id if has_id else None))
+                seen.append(Seen(self._now(), identity, event.name, params, id if has_id else None))
         except ClientError as error:
-            seen.append(Seen(self._testbed.now(), identity, "closed", {"error": str(error)}))
+            seen.append(Seen(self._now(), identity, "closed", {"error": str(error)}))
 
     async def call(self, method: str, seconds: float = REQUEST_SECONDS, **params: Any) -> dict[str, Any]:
         try:
             return await self._client.call(method, params, seconds=seconds)
         except ClientError as error:
-            raise _failure(error) from error
+            raise failure_of(error) from error
 
     async def hold(self, lease: str, ttl_seconds: float, seconds: float, grants: list[Grant]) -> None:
-        now, claim = self._testbed.now, {"name": lease, "ttlMs": round(ttl_seconds * 1000)}
+        now, claim = self._now, {"name": lease, "ttlMs": round(ttl_seconds * 1000)}
         sent = now()
         number = (await self.call("claim", **claim))["number"]
         grants.append(grant := Grant(self.joined["you"]["identity"], lease, number, sent, now()))
@@ -329,5 +333,5 @@ class ClientSession:
         return lease is not None and (lease.peer, lease.number) == (self.peer, number)
 
 
-def _failure(error: ClientError) -> Failed:
+def failure_of(error: ClientError) -> Failed:
     return Failed(error.reason if isinstance(error, RequestRefused) else type(error).__name__)

@@ -1,0 +1,114 @@
+"""Leases, locks and bans survive what operators do to the pods of the Helm chart. `make soak-operations` runs more seeds.
+
+`operate` judges what the clients have seen at the end of its block.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from harness.chart import needs_go
+from harness.host_network import needs_hosts
+from harness.nats import needs_nats
+from harness.operations import LAYOUTS, OperationSequence, operate, run_sequence, sequence_of
+from harness.stateful_set import Layout
+
+pytestmark = [needs_hosts(), needs_go, pytest.mark.default_timeouts, pytest.mark.timeout(900)]
+
+
+async def test_a_killed_leader_an_empty_disk_and_closed_links_break_no_promise(tmp_path: Path) -> None:
+    await run_sequence(tmp_path, OperationSequence(0, Layout(3), ("kill_leader", "replace_disk", "close_links")))
+
+
+@needs_nats
+@pytest.mark.release
+@pytest.mark.parametrize("seed", range(2 * len(LAYOUTS)))
+async def test_random_operations_break_no_promise(tmp_path: Path, seed: int) -> None:
+    await run_sequence(tmp_path, sequence_of(seed))
+
+
+@pytest.mark.release
+async def test_new_pod_whose_lookups_fail_admits_nobody_and_joins_once_dns_works(tmp_path: Path) -> None:
+    async with operate(tmp_path, Layout(3)) as operations:
+        await operations.install()
+        await operations.start(operations.spare, dns_answer=())
+        await operations.let_clients_act(3)
+        await operations.cluster.repair_network()
+        await operations.clients.expect_leases()
+        await operations.expect_recovery()
+
+
+@pytest.mark.release
+async def test_pods_that_restart_with_a_cached_dns_answer_meet_once_it_expires(tmp_path: Path) -> None:
+    async with operate(tmp_path, Layout(3)) as operations:
+        await operations.install()
+        cached = [pod.address for pod in operations.cluster.pods.values()]
+        await operations.stop(*operations.names)
+        await operations.start(*operations.names, dns_answer=cached)
+        await operations.let_clients_act(3)
+        await operations.cluster.repair_network()
+        await operations.clients.expect_leases()
+        await operations.expect_recovery()
+
+
+@pytest.mark.release
+async def test_only_seed_founds_no_second_cluster_with_an_empty_disk(tmp_path: Path) -> None:
+    async with operate(tmp_path, Layout(3, "refuse")) as operations:
+        seed = operations.names[0]
+        operations.cluster.variables["PALAVER_CLUSTER__SEEDS"] = f"{seed}:7882"
+        await operations.install()
+        async with operations.clients.expect_kept_leases():
+            await operations.cluster.kill(seed)
+            operations.erase_disk(seed)
+            await operations.start(seed)
+            await operations.expect_recovery()
+
+
+@pytest.mark.release
+async def test_clones_of_a_machine_with_workers_have_a_vote_each(tmp_path: Path) -> None:
+    async with operate(tmp_path, Layout(3, "refuse", workers=2)) as operations:
+        await operations.start("template")
+        await operations.stop("template")
+        for name in operations.names:
+            await operations.copy_disk("template", name)
+            operations.delete_key(name)
+        await operations.install()
+        await operations.cluster.partition([await operations.cluster.leader()])
+        await operations.let_clients_act()
+        await operations.cluster.repair_network()
+        await operations.expect_recovery()
+
+
+@pytest.mark.release
+async def test_two_of_three_pods_grant_leases_without_the_one_that_stopped_last(tmp_path: Path) -> None:
+    async with operate(tmp_path, Layout(3, "refuse")) as operations:
+        await operations.install()
+        last = await operations.cluster.leader()
+        others = [name for name in operations.names if name != last]
+        await operations.stop(*others)
+        await operations.stop(last)
+        await operations.start(*others)
+        await operations.clients.expect_leases()
+        await operations.start(last)
+        await operations.expect_recovery()
+
+
+@pytest.mark.release
+async def test_pod_that_returns_from_maintenance_makes_up_for_a_power_loss_of_the_leader(tmp_path: Path) -> None:
+    async with operate(tmp_path, Layout(3, "refuse")) as operations:
+        await operations.install()
+        await operations.stop(maintained := operations.names[0])
+        await operations.clients.expect_leases()
+        await operations.cluster.kill(leader := await operations.cluster.leader(), is_power_loss=True)
+        await operations.start(maintained)
+        await operations.clients.expect_leases()
+        await operations.start(leader)
+        await operations.expect_recovery()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("layout", [Layout(2, "serve"), Layout(2, "refuse")], ids=str)
+async def test_links_that_a_sidecar_closes_give_only_one_half_a_majority(tmp_path: Path, layout: Layout) -> None:
+    await run_sequence(tmp_path, OperationSequence(0, layout, ("close_links",)))
