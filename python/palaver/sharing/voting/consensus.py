@@ -85,9 +85,10 @@ class Consensus:
 
     @property
     def groups(self) -> tuple[Group, ...]:
-        """Groups of voters in each of which an election needs a majority."""
-        is_ahead = self.log is not None and self.log.latest.index > self.committed.index
-        return self.log.latest.groups if self.log is not None and is_ahead else self.committed.groups
+        """Groups of voters of which each needs a majority. Another leader may have discarded this node's uncommitted change."""
+        if self.log is not None and self.log.latest.index > self.committed.index and self.leader in (None, self.links.me):
+            return self.log.latest.groups
+        return self.committed.groups
 
     @property
     def voters(self) -> Group:
