@@ -289,7 +289,7 @@ def room_metrics(rooms: RoomRouterDriver) -> list[Metric]:
         "carried": (len(router.hosted_media), "Number of rooms of other nodes whose media pass through this node."),
     }
     skew = "Seconds by which the clock of this node is ahead of most other nodes; 0 if less than 10 s apart."
-    formed = "1 if this node has links with all living members, has their records, and exactly their machines are the voters."
+    formed = "1 if this node has links with all living members, has their records, and agrees with them on the voters."
     traffic, totals = links.figures(), links.totals()
     open_links = {
         "open": (len(traffic), "Number of links to other nodes."),
