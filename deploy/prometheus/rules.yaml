@@ -21,12 +21,12 @@ groups:
           runbook: "The worker keeps crashing, or its event loop stalls for seconds. The log of the machine says why. The supervisor restarts the worker, and the other workers continue its rooms that have a replica."
 
       - alert: PalaverNotReady
-        expr: palaver_node_attention{kind=~"descriptors|disk|parted"} == 1
+        expr: palaver_node_attention{kind=~"descriptors|disk|parted|joining|displaced"} == 1
         for: 1m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} accepts no new clients: {{ $labels.kind }}"
-          runbook: "GET /readyz shows the cause. disk: free space for node.state_dir, or let the node write there; the node then recovers by itself. descriptors: see PalaverOutOfDescriptors. parted: repair the network between the nodes."
+          runbook: "GET /readyz shows the cause. disk: free space for node.state_dir, or let the node write there; the node then recovers by itself. descriptors: see PalaverOutOfDescriptors. parted: repair the network between the nodes. joining: start the other machines, or correct cluster.seeds. displaced: two processes have one key; stop one, or give it an empty state directory and its own invitation."
 
       # The health issue tells a late renewal from a certificate that is valid for only a few days.
       - alert: PalaverCertificateEnded
@@ -193,7 +193,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} finds no other member"
-          runbook: "Check cluster.seeds (or cluster.nats), and the network to these addresses. The node serves its own clients, but they cannot meet clients of other nodes."
+          runbook: "Check cluster.seeds (or cluster.nats), and the network to these addresses. A node that has joined before serves its own clients, but they cannot meet clients of other nodes."
 
       - alert: PalaverClockWrong
         expr: abs(palaver_cluster_clock_skew_seconds) > 10

@@ -25,7 +25,7 @@ _METRICS_MARK: Final = b"# TYPE palaver_"
 async def check(target: CheckTarget) -> list[Finding]:
     findings = list(check_side_port_address(target.settings))
     running = target.running
-    if running is not None and not running.is_overloaded and target.settings.http.demo:
+    if running is not None and not running.has_issue("overload", "joining", "displaced") and target.settings.http.demo:
         findings += await run_in_daemon_thread(lambda: list(_check_link(target, running)))
     return findings
 

@@ -3,8 +3,8 @@
 An invitation is for one node key. Either the authority creates the key pair and the token contains the private key, so the token
 must be kept secret. Or the node has provided its public key, and the token contains no secret.
 
-A token can never admit a second machine. If it is used on two machines, both have the same identity. The engine detects this: the
-cluster accepts one of them, and the other one reports an IdentityConflict. This needs neither an online authority nor a list of
+A token can never admit a second machine. If it is used on two machines, both have the same identity. The nodes detect this: the
+cluster accepts one of them, and the other one is displaced. This needs neither an online authority nor a list of
 used tokens. But whoever copies a token with a private key can act as this node until the ticket expires or the key is banned
 (`palaver cluster keys revoke`). To avoid this risk, invite a public key.
 

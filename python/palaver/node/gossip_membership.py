@@ -162,7 +162,12 @@ class GossipMembership(ClusterMember):
         current = {*map(format_address, seeds)}
         self._join_problems = {seed: text for seed, text in self._join_problems.items() if seed in current}
         self._looked_up.set()
-        return super()._set_seeds(sorted(seeds))  # name servers rotate their answers
+        expected_others = self.may_know_others
+        has_changed = super()._set_seeds(sorted(seeds))  # name servers rotate their answers
+        if expected_others and not (self.may_know_others or self.manager.seeds):
+            for watcher in self._watchers:  # the engine has had no address to try, so it reports nothing
+                watcher(events.Alone())
+        return has_changed
 
     # --- missing seeds ---
 

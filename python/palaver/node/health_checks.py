@@ -72,6 +72,8 @@ def check_gate(node: NodeParts) -> Iterator[HealthIssue]:
             f"stop the other process, and {then}; to run both, start this one with an empty state directory and, "
             "if it has cluster.invitation, with an invitation of its own (`palaver cluster invite`)"
         )
+    elif (majority := node.rooms.majority()) and majority.is_minority and majority.missing_names:
+        advice = _majority_issue(node.rooms).advice.removeprefix(f"{closure.cause}; ")
     elif cluster.nats:
         advice = (
             "start a server of cluster.nats and the other machines, or correct this node's credentials or the network"

@@ -584,7 +584,10 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
         Texts,
         "Nodes to contact first, as host:port. A name stands for all its addresses; file:PATH reads one seed per line.",
     ] = ()
-    seed_seconds: Annotated[RefreshSeconds, "Interval for resolving the seeds' names and files."] = 30.0
+    seed_seconds: Annotated[
+        RefreshSeconds,
+        "Interval for resolving the seeds' names and files. While a seed or member is missing, it is one second.",
+    ] = 30.0
     zone: Annotated[
         str,
         "Availability zone within node.region. Replicas go to another zone, if necessary in another region. Empty: replicas stay "

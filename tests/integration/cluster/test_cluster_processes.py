@@ -131,15 +131,14 @@ def test_rolling_cluster_restart_causes_no_false_failure_detections(eight: Proce
     poll_until(lambda: len({node.view()["root"] for node in eight.alive}) == 1)
 
 
-def test_node_with_dead_seeds_serves_alone_reports_it_and_retries(tmp_path: Path) -> None:
+def test_node_with_dead_seeds_is_not_ready_and_retries(tmp_path: Path) -> None:
     with process_cluster(tmp_path) as cluster:
         seed = cluster.start("a")
         port = seed.gossip.rpartition(":")[2]
         seed.running.kill()
         alone = cluster.start("b", "--join", f"127.0.0.1:{port}", forms=False)
-        assert ready(alone) == "ok: alone, trying seeds\n"
         poll_until(lambda: any(event["kind"] == "alone" for event in alone.events()))
-        assert ready(alone) == "ok: alone, trying seeds\n"
+        assert ready(alone).startswith("the node has not joined its cluster yet (no seed has answered")
         cluster.start("a", "--set", f"cluster.port={port}", join=False)
         poll_until(lambda: ready(alone) == "ok\n")
 
@@ -245,4 +244,5 @@ def test_unresolvable_seeds_are_logged_and_the_node_reports_being_isolated(tmp_p
             "no seed address can be resolved; the node is alone and keeps trying",
         ]
         poll_until(lambda: [each["event"] for each in node.logs if each["level"] == "warning"] == said)
-        assert ask(node.http, "/readyz") == (200, "ok: alone, trying seeds\n")
+        status, text = ask(node.http, "/readyz")
+        assert status == 503 and said[0] in text

@@ -5,15 +5,17 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from harness.cluster import process_cluster
+from harness.cluster import alive_members, kill_together, process_cluster
 from harness.command import palaver_in_process
 from harness.entrances import CLIENTS, PARTICIPANT, exchange, http_request, is_admitted
 from harness.formation import poll_until_formed, wait_until_formed
+from harness.mounted import site, web_server
 from harness.nats import nats_server, needs_nats
 from harness.node import RunningNode, running_node
 from harness.operator import ADMIN_TOKEN, ask, parse_metrics
@@ -22,6 +24,7 @@ from harness.process import serving_process
 from harness.settings import node_settings
 from harness.suites import for_release
 from harness.waiting import poll_until, wait_until
+from palaver.app import App
 from palaver.node import SignalingNode
 
 NOT_JOINED = "the node has not joined its cluster yet"
@@ -65,8 +68,9 @@ async def test_node_with_a_failed_lookup_refuses_everybody_until_it_has_the_bans
             response = await exchange(b.url, request)
             assert (response.status, response.headers["retry-after"]) == (503, "5"), request
             assert NOT_JOINED.encode() in response.body and bytes(seeds) not in response.body
+        headers = {"Authorization": f"Bearer {ADMIN_TOKEN}", "Connection": "close"}
         for method, path in (("GET", "/v1/bans"), ("GET", "/v1/rooms"), ("POST", "/v1/rooms/garden/invitations")):
-            response = await exchange(b.http, http_request(method, path, {"Authorization": f"Bearer {ADMIN_TOKEN}"}))
+            response = await exchange(b.http, http_request(method, path, headers))
             assert (response.status, response.headers["retry-after"]) == (503, "5"), path
         for path in ("/livez", "/v1/node", "/v1/nodes", "/v1/cluster", "/v1/cluster/members"):
             assert (await b.ask(path)).status == 200, path
@@ -88,7 +92,7 @@ async def test_guest_invitation_is_valid_from_the_first_connection_that_a_new_no
     port = free_port()
     url = f"ws://127.0.0.1:{port}/v1"
     async with node("a") as a, AsyncExitStack() as stack:
-        code = (await a.ask("/v1/rooms/garden/invitations", "POST", {})).json["code"]
+        code = (await a.ask("/v1/rooms/garden/invitations", "POST", {})).json["code"] + "~firstguest"
         new = SignalingNode(node_settings(**parts("b", seeds=[a.node.cluster.address]), gateway={"port": port}))
         stack.push_async_callback(new.close)
         starting, status = asyncio.create_task(new.start()), 503
@@ -109,6 +113,33 @@ async def test_node_joins_when_its_seed_is_started_as_advised() -> None:
         assert "start the other machines" in advice_of(b)
         async with node("a", port=port) as a:
             await wait_until_healthy(a, b)
+
+
+async def test_mounted_gateway_refuses_clients_until_the_node_has_joined(tmp_path: Path) -> None:
+    cluster = {"cluster.enabled": True, "cluster.port": 0, "cluster.seeds": [f"file:{tmp_path / 'absent'}"]}
+    async with web_server(site(App().asgi({"media.embedded": False, "auth.keys": {"key": SECRET}, **cluster}))) as host:
+        response = await exchange(f"ws://{host}", replace(PARTICIPANT, target="/rtc/v1").request(""))
+        assert (response.status, response.headers["retry-after"]) == (503, "5")
+
+
+async def test_machines_start_one_by_one_and_serve_once_the_expected_number_has_met() -> None:
+    async with node("a", expected_machines=2) as a:
+        assert "only 1 of 2 machines" in a.node.why_not_ready()
+        assert "start the other machines" in advice_of(a)
+        async with node("b", expected_machines=2, seeds=[a.node.cluster.address]) as b:
+            await wait_until_healthy(a, b)
+
+
+@pytest.mark.release
+def test_node_that_reaches_only_a_minority_joins_after_the_advised_command(tmp_path: Path) -> None:
+    with process_cluster(tmp_path, "abc", "--set", "cluster.expected_machines=3") as cluster:
+        kill_together([cluster.nodes[name].running for name in "bc"])
+        new = cluster.start("d", forms=False)
+        poll_until(lambda: "`palaver force-leave b c`" in str(new.get("/v1/node")["attention"]))
+        assert NOT_JOINED in ask(new.http, "/readyz").text
+        poll_until(lambda: alive_members(new) == {"a", "d"})
+        palaver_in_process("force-leave", "b", "c", "--state-dir", str(tmp_path / "d" / "state"))
+        poll_until(lambda: all(ask(running.http, "/readyz") == (200, "ok\n") for running in cluster.alive))
 
 
 async def test_first_machine_founds_a_cluster_once_it_is_a_seed_and_all_lookups_work(tmp_path: Path) -> None:

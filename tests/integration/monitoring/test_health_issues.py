@@ -36,7 +36,7 @@ from harness.unreachable_addresses import UNUSED_ADDRESS
 from harness.waiting import wait_until
 from palaver.cli.local_node import store_connection_info
 from palaver.client import connect
-from palaver.cluster import ClusterMember
+from palaver.cluster import Authority, ClusterMember
 from palaver.core import events as told
 from palaver.doctor import CheckTarget
 from palaver.doctor.certificate import check as check_certificates
@@ -55,6 +55,8 @@ pytestmark = pytest.mark.uvloop
 DOCS = Path(__file__).parents[3] / "docs/monitoring.md"
 ALERTS = {
     "draining": "PalaverDrainForgotten",
+    "joining": "PalaverNotReady",
+    "displaced": "PalaverNotReady",
     "descriptors": "PalaverNotReady",
     "disk": "PalaverNotReady",
     "overload": "PalaverOverloaded",
@@ -262,8 +264,29 @@ async def banned(directory: Path) -> AsyncIterator[RunningNode]:
         yield node
 
 
-def alone(directory: Path) -> Scene:
+def joining(directory: Path) -> Scene:
     return watched(cluster={"enabled": True, "seeds": (UNUSED_ADDRESS,)})
+
+
+@asynccontextmanager
+async def displaced(directory: Path) -> AsyncIterator[RunningNode]:
+    """A second node uses the invitation of the first."""
+    invitation = Authority.create(directory / "authority", "palaver").invite(name="a", ttl_seconds=365 * 86_400)
+    cluster = {"enabled": True, "invitation": invitation.token()}
+    async with (
+        watched(cluster=cluster) as first,
+        watched(cluster=cluster | {"seeds": (first.node.cluster.address,)}) as node,
+    ):
+        yield node
+
+
+@asynccontextmanager
+async def alone(directory: Path) -> AsyncIterator[RunningNode]:
+    """A node that has founded a cluster restarts with a silent seed."""
+    async with watched(state_dir=str(directory), cluster={"enabled": True}):
+        pass
+    async with watched(state_dir=str(directory), cluster={"enabled": True, "seeds": (UNUSED_ADDRESS,)}) as node:
+        yield node
 
 
 @asynccontextmanager
@@ -343,7 +366,7 @@ async def bereaved(directory: Path, count: int, **parts: Any) -> AsyncIterator[R
                 place.mkdir()
                 other = serving_process(place, "", "--join", cluster.address, "--gossip-port", "0")
                 others.append(await asyncio.to_thread(stack.enter_context, other))
-            await wait_until(lambda: len(node.node.rooms.majority().voter_names) > count)
+            await wait_until(lambda: len(node.node.rooms.statuses()) > count and node.node.rooms.is_formed)
             kill_together(others)
         yield node
 
@@ -539,6 +562,6 @@ async def test_health_checks_work_before_the_node_has_joined_its_cluster() -> No
     """The side port answers while the membership is still starting."""
     node = SignalingNode(node_settings(cluster={"enabled": True}))
     try:
-        assert node.why_not_ready() is None
+        assert node.why_not_ready() == "the node has not joined its cluster yet (this node is starting)"
     finally:
         await node.close()

@@ -51,6 +51,7 @@ GUARD_CODES: Final[Mapping[int, str]] = {
     HTTPStatus.REQUEST_ENTITY_TOO_LARGE: "invalid_argument",
     HTTPStatus.UNSUPPORTED_MEDIA_TYPE: "malformed",
     HTTPStatus.TOO_MANY_REQUESTS: "resource_exhausted",
+    HTTPStatus.SERVICE_UNAVAILABLE: "unavailable",
 }
 """Error code for each HTTP status with which the guard refuses a request. All other statuses become `internal`."""
 FREQUENT_METHODS: Final = ("List", "Get", "SendData")

@@ -1,0 +1,40 @@
+"""Only a process with the same key or an admitted node can ask for a node's identity, or answer."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.links.identity_query import IdentityQueries
+from palaver.settings import ClusterSettings
+
+
+def queries(secret: str = "a" * 32, directory: Path | None = None) -> IdentityQueries:
+    return IdentityQueries(NodeCredentialManager(ClusterSettings(secret=secret), directory))
+
+
+def test_answer_is_valid_only_unchanged_and_for_its_own_query() -> None:
+    asker = queries()
+    query, nonce = asker.new_query()
+    data = queries().answer(query, lambda node: ("192.0.2.1:7882", True))
+    answer = asker.read_answer(data, nonce)
+    assert (answer.known_address, answer.is_running) == ("192.0.2.1:7882", True)
+    assert asker.read_answer(data, asker.new_query()[1]) is None
+    assert asker.read_answer(query, nonce) is None
+    for index in range(len(data)):
+        assert asker.read_answer(data[:index], nonce) is None
+        assert asker.read_answer(data[:index] + bytes([data[index] ^ 0x80]) + data[index + 1 :], nonce) is None
+
+
+def test_node_with_other_credentials_gets_an_answer_only_from_its_twin(tmp_path: Path) -> None:
+    asker = queries("b" * 32, tmp_path)
+    query, nonce = asker.new_query()
+    assert queries().answer(query) == b""
+    assert asker.read_answer(queries(directory=tmp_path).answer(query), nonce) is not None
+
+
+def test_answer_of_a_node_that_is_not_admitted_is_ignored() -> None:
+    asker = queries()
+    query, nonce = asker.new_query()
+    data = queries(secret="").answer(query)
+    assert data and asker.read_answer(data, nonce) is None
