@@ -50,6 +50,7 @@ class Crate(NamedTuple):
     """SPDX expression in the crate's manifest."""
     repository: str
     folder: Path
+    authors: tuple[str, ...] = ()
 
 
 def cargo(*arguments: str) -> str:
@@ -71,7 +72,8 @@ def linked_crates() -> list[Crate]:
         package = packages[name, version]
         if package["source"]:  # the crates of this repository have none
             folder = Path(package["manifest_path"]).parent
-            crates.append(Crate(name, version, package["license"] or "", package["repository"] or "", folder))
+            authors = tuple(author.partition(" <")[0] for author in package["authors"])
+            crates.append(Crate(name, version, package["license"] or "", package["repository"] or "", folder, authors))
     return crates
 
 
@@ -81,7 +83,7 @@ def read_licence_files(crate: Crate) -> dict[str, str]:
     return {
         path: (crate.folder / path).read_text("utf-8")
         for path in paths
-        if LICENCE_FILE.search(path) and not path.endswith(SOURCE_SUFFIXES)
+        if LICENCE_FILE.search(path) and not path.endswith((*SOURCE_SUFFIXES, ".toml"))
     }
 
 
@@ -100,7 +102,7 @@ def licence_texts(crate: Crate, crates: Sequence[Crate]) -> dict[str, str]:
     """Return a crate's licence texts by origin. Raise MissingNotice if there is none.
 
     Some crates are published without the licence files of their repository. Such a crate gets the files of another crate of the
-    repository, or else the standard text of Apache-2.0 if it offers that licence and its sources name the copyright holder.
+    repository, or else the standard text of Apache-2.0 if it offers that licence and names the copyright holder or its authors.
     """
     if texts := read_licence_files(crate):
         return texts
@@ -108,8 +110,9 @@ def licence_texts(crate: Crate, crates: Sequence[Crate]) -> dict[str, str]:
         is_sibling = crate.repository and (other.repository, other.licence) == (crate.repository, crate.licence)
         if is_sibling and (texts := read_licence_files(other)):
             return {f"{path} of {other.name}, from the same repository": text for path, text in texts.items()}
-    if "Apache-2.0" in crate.licence.split(" OR ") and copyright_lines(crate):
-        return {"Apache-2.0, as the package has no licence file": (ROOT / "LICENSE").read_text("utf-8")}
+    if "Apache-2.0" in crate.licence.split(" OR ") and ((lines := copyright_lines(crate)) or crate.authors):
+        credit = "" if lines else f"; by {', '.join(crate.authors)}"
+        return {f"Apache-2.0, as the package has no licence file{credit}": (ROOT / "LICENSE").read_text("utf-8")}
     raise MissingNotice(f"{crate.name} {crate.version} has no licence text: add a source for it to tools/notices.py")
 
 
