@@ -105,7 +105,7 @@ def _was_answered_alone(history: History, request: Request, crash: Crash) -> boo
     is_meanwhile = crash.split_at + MIN_DETECTION_SECONDS <= request.ended <= crash.at + TRANSIT_SECONDS
     if not (is_meanwhile and crash.is_last and request.home in crash.side):
         return False
-    # With `refuse`, a lone machine is a majority only if it wins the tie in a cluster of two.
+    # With `refuse`, a lone machine is a majority only as the voter of a cluster of two.
     return history.partition == "serve" or any(
         split.began <= crash.at <= split.ended and split.machines == 2 for split in history.splits
     )

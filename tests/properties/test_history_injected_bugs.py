@@ -15,6 +15,8 @@ from harness.history_judge import judge
 from harness.history_testbed import Scenario
 from harness.simulated_histories import simulate
 from palaver.protocol.errors import ProtocolError
+from palaver.sharing.voting.majority import Majority
+from palaver.sharing.wire import LeaseVerdict
 
 pytestmark = [pytest.mark.slow, pytest.mark.untimed]
 
@@ -32,6 +34,14 @@ def refuse_resume(*arguments: Any) -> NoReturn:
 def confirm_at_once(*arguments: Any) -> None:
     (confirmed,) = filter(callable, arguments)
     confirmed()
+
+
+class LoneMajority(Majority):
+    def _has_majority(self) -> bool:
+        return True
+
+    def vote(self, request: Any, on_result: Callable[[bool, int], None]) -> None:
+        on_result(True, 0)
 
 
 class Bug(NamedTuple):
@@ -70,9 +80,9 @@ BUGS = {
         machines=5,
         partition="refuse",
     ),
-    "a restarted node votes at once": Bug(
-        target="palaver.rooms.reservations.LeaseReservations.mark_restarted",
-        replacement=do_nothing,
+    "the leader ignores earlier grants": Bug(
+        target="palaver.sharing.voting.lease_leader.LeaseLeader._decide",
+        replacement=lambda *arguments: LeaseVerdict(True),
         violation="two holders",
         fault="blackout",
     ),
@@ -94,9 +104,9 @@ BUGS = {
         violation="stranger",
         fault="blackout",
     ),
-    "everybody is a majority": Bug(
-        target="palaver.sharing.majority.Majority._is_majority",
-        replacement=lambda *arguments: True,
+    "owners decide about leases alone": Bug(
+        target="palaver.sharing.router.Majority",
+        replacement=LoneMajority,
         violation="two holders",
         fault="split_brain",
     ),

@@ -14,18 +14,19 @@ import asyncio
 import json
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import ExitStack
+from collections.abc import AsyncIterator, Iterator
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from harness import caller
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster
+from harness.cluster import ClusterNode, ProcessCluster, kill_together, process_cluster
 from harness.command import palaver, run
 from harness.earlier_release import (
     RELEASE_0_4,
+    RELEASE_0_6,
     chosen_release,
     earlier_python,
     has_file,
@@ -37,9 +38,11 @@ from harness.operator import ADMIN_TOKEN
 from harness.ports import free_port
 from harness.process import TOLERATES_STALLS
 from harness.spanning_rooms import wait_for_video
+from harness.suites import for_release
 from harness.video_measurements import joined_client, longest_freeze, send_video, without_ice_timeout
 from harness.waiting import poll_until
 from palaver.cli.local_node import OLDER_RELEASE
+from palaver.client import Client
 
 FROM = chosen_release()
 TODAY = Path(sys.executable)
@@ -60,6 +63,7 @@ pytestmark = [pytest.mark.timeout(1_800)]  # the first test may have to build th
 if not HAS_LINK_TIMEOUT:
     pytestmark.append(pytest.mark.default_timeouts)
 needs_shared_rooms = pytest.mark.skipif(is_refused(FROM), reason="nodes of that release are refused")
+needs_voters = pytest.mark.skipif(is_older(FROM, RELEASE_0_6), reason="that release has no voters")
 
 
 @pytest.fixture(scope="module")
@@ -75,6 +79,8 @@ class Site:
     def __init__(self, directory: Path, cluster: ProcessCluster, stack: ExitStack) -> None:
         self.cluster = cluster
         self.authority = ("--authority", str(directory / "authority"))
+        self.new_flags: tuple[str, ...] = ()
+        """Flags that only nodes of this release get."""
         self._stack = stack
         self._port_flags: dict[str, tuple[str, ...]] = {}
         self._started: list[tuple[ClusterNode, Path]] = []
@@ -83,21 +89,21 @@ class Site:
         invitation = self.cluster.directory / f"{name}.invitation"
         invitation.write_text(palaver("cluster", "invite", "--name", name, *self.authority, python=python))
         self._port_flags[name] = ("--port", str(free_port()), "--set", f"cluster.port={free_port()}")
-        return self._start(name, python, forms=forms)
+        return self.start(name, python, forms=forms)
 
     def replace(self, name: str, python: Path) -> ClusterNode:
         """Stop a node as an operator does, and start another release with the same state directory and ports."""
         before = self.cluster.nodes[name]
         before.running.stop()
-        node = self._start(name, python)
+        node = self.start(name, python)
         assert node.node_id == before.node_id
         return node
 
-    def _start(self, name: str, python: Path, *, forms: bool = True) -> ClusterNode:
+    def start(self, name: str, python: Path, *, forms: bool = True) -> ClusterNode:
         invitation = f"cluster.invitation=file:{self.cluster.directory / name}.invitation"
         has_media_port = python == TODAY or has_file(FROM, "rust/media/Cargo.toml")
         media = ("--set", "media.port=0") if has_media_port else ()
-        flags = ("--set", invitation, *media, *self._port_flags[name])
+        flags = ("--set", invitation, *media, *self._port_flags[name], *(self.new_flags if python == TODAY else ()))
         variables = TOLERATES_STALLS if HAS_LINK_TIMEOUT else {}
         node = self.cluster.start(name, *flags, python=python, forms=forms, **variables)
         self._started.append((node, python))
@@ -169,6 +175,16 @@ def test_a_rolling_upgrade_keeps_calls_running(site: Site, earlier: Path) -> Non
     assert site.said == []
 
 
+@asynccontextmanager
+async def held_lease(holder: Client, rival: Client) -> AsyncIterator[None]:
+    """Check that a client keeps a lease during the block, and that the next holder gets a higher fencing number."""
+    number = (await holder.call("claim", name="wheel"))["number"]
+    yield
+    assert (await holder.call("claim", name="wheel", number=number))["number"] == number
+    await holder.call("release", name="wheel")
+    assert (await rival.call("claim", name="wheel"))["number"] > number
+
+
 def test_each_cli_command_works_against_a_node_of_the_earlier_release(site: Site, earlier: Path) -> None:
     node = site.invite("a", earlier)
     asked = ("--url", node.http, "--admin-token", ADMIN_TOKEN)
@@ -192,6 +208,52 @@ async def test_video_continues_after_each_step_of_a_rolling_upgrade(site: Site, 
             await asyncio.to_thread(site.replace, name, TODAY)
             await wait_for_video([there, back])
         assert site.said == []
+
+
+@pytest.mark.default_timeouts  # a holder must reconnect within 0.8 s
+@needs_voters
+@pytest.mark.parametrize("names", ["abc", *for_release("ab")])
+@pytest.mark.parametrize("is_expected", [True, *for_release(False)])
+async def test_a_lease_is_held_throughout_a_rolling_upgrade(
+    site: Site, earlier: Path, names: str, is_expected: bool
+) -> None:
+    site.new_flags = ("--set", f"cluster.expected_machines={len(names) if is_expected else 0}")
+    first, *_, last = (site.invite(name, earlier) for name in names)
+    async with joined_client(first, "alice") as alice, joined_client(last, "bob") as bob:
+        video = await send_video(alice, bob)
+        async with held_lease(alice, bob):
+            for name in names:
+                await asyncio.to_thread(site.replace, name, TODAY)
+                await wait_for_video([video])
+    assert len({node.view()["leader"] for node in site.cluster.alive}) == 1
+
+
+@pytest.mark.release
+@needs_voters
+async def test_two_of_three_nodes_grant_leases_after_an_upgrade_without_any_running_node(
+    site: Site, earlier: Path
+) -> None:
+    site.new_flags = ("--set", "cluster.expected_machines=3")
+    kill_together([site.invite(name, earlier).running for name in "abc"])
+    assert site.start("a", TODAY, forms=False).view()["missingVoters"] == ["b", "c"]
+    async with joined_client(site.start("b", TODAY), "alice") as alice:
+        assert (await alice.call("claim", name="wheel"))["number"]
+    assert site.start("c", TODAY).view()["voters"] == ["a", "b", "c"]
+
+
+@pytest.mark.release
+@needs_voters
+@pytest.mark.parametrize("survivor", "ac")
+def test_neither_release_is_a_majority_alone_in_the_middle_of_an_upgrade(
+    site: Site, earlier: Path, survivor: str
+) -> None:
+    for name in "abc":
+        site.invite(name, earlier)
+    for name in "ab":
+        site.replace(name, TODAY)
+    node = site.cluster.nodes[survivor]
+    kill_together([other.running for other in site.cluster.alive if other is not node])
+    poll_until(lambda: "2 of 3 missing" in str(node.get("/v1/node").get("attention")))
 
 
 @pytest.mark.release

@@ -86,7 +86,11 @@ class Consensus:
     @property
     def groups(self) -> tuple[Group, ...]:
         """Groups of voters of which each needs a majority. Another leader may have discarded this node's uncommitted change."""
-        if self.log is not None and self.log.latest.index > self.committed.index and self.leader in (None, self.links.me):
+        if (
+            self.log is not None
+            and self.log.latest.index > self.committed.index
+            and self.leader in (None, self.links.me)
+        ):
             return self.log.latest.groups
         return self.committed.groups
 
