@@ -19,7 +19,7 @@ from harness.voting import (
     split,
     stop_orderly,
 )
-from palaver.sharing.voting.voters import voters_among
+from palaver.sharing.voters import voters_among
 
 
 class JitteryCluster(Cluster):

@@ -15,7 +15,7 @@ from palaver.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
 from palaver.protocol.errors import ExceededLimit
 from palaver.rooms.peer_to_peer import Key
 from palaver.rooms.reservations import LeaseRequest
-from palaver.sharing.voting.voters import ClusterId, VoterList
+from palaver.sharing.voters import ClusterId, VoterList
 
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
 """Size of the pieces of a message that is too long for a link, in bytes."""

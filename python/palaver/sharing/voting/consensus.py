@@ -15,9 +15,7 @@ from palaver.links.port import CallSoon, Links, NodeIncarnation
 from palaver.rooms.reservations import MAX_HOLD_SECONDS
 from palaver.sharing import wire
 from palaver.sharing.roster import NodeRoster
-from palaver.sharing.voting.raft_log import RaftLog
-from palaver.sharing.voting.voter_store import Voter, VoterStore
-from palaver.sharing.voting.voters import (
+from palaver.sharing.voters import (
     FOUNDING_INDEX,
     Candidate,
     ClusterId,
@@ -27,6 +25,8 @@ from palaver.sharing.voting.voters import (
     is_majority,
     merge_groups,
 )
+from palaver.sharing.voting.raft_log import RaftLog
+from palaver.sharing.voting.voter_store import Voter, VoterStore
 
 log = logging.getLogger(__name__)
 

@@ -6,9 +6,9 @@ import math
 from collections.abc import Callable
 from typing import Final
 
+from palaver.sharing.voters import Group, choose_voters, count_voters, is_majority, merge_groups
 from palaver.sharing.voting.consensus import Consensus
 from palaver.sharing.voting.raft_log import RaftLog
-from palaver.sharing.voting.voters import Group, choose_voters, count_voters, is_majority, merge_groups
 
 REMOVAL_SECONDS: Final = 10.0
 """Time for which one of three voters keeps its vote while it is away, in seconds, unless a spare machine can take the vote."""

@@ -12,6 +12,7 @@ from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
 from palaver.rooms.reservations import LeaseRequest, LeaseReservations, VoteCallback
 from palaver.sharing import wire
 from palaver.sharing.roster import NodeRoster
+from palaver.sharing.voters import is_majority, voters_among
 from palaver.sharing.voting.consensus import Consensus
 from palaver.sharing.voting.earlier_voters import EarlierVoters
 from palaver.sharing.voting.elections import Elections
@@ -19,7 +20,6 @@ from palaver.sharing.voting.leader_requests import LeaderRequests
 from palaver.sharing.voting.lease_leader import LeaseLeader, Reply
 from palaver.sharing.voting.unanimous_votes import UnanimousVotes
 from palaver.sharing.voting.voter_store import Voter, VoterStore
-from palaver.sharing.voting.voters import is_majority, voters_among
 from palaver.signaling.write_queue import WriteQueue
 
 RETRY_SECONDS: Final = 0.1

@@ -11,8 +11,8 @@ from palaver.core import CoreError
 from palaver.links.port import CallSoon, Links, NodeIncarnation
 from palaver.native import RaftReplica
 from palaver.sharing import wire
+from palaver.sharing.voters import FOUNDING_INDEX, Group, VoterList
 from palaver.sharing.voting.voter_store import VoterStore
-from palaver.sharing.voting.voters import FOUNDING_INDEX, Group, VoterList
 
 ResultCallback = Callable[[bool], None]
 
