@@ -206,7 +206,7 @@ bench-web: $(VENV)/.release ## compare Palaver in uvicorn with python-socketio (
 bench-machines: $(VENV)/.release ## as bench, and compare workers and a cluster with separate nodes (needs go, redis-server, and root or eight cores; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
 	$(MEASURE)
 
-bench-media: $(VENV)/.release ## compare the native media engine with pion and Janus; ARGS=--write writes docs/benchmarks/
+bench-media: $(VENV)/.release ## compare the native media engine with pion and Janus (EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
 	$(MEASURE)
 
 bench-small-calls: $(VENV)/.release ## measure the cost of a person in a video call (ARGS=--all adds audio calls on several threads); ARGS=--write writes docs/load-testing.md

@@ -19,13 +19,14 @@ import time
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, nullcontext
 from functools import partial
+from operator import truediv
 from pathlib import Path
 from statistics import geometric_mean, median
 from typing import Final, NamedTuple
 
 import uvloop
 
-from benches.common.loaded_node import LoadedNode, print_progress
+from benches.common.loaded_node import PROGRAM, LoadedNode, print_progress
 from benches.common.page import (
     ROOT,
     Row,
@@ -215,9 +216,13 @@ class Bench:
     def __init__(self, program: Path, extent: BenchSize, rivals: Mapping[str, Rival] = RIVALS) -> None:
         self.program, self.extent, self.rivals = program, extent, rivals
         self.skipped = Skipped()
+        self.earlier: Path | None = None
+        """Python of an earlier release to compare with."""
 
-    def start_palaver(self, stack: AsyncExitStack, cores: Collection[int] = (SERVER_CORE,)) -> MediaServer:
-        node = LoadedNode(stack.enter_context(ExitStack()), *NATIVE, cores=cores)
+    def start_palaver(
+        self, stack: AsyncExitStack, cores: Collection[int] = (SERVER_CORE,), program: Path = PROGRAM
+    ) -> MediaServer:
+        node = LoadedNode(stack.enter_context(ExitStack()), *NATIVE, cores=cores, program=program)
         callers = stack.enter_context(Callers(self.program, LOOPBACK))
         door = PalaverSignaling(
             stack, callers, node.url, node.pid, partial(node.token, room=ROOM, role="participant"), ROOM
@@ -253,6 +258,24 @@ async def receivers(bench: Bench) -> AsyncIterator[Row]:
                 await side.connect_receivers(size)
             for row in cost_rows(size, *await take_turns(bench, sides, size)):
                 yield row
+
+
+async def earlier_release(bench: Bench, python: Path) -> AsyncIterator[Row]:
+    """Compare the cost of forwarding with an earlier release, by turns. With one receiver, the cost of receiving counts most."""
+    extent = bench.extent
+    async with AsyncExitStack() as stack:
+        sides = [bench.start_palaver(stack, program=program) for program in (PROGRAM, python.with_name("palaver"))]
+        for size in (1, 3, *extent.receivers):
+            costs: dict[MediaServer, list[float]] = {side: [] for side in sides}
+            for side in sides:
+                await side.connect_receivers(size)
+            for side in (*sides, *reversed(sides)) * extent.rounds:
+                costs[side].append((await side.burst(extent.burst, extent.warm_up, size, VIDEO_BITRATE)).cost)
+            now, before = costs.values()
+            ratios = sorted(map(truediv, now, before))
+            ratio = format_ratio(median(ratios), (ratios[1], ratios[-2]) if len(ratios) > 2 else None)
+            baseline = f"earlier release: {median(before):.1f} µs"
+            yield Row(f"CPU per packet, {size} receivers", f"{median(now):.1f} µs", baseline, ratio)
 
 
 async def audience(bench: Bench) -> AsyncIterator[Row]:
@@ -485,6 +508,8 @@ async def measure(bench: Bench, parts: list[str]) -> list[Row]:
         async for row in PARTS[part](bench):
             print_progress(" | ".join(row.cells))
             rows.append(row)
+    if bench.earlier is not None:
+        rows += [row async for row in earlier_release(bench, bench.earlier)]
     return rows
 
 
@@ -493,17 +518,19 @@ def main() -> int:
     add_part_options(parser, PARTS, PUBLISHED)
     parser.add_argument("--alone", action="store_true", help="measure no other servers")
     parser.add_argument("--callers", type=Path, default=CALLERS, help="path of the program that runs the callers")
+    parser.add_argument("--earlier", type=Path, help="Python of an earlier release, whose cost of a packet is compared")
     chosen = parser.parse_args()
     os.sched_setaffinity(0, {LOAD_CORE})
     rivals = {} if chosen.alone else RIVALS
     bench = Bench(chosen.callers, QUICK if chosen.quick else BenchSize(), rivals)
+    bench.earlier = chosen.earlier
     raise_file_limit(4 * max(bench.extent.audience, *bench.extent.audiences))
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         rows = runner.run(measure(bench, chosen.parts))
     if chosen.alone:
         print(f"Left out: {', '.join(RIVALS)}.")
     section = Section("media", describe_origin("bench-media"), rows, str(bench.skipped))
-    return report(section, chosen, is_complete=chosen.parts == PUBLISHED and not chosen.alone)
+    return report(section, chosen, is_complete=chosen.parts == PUBLISHED and not (chosen.alone or chosen.earlier))
 
 
 if __name__ == "__main__":
