@@ -251,7 +251,7 @@ class ClusterMember:
         if reachability is not None and self.may_know_others and reachability.seeds != "joined":
             return "alone, trying seeds"
         if self._has_no_answer and any(
-            member.node_id != self.node_id and member.status != "left" for member in self.members()
+            member.node_id != self.node_id and member.status not in ("left", "dead") for member in self.members()
         ):
             return "alone, trying earlier members"
         return None
