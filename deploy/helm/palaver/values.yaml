@@ -17,7 +17,7 @@ replicas: 3
 
 # Number of pods that must meet before a new cluster serves clients, and that keep their votes while they are stopped
 # (cluster.expected_machines). auto is replicas or autoscaling.minReplicas, but at most 3, so that scaling above three restarts no
-# pod. With seeds, count the pods of all releases. 0 lets a pod found a cluster alone.
+# pod. With seeds or nats, pods of other releases count, too. 0 lets a pod found a cluster alone.
 expectedMachines: auto
 
 # Region of the nodes. Rooms and calls stay in the region of their clients. The default is node.region in settings, or else
@@ -31,6 +31,9 @@ zone: ""
 # Addresses (HOST:7882) of nodes of other releases that form one cluster with this one, such as those of other regions. All releases
 # need the same authority and auth keys, and their pods must reach each other's addresses: see networkPolicy.nodes.
 seeds: []
+
+# Whether the nodes meet over NATS instead of gossip. Name the servers as cluster.nats, in the secret or in settings.
+nats: false
 
 # Name of a secret with settings such as auth.keys.prod and http.admin_token. Clients can only join if there is at least one auth key.
 secret: palaver

@@ -102,9 +102,12 @@ def test_services_form_a_cluster_of_three(platform: Platform, networks: str) -> 
 @pytest.mark.release
 def test_doctor_and_force_leave_work_in_a_container(platform: Platform) -> None:
     first, *others = bring_up(platform, "IPv4")
-    assert "looked at" in first.run("palaver", "doctor")
+    (error,) = re.findall(r"(?m)^wrong +(.*)", first.run("palaver", "doctor", code=1))
+    assert error.startswith("gateway.url"), "only the proxy is missing"
     stop(*others)
-    first.run(*advised_force_leave(first, *others))
+    command = advised_force_leave(first, *others)
+    assert " ".join(command) in first.run("palaver", "doctor", code=1)
+    first.run(*command)
     poll_until_cluster([first])
 
 

@@ -467,3 +467,11 @@ def test_upgrade_from_chart_0_6_with_its_values_changes_no_immutable_field(tmp_p
     assert after == render_with_helm(HOST)
     for key in (("StatefulSet", "calls"), ("Service", "calls"), ("Service", "calls-nodes")):
         assert before[key]["spec"] | {"template": None} == after[key]["spec"] | {"template": None}
+
+
+@needs_go
+def test_nodes_that_meet_over_nats_get_no_seeds() -> None:
+    environ = environ_of(container_of(render(HOST | {"nats": True})))
+    assert read(environ=environ | {"PALAVER_CLUSTER__NATS": "nats://nats.example.org:4222"})[1] == []
+    with pytest.raises(AssertionError, match="seeds are for gossip"):
+        render(HOST | {"nats": True, "seeds": ["us.example.org:7882"]})

@@ -26,7 +26,7 @@ labels:
 {{- fail "settings must not have cluster.expected_machines: set the value expectedMachines instead" }}
 {{- else if has (kindOf .Values.expectedMachines) (list "string" "invalid") }}
 {{- min 3 $pods }}
-{{- else if and (gt (int .Values.expectedMachines) $pods) (not .Values.seeds) }}
+{{- else if and (gt (int .Values.expectedMachines) $pods) (not .Values.seeds) (not .Values.nats) }}
 {{- fail (printf "expectedMachines must not exceed the number of pods (%d), or a new cluster would never be ready" $pods) }}
 {{- else }}
 {{- int .Values.expectedMachines }}

@@ -34,7 +34,11 @@
 - {name: PALAVER_CLUSTER__ENABLED, value: "true"}
 - {name: PALAVER_CLUSTER__EXPECTED_MACHINES, value: {{ include "palaver.expectedMachines" . | quote }}}
 - {name: PALAVER_CLUSTER__INVITATION, value: "file:/var/lib/palaver/invitation"}
+{{- if not .Values.nats }}
 - {name: PALAVER_CLUSTER__SEEDS, value: "{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc:7882{{ range .Values.seeds }},{{ . }}{{ end }}"}
+{{- else if .Values.seeds }}
+{{- fail "seeds are for gossip, which nats replaces: leave out one of them" }}
+{{- end }}
 - name: PALAVER_CLUSTER__HOST
   valueFrom: {fieldRef: {fieldPath: status.podIP}}
 {{- /*
