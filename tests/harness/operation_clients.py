@@ -60,6 +60,8 @@ class Clients:
         self.histories: list[History] = []
         self.outdated_since: dict[str, float] = {}
         """Time after which a disk has missed locks and bans, by name. A new node has no entry, and must enforce all."""
+        self.records_events = True
+        """Whether the histories have the events of holders and moderators, whose ids the judge compares."""
         self._cluster = cluster
         self._rng = rng
         self._numbers = count(1)
@@ -116,13 +118,16 @@ class Clients:
         finally:
             await client.leave()
 
+    async def _listen(self, session: ClientSession, identity: str, history: History) -> None:
+        await session.record_events(identity, history.seen if self.records_events else [])
+
     # --- leases ---
 
     async def _hold(self, call: History) -> None:
         while True:
             with suppress(Failed):
                 async with self._join(call, identity := self._new_name("holder")) as session:
-                    self._spawn(session.record_events(identity, call.seen))
+                    self._spawn(self._listen(session, identity, call))
                     while not session.is_closed:
                         with suppress(Failed):
                             await session.hold("wheel", TTL_SECONDS, math.inf, call.grants)
@@ -234,7 +239,7 @@ class Clients:
             self._lobby.decisions.append(Request("moderator", "ban", banned, sent, self.now(), None))
             await asyncio.sleep(LOCK_SPREAD_SECONDS)
             self._restrictions.append(Restriction(self.now(), history, banned))
-            await session.record_events("moderator", history.seen)
+            await self._listen(session, "moderator", history)
 
     async def expect_refusals(self) -> None:
         """Wait until each pod has answered intruders about all locks and bans, so that no other error hides an open room."""

@@ -54,8 +54,10 @@ def sequence_of(seed: int) -> OperationSequence:
     """Return five operations. The seeds 0 to 17, and each further 18, have every operation in every layout."""
     turn, cell = divmod(seed, len(LAYOUTS))
     rng, half = random.Random(f"{turn // 2} {cell}"), turn % 2
-    layout = LAYOUTS[cell]._replace(partition=rng.sample(["serve", "refuse"], 2)[half])
-    return OperationSequence(seed, layout, tuple(rng.sample(OPERATIONS, len(OPERATIONS))[half::2]))
+    operations = tuple(rng.sample(OPERATIONS, len(OPERATIONS))[half::2])
+    # With `serve`, both sides of closed links use the same event ids (docs/guarantees.md).
+    partition = "refuse" if "close_links" in operations else "serve"
+    return OperationSequence(seed, LAYOUTS[cell]._replace(partition=partition), operations)
 
 
 async def run_sequence(directory: Path, sequence: OperationSequence) -> None:
@@ -63,6 +65,9 @@ async def run_sequence(directory: Path, sequence: OperationSequence) -> None:
     has_sidecars = "close_links" in sequence.operations
     async with operate(directory, sequence.layout, sequence.seed, has_sidecars=has_sidecars) as operations:
         await operations.install()
+        if "restore" in sequence.operations:
+            for name in operations.names:
+                await operations.copy_disk(name, f"backup-{name}")
         for name in sequence.operations:
             operations.cluster.log(f"--- {name}")
             await getattr(operations, name)()
@@ -113,12 +118,10 @@ class Operations:
     # --- steps ---
 
     async def install(self) -> None:
-        """Start the expected machines and the clients, and back up each disk."""
+        """Start the expected machines and the clients."""
         await self.start(*self.names)
         self.clients.start_holders()
         await self.expect_recovery()
-        for name in self.names:
-            await self.copy_disk(name, f"backup-{name}")
 
     async def start(self, *names: str, dns_answer: Collection[str] | None = None) -> None:
         """Start pods in parallel, and wait until they pass their startup probes."""

@@ -35,7 +35,7 @@ from harness.pod_proxies import Ingress, Sidecar
 from harness.settings import KEY_ID, SECRET
 from harness.tls import trusting
 from harness.uses import require
-from harness.waiting import TIMEOUT_SECONDS, wait_until
+from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.gossip.authority import Authority
 
 OUTSIDE_HOST: Final = 250
@@ -148,7 +148,7 @@ class StatefulSet:
             settings.append(f"gateway.workers = {layout.workers}")
         if layout.over_nats:
             settings.append(f'cluster.nats = "nats://{self._outside}:4222"')
-        values = {"host": self._outside, "replicas": replicas, "expectedMachines": replicas}
+        values = {"host": self._outside, "replicas": replicas, "expectedMachines": replicas, "nats": layout.over_nats}
         objects = chart.render(values | {"settings": "\n".join(settings)})
         self._spec = objects["StatefulSet", RELEASE]["spec"]["template"]["spec"]
         (self._container,) = self._spec["containers"]
@@ -280,10 +280,12 @@ class StatefulSet:
         folder.mkdir(0o700, parents=True, exist_ok=True)
         return folder
 
-    def _signal(self, pod: Pod, number: signal.Signals) -> None:
-        for pid in sorted(self._network.pids(pod.host) - {os.getpid()}):
+    def _signal(self, pod: Pod, number: signal.Signals) -> list[int]:
+        pids = sorted(self._network.pids(pod.host) - {os.getpid()})
+        for pid in pids:
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
+        return pids
 
     async def _unplug(self, pod: Pod) -> None:
         await asyncio.to_thread(self._network.run, pod.host, "ip -batch -", "link set eth0 down")
@@ -325,7 +327,8 @@ class StatefulSet:
 
         def copy() -> None:
             if pod := self.pods.get(source):
-                self._signal(pod, signal.SIGSTOP)
+                pids = self._signal(pod, signal.SIGSTOP)
+                poll_until(lambda: all(map(_is_paused, pids)), f"{source} pauses", pause=0.002)
             subprocess.run(["cp", "-a", self.disk(source), self.disk(target)], check=True)
             if pod:
                 self._signal(pod, signal.SIGCONT)
@@ -424,6 +427,14 @@ class StatefulSet:
                 return f"{pod.name} has the voters {voters} and the leader {leader}, and misses {missing}"
             agreed.add((view["clusterId"], leader, *sorted(voters)))
         return None if len(agreed) == 1 else f"the pods disagree: {agreed}"
+
+
+def _is_paused(pid: int) -> bool:
+    """Return whether all threads of a process have stopped. A thread first finishes its write to the disk."""
+    try:
+        return all(stat.read_text().rpartition(") ")[2][0] in "TZ" for stat in Path(f"/proc/{pid}/task").glob("*/stat"))
+    except OSError:  # a thread has just ended
+        return False
 
 
 def _command_of(container: dict[str, Any]) -> list[str]:

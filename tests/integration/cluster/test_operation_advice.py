@@ -27,7 +27,6 @@ pytestmark = [
 ]
 
 VARIANTS = [Layout(3, "refuse"), Layout(3, "serve", workers=2), Layout(3, "serve", over_nats=True)]
-DOCTOR = "palaver doctor --config /etc/palaver/palaver.toml"
 
 
 async def run_in_pod(cluster: StatefulSet, name: str, command: str, *, may_fail: bool = False) -> str:
@@ -38,7 +37,7 @@ async def run_in_pod(cluster: StatefulSet, name: str, command: str, *, may_fail:
 
 
 async def ask_doctor(cluster: StatefulSet, name: str) -> str:
-    return " ".join((await run_in_pod(cluster, name, DOCTOR, may_fail=True)).split())
+    return " ".join((await run_in_pod(cluster, name, "palaver doctor", may_fail=True)).split())
 
 
 async def issues_of(cluster: StatefulSet, name: str) -> dict[str, str]:
@@ -127,6 +126,7 @@ async def test_advised_command_restores_the_majority_after_a_night_at_zero_repli
     async with operate(tmp_path, layout) as operations:
         first, *others = operations.names
         await operations.install()
+        await operations.stop(first)
         await operations.spend_night_at_zero_replicas()
         await operations.start(first)
         members = await operations.cluster.get(operations.cluster.pods[first], "/v1/cluster/members")
@@ -134,9 +134,7 @@ async def test_advised_command_restores_the_majority_after_a_night_at_zero_repli
         await run_advised_command(operations.cluster, first)
         await expect_cured(operations)
 
-        for name in others:  # together, the removed pods would be a majority of their stored voters
-            await operations.start(name)
-            await operations.clients.expect_leases()
+        await operations.start(*others)
         await expect_cured(operations)
 
 
@@ -152,6 +150,27 @@ async def test_advised_command_restores_a_blue_release_whose_votes_have_passed_t
         await operations.stop(*green)
         await operations.start(*blue)
         await run_advised_command(operations.cluster, blue[0])
+        await expect_cured(operations)
+
+
+async def test_only_voter_of_two_machines_runs_alone_after_the_advised_restart(tmp_path: Path) -> None:
+    async with operate(tmp_path, Layout(2, "refuse")) as operations:
+        cluster, (first, last) = operations.cluster, operations.names
+        await operations.install()
+        await operations.stop(first)
+        await operations.stop(last)
+        await operations.start(last)
+        await wait_for_advice(cluster, last, "start the other nodes")
+        await operations.start(first)
+        await expect_cured(operations)
+
+        await operations.stop(first)
+        await operations.stop(last)
+        await operations.start(last)
+        await wait_for_advice(cluster, last, "restart this node with cluster.expected_machines = 1")
+        cluster.render(1)
+        await operations.stop(last)
+        await operations.start(last)
         await expect_cured(operations)
 
 

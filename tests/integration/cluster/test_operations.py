@@ -19,7 +19,9 @@ pytestmark = [needs_hosts(), needs_go, pytest.mark.default_timeouts, pytest.mark
 
 
 async def test_a_killed_leader_an_empty_disk_and_closed_links_break_no_promise(tmp_path: Path) -> None:
-    await run_sequence(tmp_path, OperationSequence(0, Layout(3), ("kill_leader", "replace_disk", "close_links")))
+    await run_sequence(
+        tmp_path, OperationSequence(0, Layout(3, "refuse"), ("kill_leader", "replace_disk", "close_links"))
+    )
 
 
 @needs_nats
@@ -109,6 +111,14 @@ async def test_pod_that_returns_from_maintenance_makes_up_for_a_power_loss_of_th
 
 
 @pytest.mark.release
-@pytest.mark.parametrize("layout", [Layout(2, "serve"), Layout(2, "refuse")], ids=str)
-async def test_links_that_a_sidecar_closes_give_only_one_half_a_majority(tmp_path: Path, layout: Layout) -> None:
-    await run_sequence(tmp_path, OperationSequence(0, layout, ("close_links",)))
+async def test_links_that_a_sidecar_closes_give_only_one_half_a_majority(tmp_path: Path) -> None:
+    await run_sequence(tmp_path, OperationSequence(0, Layout(2, "refuse"), ("close_links",)))
+
+
+@pytest.mark.release
+async def test_leases_locks_and_bans_hold_while_both_sides_of_closed_links_serve(tmp_path: Path) -> None:
+    async with operate(tmp_path, Layout(2, "serve"), has_sidecars=True) as operations:
+        operations.clients.records_events = False  # their ids repeat: see the expected failure in test_histories.py
+        await operations.install()
+        await operations.close_links()
+        await operations.expect_recovery()
