@@ -289,7 +289,8 @@ class Majority:
     @property
     def voter_names(self) -> list[str]:
         if not self.voter.uses_consensus:
-            return [self.voter.name]
+            names = {status.machine: status.name for status in self._earlier.statuses.values()}
+            return sorted((names | {self._earlier.machine: self.voter.name}).values())
         if self._uses_earlier_list:
             return [*self._earlier.voters.values()]
         return [] if self._is_mixed else sorted(self.consensus.voters.values())
