@@ -38,7 +38,7 @@ _ADVICE_BY_STATUS: Final = {
 
 
 async def check(target: CheckTarget) -> Iterable[Finding]:
-    """Try a WebSocket handshake at gateway.url. If the node is stopped or overloaded, only resolve the host name."""
+    """Try a WebSocket handshake at gateway.url. If the node cannot accept one, only resolve the host name."""
     url = target.settings.gateway.url
     if not url:
         return []
@@ -64,7 +64,7 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
         cure = "check its name, its port and the firewall, or correct the setting"
         message = f"gateway.url ({url}) is unreachable: {reason}{through(proxy)}; {cure}"
         return [judge_probe(message, address, error)]
-    return check_handshake_status(status, url, target.running.report.gateway)
+    return check_handshake_status(status, url, running.report.gateway)
 
 
 def check_handshake_status(status: int, url: str, inside: str) -> Iterator[Finding]:

@@ -24,8 +24,8 @@ from msgspec.msgpack import decode, encode
 from palaver.core import CoreError, PairwiseLinks
 from palaver.gossip.bootstrap import Address
 from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.links.admission import Greeting, MemberAdmission
 from palaver.links.handshake import QUERY_PREFIX, configure_socket, exchange_query
-from palaver.links.nats.handshake import Greeting, MemberAdmission
 from palaver.links.port import NodeIncarnation
 
 ANSWER_PREFIX: Final = b"palaver identity answer v1\0"

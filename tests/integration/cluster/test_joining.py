@@ -95,10 +95,12 @@ async def test_guest_invitation_is_valid_from_the_first_connection_that_a_new_no
         code = (await a.ask("/v1/rooms/garden/invitations", "POST", {})).json["code"] + "~firstguest"
         new = SignalingNode(node_settings(**parts("b", seeds=[a.node.cluster.address]), gateway={"port": port}))
         stack.push_async_callback(new.close)
+        request = http_request("GET", f"/rtc/validate?access_token={code}", {})
+        assert (response := await exchange(a.url, request)).status == 200, response.body
         starting, status = asyncio.create_task(new.start()), 503
         while status == 503:
             try:
-                status = (await exchange(url, http_request("GET", f"/rtc/validate?access_token={code}", {}))).status
+                status = (await exchange(url, request)).status
             except ConnectionRefusedError:
                 assert not starting.done()
         assert status == 200
