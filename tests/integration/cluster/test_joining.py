@@ -13,7 +13,7 @@ import pytest
 
 from harness.cluster import alive_members, kill_together, process_cluster
 from harness.command import palaver_in_process
-from harness.entrances import CLIENTS, PARTICIPANT, exchange, http_request, is_admitted
+from harness.entrances import CLIENTS, PARTICIPANT, exchange, frame, http_request, is_admitted, raw_connection
 from harness.formation import poll_until_formed, wait_until_formed
 from harness.mounted import site, web_server
 from harness.nats import nats_server, needs_nats
@@ -95,16 +95,18 @@ async def test_guest_invitation_is_valid_from_the_first_connection_that_a_new_no
         code = (await a.ask("/v1/rooms/garden/invitations", "POST", {})).json["code"] + "~firstguest"
         new = SignalingNode(node_settings(**parts("b", seeds=[a.node.cluster.address]), gateway={"port": port}))
         stack.push_async_callback(new.close)
-        request = http_request("GET", f"/rtc/validate?access_token={code}", {})
-        assert (response := await exchange(a.url, request)).status == 200, response.body
-        starting, status = asyncio.create_task(new.start()), 503
-        while status == 503:
+        starting, reply = asyncio.create_task(new.start()), None
+        while reply is None:
             try:
-                status = (await exchange(url, request)).status
+                async with raw_connection(url, PARTICIPANT.request(code)) as connection:
+                    status = (await connection.read_response()).status
+                    assert status in (101, 503)
+                    if status == 101:
+                        connection.writer.write(frame(PARTICIPANT.greeting, PARTICIPANT.opcode))
+                        reply = await connection.receive() or b"closed"
             except ConnectionRefusedError:
                 assert not starting.done()
-        assert status == 200
-        assert await is_admitted(url, PARTICIPANT, code)
+        assert b'"result"' in reply
         await starting
 
 
