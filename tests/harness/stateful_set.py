@@ -136,6 +136,8 @@ class StatefulSet:
         self._certificates = trustme.CA()
         self.url = f"wss://{self._outside}/v1"
         self.trust = trusting(self._certificates)
+        self._certificates.cert_pem.write_to_path(directory / "ca.pem")
+        self.variables["SSL_CERT_FILE"] = str(directory / "ca.pem")
         Authority.create(directory / "authority", "palaver")
         _write_files(directory / "credentials", {f"auth.keys.{KEY_ID}": SECRET, "http.admin_token": ADMIN_TOKEN})
         self.render(layout.machines)

@@ -80,6 +80,7 @@ async def expect_cured(operations: Operations) -> None:
         (voter, "leader" if voter == view["leader"] else "voter") for voter in view["voters"]
     ), table
     assert "missing voters" not in table
+    assert not re.search("no majority|voters cannot be reached", await ask_doctor(cluster, name))
 
 
 @pytest.mark.parametrize("layout", VARIANTS, ids=str)
@@ -192,7 +193,7 @@ async def test_third_machine_that_the_doctor_advises_lets_leases_survive_the_lea
         assert "add a machine, which may have cluster.weight = 0" in await ask_doctor(cluster, name)
         cluster.variables["PALAVER_CLUSTER__WEIGHT"] = "0"
         await operations.add()
-        cluster.variables.clear()
+        del cluster.variables["PALAVER_CLUSTER__WEIGHT"]
         await expect_cured(operations)
         assert "add a machine" not in await ask_doctor(cluster, name)
         await operations.kill_leader()
@@ -217,4 +218,3 @@ async def test_each_cure_of_the_doctor_for_a_missing_voter_ends_its_warning(tmp_
         else:
             await operations.start(missing if cure == "start" else operations.spare)
         await expect_cured(operations)
-        assert advice not in await ask_doctor(cluster, remaining[0])
