@@ -20,8 +20,8 @@ from palaver.admin import (
     RoomsApi,
 )
 from palaver.admin.room_state import RoomStateApi
-from palaver.cluster import ClusterMember
 from palaver.node.cluster_admin import GossipClusterAdmin, MajoritySource, NatsClusterAdmin, StatusSource
+from palaver.node.gossip_membership import GossipMembership
 from palaver.node.report import node_report, node_view
 from palaver.sharing.owner_requests import RequestHandler
 
@@ -96,7 +96,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     ]
     statuses: StatusSource = dict if rooms is None else rooms.statuses
     majority: MajoritySource = (lambda: None) if rooms is None else rooms.majority
-    if isinstance(cluster, ClusterMember):
+    if isinstance(cluster, GossipMembership):
         table += ClusterApi(GossipClusterAdmin(cluster, statuses, majority)).operations
     elif cluster is not None:
         table += ClusterApi(NatsClusterAdmin(cluster, statuses, majority)).operations

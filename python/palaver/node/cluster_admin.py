@@ -24,6 +24,7 @@ from palaver.core import CoreError
 from palaver.core import events as cluster_events
 from palaver.errors import SettingsError
 from palaver.node.cluster_rooms import hand_over_vote
+from palaver.node.gossip_membership import GossipMembership
 from palaver.node.membership import Membership
 from palaver.observe import DiagnosticTool
 from palaver.protocol.errors import ProtocolError
@@ -40,7 +41,7 @@ MajoritySource = Callable[[], Majority | None]
 
 class GossipClusterAdmin:
     def __init__(
-        self, member: ClusterMember, statuses: StatusSource = dict, majority: MajoritySource = lambda: None
+        self, member: GossipMembership, statuses: StatusSource = dict, majority: MajoritySource = lambda: None
     ) -> None:
         self._member = member
         self._majority = majority

@@ -94,8 +94,6 @@ class RoomRouterDriver:
         self._has_worker_replicas = self._replicates_to_siblings = settings.gateway.worker_replicas
         self.app: tuple[str, ...] = ()
         """Value for `NodeStatus.app`, which must be set before `start`."""
-        self.voter: Voter
-        """Value for the router, which must be set before `start`."""
         self._is_draining = False
         self._load = Load()
         self._cluster: Membership
@@ -103,7 +101,7 @@ class RoomRouterDriver:
         """Whether the node has joined the cluster or found itself alone. Before that, its list of members may be incomplete."""
 
     def start(
-        self, cluster: Membership, plane: SignalingPlane, gateway: ClientGateway, handler: RequestHandler
+        self, cluster: Membership, plane: SignalingPlane, gateway: ClientGateway, handler: RequestHandler, voter: Voter
     ) -> None:
         """Create the router and open the links. `cluster` must be running. `handler` answers other nodes' admin requests."""
         self._cluster = cluster
@@ -133,7 +131,7 @@ class RoomRouterDriver:
             has_time_for_sdp=TurnShare(seconds=TRANSLATION_SHARE_SECONDS).try_enter,
             client_url=client_url(self._settings, gateway.address[1], "" if gateway.is_mounted else cluster.advertised),
             name=cluster.name,
-            voter=self.voter,
+            voter=voter,
         )
         router.roster.set_location(*self._location)
         self._announce_app(router.roster)

@@ -20,6 +20,7 @@ from palaver.node.load_sampler import LoadSampler
 from palaver.node.membership import Membership
 from palaver.node.reload import ReloadContext
 from palaver.node.shared_port import SharedPort
+from palaver.node.voter import load_voter
 from palaver.node.wiring import TICK_SECONDS as TICK_SECONDS
 from palaver.node.wiring import NodeComponents, log_failure
 from palaver.settings import Settings, Worker
@@ -186,8 +187,9 @@ class SignalingNode:
         """Start all that a copy of a running node must not do: the membership, rooms, and deliveries of events and files."""
         parts = self._parts
         if self.cluster is not None and self.rooms is not None:
+            voter = await asyncio.to_thread(load_voter, self.settings, parts.worker, self.cluster)
             await self.cluster.start()
-            self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request)
+            self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request, voter)
             parts.turn.join_cluster()
             parts.tasks.start(self._give_way_to_twin(self.cluster), "displacement")
         if self.webhooks is not None:

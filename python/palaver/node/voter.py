@@ -21,6 +21,7 @@ from palaver.cluster import ClusterMember
 from palaver.errors import StartError
 from palaver.native import HAS_CONSENSUS
 from palaver.net.outgoing import is_loopback
+from palaver.node.gossip_membership import ADDRESSES_FILE
 from palaver.node.membership import Membership
 from palaver.settings import ClusterSettings, Settings
 from palaver.settings.workers import Worker, machine_directory
@@ -95,8 +96,8 @@ def _read_if_present(path: Path) -> bytes:
 
 def _load(path: Path, new: VoterRecord) -> tuple[VoterRecord, dict[int, bytes]]:
     """Return the stored record and all rows. Replace a missing or damaged file, and that of another key, by a new record."""
-    # A view without a record is from a release before 0.7, whose nodes were members from their first start.
-    has_joined = path.with_name("view").exists()
+    # A view without the newer files is from a release before 0.7, whose nodes were members from their first start.
+    has_joined = path.with_name("view").exists() and not path.with_name(ADDRESSES_FILE).exists()
     try:
         rows = _read(path)
         if RECORD_ROW in rows:

@@ -47,7 +47,6 @@ from palaver.node.reload import SettingsReloader
 from palaver.node.report import node_vitals
 from palaver.node.state_lock import StateLock
 from palaver.node.turn import TurnDriver
-from palaver.node.voter import load_voter
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
 from palaver.observe.load import LoadMeter
@@ -301,7 +300,6 @@ class NodeComponents(NodeParts):
         self.cluster = self.other_nodes = self.gate = nodes = None
         if rooms is not None:
             self.cluster = create_membership(settings, name, lambda: node_vitals(self), is_new=is_new, worker=worker)
-            rooms.voter = load_voter(settings, worker, self.cluster)
             nodes = self.other_nodes = LinkedClusterAdminClient(rooms, self.cluster, plane.sessions)
             self.gate = JoinGate(settings, worker, self.cluster, rooms)
         self.turn = TurnDriver(self, rooms, lambda: self.media)
