@@ -7,11 +7,13 @@ state at its receiver. Over TCP, a query takes the place of a link's Greeting, a
 |---|---|---|---|
 | query | any process | a gossip port, or the NATS subject of the sender's node id | shows the sender's key and ticket |
 | answer | a twin, or a node that admits the sender | the sender | shows key and ticket, and where the sender's key runs |
+| refusal | a node that does not admit the sender | the sender, over TCP | has the reason; unsigned, like gossip's notice |
 """
 
 from __future__ import annotations
 
 import asyncio
+import re
 import secrets
 import socket
 from collections.abc import Callable
@@ -29,6 +31,7 @@ from palaver.links.handshake import QUERY_PREFIX, configure_socket, exchange_que
 from palaver.links.port import NodeIncarnation
 
 ANSWER_PREFIX: Final = b"palaver identity answer v1\0"
+REFUSAL_PREFIX: Final = b"palaver identity refusal v1\0"
 SIGNATURE_BYTES: Final = 64
 CONNECT_SECONDS: Final = 0.5
 """Timeout for a TCP connection, in seconds. An earlier address that drops packets delays a node's start by this time."""
@@ -73,6 +76,15 @@ class IdentityQueries:
         address, is_running = locate(self._admission.sender_of(message.greeting).node)
         return self._sign(ANSWER_PREFIX, _Message(self._admission.greeting, message.nonce, address, is_running))
 
+    def refuse(self, query: bytes) -> bytes:
+        """Return the refusal of a query whose sender has this cluster's name but is not admitted, or else b""."""
+        with suppress(CoreError, DecodeError, UnicodeDecodeError, RecursionError):
+            greeting = decode(query[len(QUERY_PREFIX) : -SIGNATURE_BYTES], type=_Message).greeting
+            self._admission.sender_of(greeting)
+            if reason := self._admission.refusal_reason(greeting):
+                return REFUSAL_PREFIX + reason.encode()
+        return b""
+
     def read_answer(self, data: bytes, nonce: bytes) -> IdentityAnswer | None:
         """Return the content of an answer, or None if it is invalid or belongs to another query."""
         message = self._verify(ANSWER_PREFIX, data)
@@ -82,6 +94,10 @@ class IdentityQueries:
 
     async def ask(self, address: Address) -> IdentityAnswer | None:
         """Query a gossip port. Return None without a valid answer in time."""
+        return (await self.ask_with_refusal(address))[0]
+
+    async def ask_with_refusal(self, address: Address) -> tuple[IdentityAnswer | None, str]:
+        """Return the result of `ask`, and the reason of a refusal or "". The reason is unverified, but short and printable."""
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
         with suppress(OSError, CoreError), socket.socket(family) as connection:  # TimeoutError is an OSError
             configure_socket(connection)
@@ -89,8 +105,10 @@ class IdentityQueries:
                 await asyncio.get_running_loop().sock_connect(connection, address)
             query, nonce = self.new_query()
             async with asyncio.timeout(ANSWER_SECONDS):
-                return self.read_answer(await exchange_query(connection, query), nonce)
-        return None
+                data = await exchange_query(connection, query)
+            refusal = re.fullmatch(REFUSAL_PREFIX + rb"([ -~]{1,100})", data)
+            return self.read_answer(data, nonce), refusal[1].decode() if refusal else ""
+        return None, ""
 
     def _sign(self, prefix: bytes, message: _Message) -> bytes:
         data = prefix + encode(message)

@@ -81,6 +81,8 @@ class GossipMembership(ClusterMember):
         """Time from which all lookups have worked and have shown this machine among the seeds."""
         self._join_problems: dict[str, str] = {}
         """Description of each running seed through which this node cannot join, by address."""
+        self._refusals: dict[Address, str] = {}
+        """Description of each seed that has refused the latest query. The engine's diagnosis ends when two workers meet."""
         self._calls = Counter[NodeIncarnation]()
         self._displacement: str | None = None
         self._conflict: asyncio.Task[None] | None = None
@@ -137,14 +139,14 @@ class GossipMembership(ClusterMember):
 
     @property
     def may_found_soon(self) -> bool:
-        return not self._has_seeds or (self._listens_since is not None and not self._join_problems)
+        return not self._has_seeds or (self._listens_since is not None and not (self._join_problems or self._refusals))
 
     def why_not_founding(self) -> str | None:
         if not self.is_member:
             return self._displacement or "this node is not a member"
         if not self.may_found_soon:
             failures = (f"a lookup has failed ({failure})" for failure in self.bootstrap.failures)
-            causes = (*self._join_problems.values(), *failures)
+            causes = (*self._join_problems.values(), *self._refusals.values(), *failures)
             return causes[0] if causes else "no seed has answered, and this machine is not among cluster.seeds"
         if self._worker is not None and not self._worker.is_first:
             return "the first worker of this machine has not joined"
@@ -209,14 +211,19 @@ class GossipMembership(ClusterMember):
         while self._is_searcher:
             self._looked_up.clear()
             due = time.monotonic() + SEARCH_SECONDS
-            found = await asyncio.gather(*map(self._call_seed, self._missing_seeds(self.members())))
+            missing = self._missing_seeds(self.members())
+            self._refusals = {seed: text for seed, text in self._refusals.items() if seed in missing}
+            found = await asyncio.gather(*map(self._call_seed, missing))
             self._calls = Counter({process: calls for process, calls in self._calls.items() if process in found})
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._looked_up.wait(), due - time.monotonic())
 
     async def _call_seed(self, seed: Address) -> NodeIncarnation | None:
         """Join again if a node runs at the seed that is not a living member, and return that node's process."""
-        answer = await self._queries.ask(seed)
+        answer, refusal = await self._queries.ask_with_refusal(seed)
+        self._refusals.pop(seed, None)
+        if refusal:
+            self._refusals[seed] = f"the seed {format_address(seed)} refuses this node, because {refusal}"
         if answer is None or format_address(seed) in self._join_problems:
             return None
         member = self.member(answer.sender.node)

@@ -113,8 +113,8 @@ def test_replica_with_workers_and_an_empty_disk_joins_only_with_the_right_secret
 
     first.variables = shared | {SECRET_VARIABLE: secrets.token_hex(32)}
     first.start()
-    poll_until(lambda: REFUSAL in first.log.read_text(), first.log.read_text)
-    assert poll_until(lambda: first.ask("/readyz").status) == 503
+    poll_until(lambda: REFUSAL in first.ask("/readyz").text, lambda: first.ask("/readyz").text)
+    assert first.ask("/readyz").status == 503
     stop(first)
     first.variables = shared
     first.start()

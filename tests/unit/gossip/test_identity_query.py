@@ -38,3 +38,10 @@ def test_answer_of_a_node_that_is_not_admitted_is_ignored() -> None:
     query, nonce = asker.new_query()
     data = queries(secret="").answer(query)
     assert data and asker.read_answer(data, nonce) is None
+
+
+def test_only_a_well_formed_query_of_a_stranger_gets_the_reason_of_its_refusal() -> None:
+    member, (query, _) = queries(), queries("b" * 32).new_query()
+    assert member.refuse(query).endswith(b"not signed by a known authority")
+    assert not member.refuse(queries().new_query()[0])
+    assert not any(member.refuse(query[:size]) for size in range(len(query)))
