@@ -23,7 +23,7 @@ def force_leave(
     json: Json = False,
     verbose: Verbose = False,
 ) -> None:
-    """Declare unreachable members dead, and restore a lost majority.
+    """Declare unreachable members dead.
 
     This has no effect if a member answers or most of the cluster reaches it. Then ban it instead (`palaver cluster keys
     revoke`). At a node without a majority, name the missing voters, and the remaining machines become the voters. Do that only

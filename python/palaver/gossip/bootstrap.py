@@ -61,7 +61,7 @@ class BootstrapConfig:
         self.problems: tuple[str, ...] = ()
         """Messages about the seeds that the last `get_seed_nodes` skipped."""
         self.failures: tuple[str, ...] = ()
-        """Those of `problems` that concern a name or a file that could not be resolved."""
+        """Entries of `problems` that concern a name or a file that could not be resolved."""
         for entry in self.entries:
             if not entry.startswith("file:"):
                 try:

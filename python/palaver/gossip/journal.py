@@ -18,7 +18,10 @@ MAX_ENTRIES: Final = 1_000
 LogEntry = tuple[int, str, str, dict[str, Any]]
 """Entry for the log and the event journal: log level, event kind, message, and structured fields."""
 
-_CREDENTIALS: Final = "correct cluster.name, cluster.secret, this node's invitation (`palaver cluster invite`), or the seed's cluster.keys"
+_CREDENTIALS: Final = (
+    "correct cluster.name, cluster.secret, this node's invitation (`palaver cluster invite`), "
+    "or the seed's cluster.keys"
+)
 _PROBLEM_STATUSES = frozenset({"unreachable", "dead", "banned"})
 
 

@@ -34,9 +34,9 @@ def shown(width: int, lines: int | None = None, members: list[dict[str, Any]] = 
 @pytest.mark.parametrize(
     ("width", "headings"),
     [
-        (160, "name status address zone load sessions rtt heard id rooms limited by"),
-        (120, "name status address zone load sessions rtt heard rooms limited by"),
-        (80, "name status address load sessions rtt"),
+        (160, "name status address zone load sessions rtt heard id rooms limited by vote"),
+        (120, "name status address zone load sessions rtt heard rooms limited by vote"),
+        (80, "name status load sessions rtt vote"),
         (44, "name status load"),
         (20, "name status"),
     ],
@@ -63,7 +63,7 @@ def test_member_table_shows_all_members_if_they_exactly_fill_the_terminal() -> N
 
 def test_member_table_shows_the_limiting_resource_of_a_node_at_full_capacity() -> None:
     (row,) = member_rows([member("node-1", scarcestResource="media_thread", full=True)])
-    assert row[-1] == "media thread, full"
+    assert row[-2] == "media thread, full"
 
 
 def test_member_table_prints_markup_in_a_node_name_as_text() -> None:
