@@ -15,5 +15,5 @@ async def test_doctor_command_retries_its_query_until_a_new_cluster_member_is_co
         has_link = looks.count("/v1/rooms") > 1
         return {"silent": [] if has_link else [{"id": "b", "name": "b"}]}
 
-    assert await _query_members(ask) == ({}, {"silent": []})
+    assert await _query_members(ask, has_joined=True) == ({}, {"silent": []})
     assert looks == ["/v1/rooms", "/v1/rooms", "/v1/nodes"]
