@@ -32,10 +32,14 @@ def force_leave(
     Example: palaver force-leave node-b node-c
     """
     node = find_node(url, admin_token, state_dir)
-    outcomes = [_force_leave(node, name) for name in member]
+    members = node.members()
+    if len(member) > 1:
+        _check_names(member, members, node.get("/v1/cluster").get("missingVoters", ()))
+    outcomes = [_force_leave(node, members, name) for name in member]
     results, lines = [outcome.result for outcome in outcomes], [line for outcome in outcomes for line in outcome.lines]
     print_result(results[0] if len(results) == 1 else {"members": results}, "\n".join(lines), json=json)
     if any(outcome.lost_vote for outcome in outcomes) and not json:
+        print_error(f"palaver: the voters are now {', '.join(node.get('/v1/cluster').get('voters', ()))}")
         print_error("palaver: a removed machine that runs without reaching this one may grant the same leases")
     if not all(outcome.lost_vote or outcome.is_gone for outcome in outcomes):
         raise typer.Exit(EXIT_FAILED)
@@ -48,8 +52,15 @@ class _Outcome(NamedTuple):
     is_gone: bool
 
 
-def _force_leave(node: LocalNodeClient, member: str) -> _Outcome:
-    members = node.members()
+def _check_names(names: Sequence[str], members: Sequence[Mapping[str, Any]], missing_voters: Sequence[str]) -> None:
+    """Exit if a name is unknown, because the names before it could already replace the voters."""
+    known = {*missing_voters, *(listed[field] for listed in members for field in ("name", "nodeId"))}
+    if unknown := [name for name in names if name not in known and not _find_workers(members, name)]:
+        print_error(f"palaver: there is no such member or voter: {', '.join(unknown)}; nothing was changed")
+        raise typer.Exit(EXIT_FAILED)
+
+
+def _force_leave(node: LocalNodeClient, members: Sequence[Mapping[str, Any]], member: str) -> _Outcome:
     targets = _find_workers(members, member)
     if not targets or any(listed["self"] and listed["nodeId"] in targets for listed in members):
         targets = {member: member}  # a rebuilt machine has the name of the voter that it replaces

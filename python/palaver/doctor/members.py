@@ -45,7 +45,7 @@ async def check_majority(target: CheckTarget) -> list[Finding]:
             f"cluster {effect}: start or replace the missing machines, or lower cluster.expected_machines at all nodes"
         )
         return [warning(message)]
-    if len(voters) == 1 and view["members"] > target.settings.gateway.workers:
+    if len(voters) == 1 and view["members"] - len(view["unreachable"]) > target.settings.gateway.workers:
         message = (
             f"of two machines only {voters[0]} votes, so the cluster {effect} after that machine fails: add a machine, which "
             "may have cluster.weight = 0"

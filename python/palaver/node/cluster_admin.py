@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import re
 import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Literal, NoReturn
@@ -229,7 +228,7 @@ def _dismiss_member(membership: Membership, majority: Majority | None, node_id: 
     """Remove a member's machine from the voters if the majority is lost, and return the member's status."""
     if (member := membership.member(node_id)) is None:
         return ForceLeaveView(node_id, "dead")
-    machine = re.sub(r"-\d+$", "", member.name)  # a worker's name ends in its number
+    machine = member.name.removesuffix("-1")  # only the first worker votes
     lost_vote = majority is not None and (majority.dismiss(member.name) or majority.dismiss(machine))
     return ForceLeaveView(node_id, member.status, lost_vote)
 

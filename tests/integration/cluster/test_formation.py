@@ -8,10 +8,13 @@ import pytest
 
 from harness.barrier import catch_up
 from harness.cluster import kill_together, process_cluster
+from harness.command import run
 from harness.counters import assert_metrics
 from harness.formation import FORMED
 from harness.nats import needs_nats
+from harness.operator import ADMIN_TOKEN
 from harness.raw_client import connected_client
+from harness.waiting import poll_until
 
 
 @pytest.mark.parametrize(
@@ -46,3 +49,14 @@ async def test_client_at_another_node_has_every_event_after_the_barrier(tmp_path
                 await sender.call("sendMessage", topic="count", data=str(number))
                 await catch_up(receiver)
                 assert str(number) in [event["params"].get("data") for event in receiver.events]
+
+
+def test_force_leave_changes_no_voter_if_one_of_its_names_is_mistyped(tmp_path: Path) -> None:
+    with process_cluster(tmp_path, "abc") as cluster:
+        a, *others = (cluster.nodes[name] for name in "abc")
+        kill_together([node.running for node in others])
+        poll_until(lambda: a.view().get("missingVoters") == ["b", "c"])
+        at_a = ("--url", a.http, "--admin-token", ADMIN_TOKEN)
+        assert "cc; nothing was changed" in run("force-leave", "b", "cc", *at_a).stderr
+        assert a.view()["voters"] == ["a", "b", "c"]
+        assert "the voters are now a\n" in run("force-leave", "b", "c", *at_a).stderr

@@ -249,7 +249,9 @@ class Consensus:
         if before is not None:
             self.doubt_log()
         if before is not None and before != cluster:
-            log.warning("this node has ended its leases, and follows the voters of another cluster or generation")
+            log.warning(
+                "this node has ended its leases, because its voters were replaced by force or by another cluster's"
+            )
             self.on_other_cluster()
 
     def found(self, count: int, *, is_forced: bool = False) -> None:
@@ -263,7 +265,7 @@ class Consensus:
         self._enter(cluster, VoterList(groups=(voters,)))
         self.store.update(has_joined=True)
         if count > 1 or is_forced:
-            log.info("this node has chosen the first voters of its cluster", extra={"voters": sorted(voters.values())})
+            log.info("this node has begun a new log of votes", extra={"voters": sorted(voters.values())})
 
     def _random_id(self) -> int:
         return 1 + int(self.random() * 2**53)

@@ -317,6 +317,8 @@ class Majority:
         if not self.is_minority or self._why_outside:
             return self._why_outside or ""
         if missing := self.missing_names:
+            running = {status.name for status in self.consensus.present.values()}
+            missing = [f"the former disk of {name}" if name in running else name for name in missing]
             shown = ", ".join(missing[:MAX_NAMED]) + (", …" if len(missing) > MAX_NAMED else "")
             return f"this node reaches no majority of the voters ({len(missing)} of {len(self.voter_names)} missing: {shown})"
         if self._is_mixed or self.consensus.cluster is None:
