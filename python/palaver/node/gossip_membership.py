@@ -139,7 +139,14 @@ class GossipMembership(ClusterMember):
 
     @property
     def may_found_soon(self) -> bool:
+        if self._has_seed_without_rooms():
+            return True
         return not self._has_seeds or (self._listens_since is not None and not (self._join_problems or self._refusals))
+
+    def _has_seed_without_rooms(self) -> bool:
+        """Return whether a seed has answered that is no node, such as a program of the core. That seed founds nothing."""
+        programs = (member for member in self.members() if member.status == "alive" and not member.takes_links)
+        return not _parse(member.address or "" for member in programs).isdisjoint(self.manager.seeds)
 
     def why_not_founding(self) -> str | None:
         if not self.is_member:

@@ -105,7 +105,8 @@ def test_doctor_reports_servers_that_a_running_node_cannot_reach(scene: DoctorSe
     node = scene.stack.enter_context(serving_process(scene.directory, "", *scene.assignments))
     poll_until(lambda: sum("Connection refused" in each["event"] for each in node.logs) == 2)
     told = doctor("--state-dir", str(scene.state))
-    events, cluster = told.errors
+    joining, events, cluster = told.errors
+    assert "has not joined its cluster yet (NATS cannot be reached" in joining
     (traces,) = told.warnings
     assert "events.nats: events are waiting" in events and "Connection refused" in events
     assert "this node is alone, as NATS cannot be reached" in cluster and "see that nats://127.0.0.1:" in cluster
