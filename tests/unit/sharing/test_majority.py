@@ -187,6 +187,22 @@ def test_no_holder_loses_a_lease_with_the_leader(with_machine: bool) -> None:
         assert (majority(cluster), holder.is_holder, rival.holds) == ({first, second}, True, {})
 
 
+@pytest.mark.parametrize("is_owner", [False, True])
+def test_a_holder_whose_socket_was_at_the_killed_leader_keeps_its_lease(is_owner: bool) -> None:
+    cluster = expecting(5)(*"abcde", settings=REFUSE)
+    cluster.client, home = WaitingClient, leader(cluster)
+    ownership = cluster.nodes[home].router.ownership
+    room = next(room for room in map(str, range(100)) if ownership.is_first(room) == is_owner)
+    alice = cluster.enter_at(home, "alice", room)
+    assert (cluster.owner(room) == home) == is_owner
+    number = alice.call("claim", name="wheel", ttlMs=6000)["number"]
+    cluster.kill(home)
+    cluster.advance(0.1)
+    again = cluster.connect_at(cluster.others()[0], bearer=cluster.token("alice"))
+    again.resume(alice, room=room)
+    assert again.call("claim", name="wheel", ttlMs=6000, number=number)["number"] == number
+
+
 def test_fencing_numbers_rise_after_a_restart_of_all_nodes_with_clocks_set_back() -> None:
     cluster = expecting(3)(*"abc")
     number = cluster.enter_at("a", "alice").call("claim", name="wheel")["number"]
