@@ -77,14 +77,20 @@ class Handshaker:
     """Both sides of the handshake that authenticates a TCP connection for a link."""
 
     def __init__(
-        self, keys: KeyManager, cluster: str, me: NodeIncarnation, refused: Container[NodeIncarnation] = ()
+        self,
+        keys: KeyManager,
+        cluster: str,
+        me: NodeIncarnation,
+        refused: Container[NodeIncarnation] = (),
+        *,
+        answer_query: Callable[[bytes], bytes] = lambda query: b"",
     ) -> None:
         """Create a handshaker. Handshakes with the processes in `refused` fail before either side has a link."""
         self.pairwise = PairwiseLinks(keys, cluster=cluster, epoch=me.life)
         self._cluster = cluster
         self._me = me
         self._refused = refused
-        self.answer_query: Callable[[bytes], bytes] = lambda query: b""
+        self._answer_query = answer_query
         """Function that returns the answer to an identity query, or b"" for none."""
 
     async def connect(self, connection: socket.socket, node: str, link: int, *, is_outgoing: bool) -> LinkConnection:
@@ -108,7 +114,7 @@ class Handshaker:
         """
         frame = await _receive_frame(connection)
         if frame.startswith(QUERY_PREFIX):
-            if answer := self.answer_query(frame):
+            if answer := self._answer_query(frame):
                 await _send(connection, with_length(answer))
             raise HandshakeError("the connection has only carried an identity query")
         greeting = _decode(frame, Greeting)

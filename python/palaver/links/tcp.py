@@ -80,9 +80,14 @@ class ClusterLinks(OpenLinks[Link]):
         """Time and receivers of each round of pings, by the id of the flush that reports their acknowledgements."""
         self._answered: dict[str, float] = {}
         """Time of the last acknowledged ping, by node id."""
-        self.handshaker = Handshaker(cluster.keeper.keys, cluster.keeper.cluster, self.me, self.refused)
         queries = IdentityQueries(cluster.keeper, self.me.life)
-        self.handshaker.answer_query = lambda query: queries.answer(query, self._locate) or queries.refuse(query)
+        self.handshaker = Handshaker(
+            cluster.keeper.keys,
+            cluster.keeper.cluster,
+            self.me,
+            self.refused,
+            answer_query=lambda query: queries.answer(query, self._locate) or queries.refuse(query),
+        )
         self._unpaired: dict[tuple[NodeIncarnation, int], tuple[LinkConnection, asyncio.TimerHandle]] = {}
         """Connections after the handshake that wait for the second connection of their link."""
         self._diallers: dict[str, Dialler] = {}

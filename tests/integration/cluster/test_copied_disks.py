@@ -63,7 +63,7 @@ def test_copy_leaves_its_original_alone_and_joins_when_that_is_stopped(cluster: 
     assert [ask(copy.http, path).status for path in ("/readyz", "/v1/bans", "/livez")] == [503, 503, 200]
     for path in ("nodes", "cluster", "cluster/members", "cluster/reachability", "cluster/diagnostics", "events"):
         copy.get(f"/v1/{path}")
-    assert metrics(copy.http)['palaver_node_attention{kind="displaced"}'] == 1
+    poll_until(lambda: metrics(copy.http)['palaver_node_attention{kind="displaced"}'] == 1)
     assert "stop the other process, and this node joins by itself" in advice_of(copy)
     report = palaver("doctor", "--state-dir", str(tmp_path / "copy" / "state"), code=1)
     assert DISPLACED in report and "serves alone" not in report
