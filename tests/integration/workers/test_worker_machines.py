@@ -42,6 +42,7 @@ async def test_rooms_survive_the_drain_of_one_machine_and_the_loss_of_the_other(
     async with AsyncExitStack() as stack:
 
         def start(name: str, *flags: str) -> NodeProcess:
+            (tmp_path / name).mkdir()
             token = authority.invite(name=name, ttl_seconds=3_600, workers=2).token()
             settings = f"{ADMIN_SETTINGS}[cluster]\nenabled = true\nport = 0\ninvitation = '{token}'\n"
             return stack.enter_context(serving_process(tmp_path / name, settings, "--workers", "2", *transport, *flags))
