@@ -1,6 +1,6 @@
 """Votes without a leader, in which each linked member has a veto.
 
-Such votes serve the workers of a single machine, which no network can split, and a cluster with members before release 0.7.
+Unanimous votes serve the workers of one machine, which no network can split, and a cluster with members before release 0.7.
 """
 
 from __future__ import annotations
