@@ -8,8 +8,8 @@ from threading import Thread
 
 from palaver.app import App
 
-print("imported")
-atexit.register(print, "exited")
+print("module-imported")
+atexit.register(print, "module-exited")
 app = App()
 
 

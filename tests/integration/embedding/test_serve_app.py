@@ -31,7 +31,7 @@ async def test_every_worker_runs_the_application_whatever_it_prints(tmp_path):
         node.process.terminate()
         code, log = node.ended()
     assert answered == {worker["pid"] for worker in workers}
-    assert (code, log.count("imported\n"), log.count("exited\n")) == (0, 2, 2)
+    assert (code, log.count("module-imported"), log.count("module-exited")) == (0, 2, 2)
 
 
 async def test_the_next_owner_repeats_a_running_call_and_has_its_earlier_changes(tmp_path):
