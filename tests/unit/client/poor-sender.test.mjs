@@ -38,6 +38,14 @@ test("a video and its audio are delayed together, and only while frames are late
   assert.deepEqual(await pc.play(15), [null, null, null]);
 });
 
+test("the delay of a video with few frames rises gradually", async () => {
+  const pc = new Connection();
+  pc.video.framesPerSecond = 10;
+  await pc.play(1);
+  assert.deepEqual(await pc.play(1, LATE), [50, 50, null]);
+  assert.deepEqual(await pc.play(30, { jitter: LATE.jitter }), [200, 200, null]);
+});
+
 test("a slow decoder, jitter without loss, and loss on your own link cause no delay", async () => {
   for (const conditions of [{ dropped: 3 }, { ...LATE, senderScore: 5 }, { ...LATE, senderScore: 5, ownScore: 4, lost: 5 }])
     assert.deepEqual(await new Connection().play(5, conditions), [null, null, null]);

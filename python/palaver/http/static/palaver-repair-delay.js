@@ -10,6 +10,11 @@ export const REPAIR_CHECK_MS = 1000;
 const LATE_JITTER_MS = 12;
 /** Increase of the delay after an interval with skipped frames or a freeze, its decrease after a calm one, and its limit, in ms. */
 const [RISE_MS, FALL_MS, MAX_MS] = [200, 50, 400];
+/**
+ * Frame rate below which the delay rises gradually, and the rise per interval then, in ms. The picture stands still for as long as the
+ * delay rises. Between the few frames of a shared screen, a whole `RISE_MS` would itself be a freeze.
+ */
+const [SLOW_FRAME_RATE, SLOW_RISE_MS] = [13, 50];
 /** Number of intervals without late frames after which the delay begins to fall. */
 const CALM_INTERVALS = 5;
 /** Score of the node below which a link counts as lossy: about 3 % of loss. */
@@ -50,17 +55,18 @@ export class RepairDelay {
         return receiver.jitterBufferTarget === null || receiver.jitterBufferTarget === this.#targets.get(receiver);
     }
     #nextDelay(video, { senderScore, ownScore }, stats, losses) {
-        const { jitter = 0, framesDropped = 0, freezeCount = 0 } = stats;
+        const { jitter = 0, framesDropped = 0, freezeCount = 0, framesPerSecond = Infinity } = stats;
         const stutters = framesDropped + freezeCount;
-        const state = this.#videos.get(video) ?? { losses, stutters, calmIntervals: 0, delayMs: 0 };
+        const state = this.#videos.get(video) ?? { losses, stutters, calmIntervals: 0, neededMs: 0, delayMs: 0 };
         // Busy processors cause jitter, too, and the browser itself allows for repairs on your own link.
         const hasUpstreamLoss = senderScore < LOSSY_SCORE || (losses > state.losses && ownScore >= LOSSY_SCORE);
         const isLate = hasUpstreamLoss && 1000 * jitter >= LATE_JITTER_MS;
         state.calmIntervals = isLate ? 0 : state.calmIntervals + 1;
         if (isLate && stutters > state.stutters)
-            state.delayMs = Math.min(MAX_MS, state.delayMs + RISE_MS);
+            state.neededMs = Math.min(MAX_MS, state.delayMs + RISE_MS);
         if (state.calmIntervals >= CALM_INTERVALS)
-            state.delayMs = Math.max(0, state.delayMs - FALL_MS);
+            state.neededMs = Math.max(0, state.delayMs - FALL_MS);
+        state.delayMs = Math.min(state.neededMs, state.delayMs + (framesPerSecond < SLOW_FRAME_RATE ? SLOW_RISE_MS : RISE_MS));
         this.#videos.set(video, { ...state, losses, stutters });
         return state.delayMs;
     }
