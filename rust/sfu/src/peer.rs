@@ -512,6 +512,12 @@ impl Peer {
         self.write_check(TransId::new(), TransportTuple { protocol: proto, from: source, to: destination })
     }
 
+    /// Return whether the peer has sent neither media nor a connectivity check in the last `QUALITY_INTERVAL`.
+    pub(crate) fn is_silent(&self, now: Instant) -> bool {
+        let checked_at = self.last_check.as_ref().map(|(_, at)| *at);
+        self.last_media.max(checked_at).is_none_or(|at| now > at + QUALITY_INTERVAL)
+    }
+
     /// Return a keepalive check if the peer does not check consent itself. Must be called every few seconds.
     ///
     /// Small stacks such as libpeer rely on the checks of a full agent, and close the connection without them.

@@ -41,10 +41,14 @@ impl QualityMeter {
 
     /// End an interval in which this share of the peer's own packets was lost. Return the quality if it is the first one, or differs
     /// noticeably from the one returned last.
-    pub(crate) fn evaluate(&mut self, uplink_loss: f64) -> Option<Quality> {
+    ///
+    /// `uplink_loss` is None if the peer has been silent. A link that is down shows no gaps, but must not count as one without loss.
+    pub(crate) fn evaluate(&mut self, uplink_loss: Option<f64>) -> Option<Quality> {
         let (sum, reports) = std::mem::take(&mut self.downlink);
-        let latest = uplink_loss.max(sum / f64::from(reports.max(1)));
-        self.loss += SMOOTHING * (latest - self.loss);
+        if uplink_loss.is_some() || reports > 0 {
+            let latest = uplink_loss.unwrap_or(0.0).max(sum / f64::from(reports.max(1)));
+            self.loss += SMOOTHING * (latest - self.loss);
+        }
         let quality = Quality { loss: (100.0 * self.loss).round() as u8, round_trip: self.round_trip };
         let is_similar = |last: Quality| {
             last.loss.abs_diff(quality.loss) < LOSS_STEP

@@ -733,11 +733,10 @@ impl Sfu {
                         peer.ingress.round_trip = stats.rtt.unwrap_or(peer.ingress.round_trip);
                     }
                     RtcEvent::PeerStats(stats) if peer.egress.is_open() => {
+                        let loss = Some(peer.ingress.take_loss()).filter(|_| !peer.is_silent(now));
                         let meter = &mut peer.egress.quality;
                         meter.record_round_trip(stats.rtt);
-                        self.events.extend(
-                            meter.evaluate(peer.ingress.take_loss()).map(|quality| Event::Quality(id, quality)),
-                        );
+                        self.events.extend(meter.evaluate(loss).map(|quality| Event::Quality(id, quality)));
                         peer.egress.write_padding(now, &mut self.outbox);
                         if let Some(check) = peer.keepalive_check(now) {
                             self.outbox.push(&check);

@@ -98,6 +98,16 @@ fn loss_is_reported_before_repair_and_charged_only_to_its_own_link() {
 }
 
 #[test]
+fn the_rating_of_a_lossy_sender_does_not_improve_while_its_link_is_down() {
+    let mut call = TwoLinks::new(Layers::Single, &[], &[]);
+    call.sender.lose(0.15);
+    call.run(20.0);
+    call.sender.lose(1.0);
+    call.run(8.0);
+    assert!(call.rated_loss(SENDER) >= 10, "{}", call.rated_loss(SENDER));
+}
+
+#[test]
 fn a_viewer_is_still_charged_with_its_own_loss_behind_a_lossy_sender() {
     let mut call = TwoLinks::new(Layers::Single, &[RTX, NACK], &[RTX, NACK]);
     (call.sender.line.loss, call.viewer.line.loss) = (0.15, 0.08);
