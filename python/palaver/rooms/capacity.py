@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from palaver.protocol.errors import ExceededLimit, ProtocolError
+from palaver.rooms.entry import decide_entry
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import REGISTRY
 from palaver.rooms.participant import Participant
@@ -96,7 +97,7 @@ class Capacity:
         ):
             return False
         replaced = room.find_participant(claims.identity)
-        role = room.role_of(claims, self.wall())
+        role = decide_entry(claims, room, replaced, self.wall()).role
         if is_moderator(role) or (replaced is not None and not replaced.is_unlisted):
             return False
         if RANK[role] > RANK[claims.role] and not grants.hidden and self.can_list(room, by_moderator=True):

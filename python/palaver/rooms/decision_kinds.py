@@ -18,6 +18,7 @@ from palaver.protocol.joins import JoinGrants
 from palaver.protocol.types import Source
 from palaver.protocol.webhooks import SOURCES, WebhookActor, WebhookDecision
 from palaver.rooms.decisions import Decision, Key, Register, Stamp, Table, encode_value, merge_tables, resolve, trim
+from palaver.rooms.entry import decide_entry
 from palaver.rooms.observer import EXTERNAL_ACTOR, OPERATOR
 from palaver.rooms.participant import Participant
 from palaver.rooms.replica import RoomRecord, Snapshot, room_record
@@ -132,7 +133,7 @@ class DecisionMerger(Struct, frozen=True):
                 continue
             role = assigned.role
             if participant.peer != assigned.peer:  # another session, whose token may be newer or weaker
-                at_join = room.standings.role_of(claims, room.role_revocations, None, now)
+                at_join = decide_entry(claims, room, None, now).role
                 role = max(at_join, min(participant.role, role, key=RANK.__getitem__), key=RANK.__getitem__)
             if room.set_role(participant, role, by=EXTERNAL_ACTOR) and role == "observer":
                 room.return_to_audience(participant)

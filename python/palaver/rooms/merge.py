@@ -266,6 +266,9 @@ class _RoomMerger(Struct, frozen=True):
         old_sink, session.sink = session.sink, None
         if old_sink is not None:
             old_sink.close(CloseCode.STATE_GAP, "resumed on another socket")
+        ours, theirs = session.token_claims, remote.session.token_claims
+        if ours and theirs and ours.role != theirs.role:
+            self._merge_role(participant, record.role)
         for name in ("claims", "decision", "ticket", "previous_ticket", "renews_at", "connected_at"):
             setattr(session, name, getattr(remote.session, name))
         self.room.set_grants(participant, record.grants)

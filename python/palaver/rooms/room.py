@@ -918,12 +918,15 @@ class Room:
                 ):
                     self.decide(("mute", identity, covered), is_single, author)
 
-    def set_role(self, participant: Participant, role: Role, by: str) -> bool:
-        """Change a role, and close producers that the new role forbids. Return whether the role has changed."""
+    def set_role(self, participant: Participant, role: Role, by: str, *, lists: bool = True) -> bool:
+        """Change a role, and close producers that the new role forbids. Return whether the role has changed.
+
+        `lists`: a promotion takes the participant out of the audience.
+        """
         if participant.role == role:
             return False
         is_promotion, participant.role = RANK[role] > participant.rank, role
-        if is_promotion:
+        if is_promotion and lists:
             self.list_participant(participant)  # with the new role, because the moderator gets no `peerRole`
         self.mark_changed(participant.peer)
         self.bump_version(participant)
@@ -945,16 +948,13 @@ class Room:
         assigned = RoleAssignment(
             participant.role, participant.peer, now if participant.rank < RANK[claims.role] else None
         )
-        self.role_revocations.assign(claims.identity, assigned)
-        self.decide(("role", claims.identity, ""), assigned, author)
+        self.assign_role(claims.identity, assigned, author)
         self.standings.record_role(participant, claims, now)
         self._trim_standings(now)
 
-    def role_of(self, claims: Claims, now: float) -> Role:
-        """Return the role that the holder of a token gets when joining. `now` is in seconds since the Unix epoch."""
-        if not self.standings.by_identity:
-            return self.role_revocations.role_of(claims)
-        return self.standings.role_of(claims, self.role_revocations, self.find_participant(claims.identity), now)
+    def assign_role(self, identity: str, assigned: RoleAssignment, author: str) -> None:
+        self.role_revocations.assign(identity, assigned)
+        self.decide(("role", identity, ""), assigned, author)
 
     def remember_standing(self, participant: Participant, reason: LeaveReason, now: float) -> None:
         """Let a participant who is about to leave return with the same role and past the lock, unless kicked or moved."""
@@ -970,6 +970,7 @@ class Room:
             self._trim_standings(now)
 
     def withdraw_standing(self, identity: str, now: float) -> None:
+        self.returning.pop(identity, None)
         self.standings.withdraw(identity, now)
         self._trim_standings(now)
 

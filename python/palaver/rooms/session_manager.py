@@ -17,21 +17,21 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
-from palaver.protocol.types import LIVEKIT_METADATA, CallKind, Role
+from palaver.protocol.types import LIVEKIT_METADATA, CallKind
 from palaver.rooms.agent_jobs import AgentJobs
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.capacity import Capacity
+from palaver.rooms.entry import NO_RULES, ClosedRoom, Entry, decide_entry, decide_renewal
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
 from palaver.rooms.event_ids import EventIdAllocator
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.jobs import REGISTRY, keep_messages
 from palaver.rooms.observer import Observer, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import ClaimOverrides, Claims, RoleDemotions, RoomConfigClaim
+from palaver.rooms.rights import ClaimOverrides, Claims, RoomConfigClaim, is_moderator
 from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, PreparedRoomSettings, Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
 from palaver.rooms.session import REJOINED, IdentityIndex, MessageSink, RoomLog, SignalingSession
-from palaver.rooms.standings import Standings
 from palaver.rooms.term_history import is_unreplicated
 from palaver.rooms.timers import Timer, TimerQueue
 from palaver.rooms.turns import Steps, TurnScheduler, in_steps
@@ -174,7 +174,7 @@ class RoomIndex:
         self.staffed: dict[str, Room] = {}
         """Rooms that the agent dispatcher must check for jobs, by name. Includes rooms whose agents have finished."""
         self.with_standings: dict[str, Room] = {}
-        """Rooms that may remember promotions or admissions of participants who have left, by name."""
+        """Rooms that may remember promotions or admissions of absent identities, by name."""
         self._joined = IdentityIndex()
         self._unjoined = IdentityIndex()
         """Sessions that have authenticated and are in no room."""
@@ -189,7 +189,7 @@ class RoomIndex:
         self.note_standings(room)
 
     def note_standings(self, room: Room) -> None:
-        if room.standings.by_identity:
+        if room.standings.by_identity or room.lock is not None:
             self.with_standings[room.id] = room
 
     def close(self, room: Room) -> None:
@@ -319,18 +319,17 @@ class SessionManager:
         closed: Callable[[str], None] = lambda room: None,
         has_successor: Callable[[str], bool] = lambda room: False,
         apply_plan: Callable[[Room], None] = lambda room: None,
-        saved_demotions: Callable[[str], RoleDemotions | None] = lambda room: None,
+        closed_rules: Callable[[str], ClosedRoom] = lambda room: NO_RULES,
         failure_detection_seconds: Callable[[], float] = lambda: 0.0,
         turns: TurnScheduler | None = None,
-        saved_standings: Callable[[str], Standings | None] = lambda room: None,
         wall: Callable[[], float] | None = None,
     ) -> None:
         """Create the manager of a node without rooms.
 
         `owner(room)` returns the owning node and the epoch for a new room, and `closed(room)` is called when a room has closed.
         `has_successor` is described in `Capacity`.
-        `apply_plan` applies prepared and saved settings to a new room, and `saved_demotions(room)` and `saved_standings(room)`
-        return parts of the saved ones. `failure_detection_seconds()` is the time that a client may need to detect that its node
+        `apply_plan` applies prepared and saved settings to a new room, and `closed_rules(room)` returns those of them that
+        decide about a join. `failure_detection_seconds()` is the time that a client may need to detect that its node
         no longer responds. `wall()` returns seconds since the Unix epoch; a manager whose rooms never leave it can do without.
         """
         self.settings = settings
@@ -365,7 +364,7 @@ class SessionManager:
         """Functions that are called for each new participant in a room of this node."""
         self.leave_listeners: list[Callable[[Room, Participant, LeaveReason], None]] = []
         self.close_listeners: list[Callable[[Room], None]] = []
-        self.ban_listeners: list[Callable[[str, str], None]] = [self._withdraw_standings]
+        self.ban_listeners: list[Callable[[str, str], None]] = []
         """Functions (identity, room or "" for all) that are called after a ban or a token revocation has ended its sessions."""
         self.publish_listeners: list[Callable[[Room, Participant], None]] = []
         """Functions that are called when a participant without producers creates one."""
@@ -389,8 +388,7 @@ class SessionManager:
             wall=self.wall,
         )
         self._apply_plan = apply_plan
-        self._saved_demotions = saved_demotions
-        self._saved_standings = saved_standings
+        self._closed_rules = closed_rules
         self._failure_detection_seconds = failure_detection_seconds
 
     def get_active_sessions(self) -> list[SignalingSession]:
@@ -411,32 +409,22 @@ class SessionManager:
 
     # --- participants ---
 
-    def role_at(self, room: str, claims: Claims) -> Role:
-        """Return the role that the holder of a token would get in a room."""
-        if (open_room := self.rooms.get(room)) is not None:
-            return open_room.role_of(claims, self.wall())
-        if (demotions := self._saved_demotions(room)) is None:
-            return claims.role
-        return (self._saved_standings(room) or Standings()).role_of(claims, demotions, None, self.wall())
+    def rules_at(self, room: str) -> Room | ClosedRoom:
+        return self.rooms.get(room) or self._closed_rules(room)
 
-    def unpromoted_role_at(self, room: str, claims: Claims) -> Role:
-        """Return the role of a token, or the lower role to which its holder has been demoted in a room."""
-        demotions = self._demotions_at(room)
-        return claims.role if demotions is None else demotions.role_of(claims)
+    def entry_at(self, room: str, claims: Claims, *, needs_approval: bool = False) -> Entry:
+        """Return the result of `decide_entry` for a room of this node, which need not be open."""
+        open_room = self.rooms.get(room)
+        present = open_room and open_room.find_participant(claims.identity)
+        rules = open_room or self._closed_rules(room)
+        return decide_entry(claims, rules, present, self.wall(), needs_approval=needs_approval)
 
-    def _withdraw_standings(self, identity: str, scope: str) -> None:
-        """End the standings of a banned or revoked identity in the rooms that it has left. An empty `scope` is all rooms."""
-        for room in filter(None, [self.rooms.get(scope)] if scope else self.index.with_standings.values()):
-            if identity in room.standings.by_identity and identity not in room.peer_of:
-                room.withdraw_standing(identity, self.wall())
-
-    def overrides_at(self, room: str, token: Claims) -> ClaimOverrides | None:
-        """Return the changes of grants that the holder of a token would get in a room, or None."""
-        demotions = self._demotions_at(room)
-        return None if demotions is None else demotions.overrides_of(token)
-
-    def _demotions_at(self, room: str) -> RoleDemotions | None:
-        return self.rooms[room].role_revocations if room in self.rooms else self._saved_demotions(room)
+    def check_renewal(self, name: str, token: Claims) -> None:
+        """Raise ProtocolError limit if a token would make a moderator of a viewer whom the room cannot list."""
+        room = self.rooms.get(name)
+        present = room and room.find_participant(token.identity)
+        if room and present and is_moderator(decide_renewal(token, room, present, self.wall())[0]):
+            self.capacity.check_listing(room, present, by_moderator=True)
 
     def check_join(self, request: JoinRequest) -> None:
         """Raise ProtocolError (node_draining, room_full, limit or conflict) if a join would be rejected. Changes nothing."""
@@ -502,7 +490,7 @@ class SessionManager:
             identity=claims.identity,
             name=claims.name if request.name is None else request.name,
             attributes=request.all_attributes,
-            role=room.role_of(claims, self.wall()),
+            role=decide_entry(claims, room, None, self.wall()).role,
             grants=claims.grants,
             subscribe=request.subscribe,
             is_unlisted=is_unlisted,

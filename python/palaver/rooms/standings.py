@@ -70,15 +70,14 @@ class Standings(Struct):
         standing = self.by_identity.get(identity)
         return standing is not None and standing.is_admitted and now < standing.until
 
-    def role_of(self, claims: Claims, demotions: RoleDemotions, present: Participant | None, now: float) -> Role:
-        """Return the role that a join gives. `present` is the participant whom the join would replace."""
-        role, standing = demotions.role_of(claims), self.by_identity.get(claims.identity)
-        if standing is None or (present is None and now >= standing.until):
-            return role
-        promotion = standing.promotion if present is None else _promotion_held(standing, present, demotions)
-        if promotion is None or not promotion.applies_to(claims, demotions):
-            return role
-        return max(role, promotion.role, key=RANK.__getitem__)
+    def promotion_of(
+        self, identity: str, demotions: RoleDemotions, present: Participant | None, now: float
+    ) -> Promotion | None:
+        """Return the promotion of an identity that has a standing. `present` is the identity's participant."""
+        standing = self.by_identity[identity]
+        if present is not None:
+            return _promotion_held(standing, present, demotions)
+        return standing.promotion if now < standing.until else None
 
     def record_role(self, participant: Participant, claims: Claims, now: float) -> None:
         """Record the role that a moderator has just assigned."""
@@ -91,7 +90,7 @@ class Standings(Struct):
         self._put(claims.identity, standing)
 
     def record_join(self, participant: Participant, claims: Claims) -> None:
-        """Use up an admission, and end a promotion that the new session has not got."""
+        """Use up an admission, and end a promotion that a new session or token has not got."""
         if (standing := self.by_identity.get(participant.identity)) is None:
             return
         if standing.promotion is not None and participant.rank <= RANK[claims.role]:

@@ -169,6 +169,7 @@ class ModerationService:
         room.decide(LOCK, lock, actor.identity)
         before, has_changed = room.lock, room.set_lock(lock, by=actor.peer)
         self.on_lock_decided(room, before)
+        self.sessions.index.note_standings(room)
         return RoomVersionResult(room.version, has_changed)
 
     @durable
@@ -442,9 +443,27 @@ class ModerationService:
             if any(_excludes(record, session) and _rank_of(session) < record.rank for record in records)
         ]
         self._end_sessions(covered, actor, reason, ban_id)
+        for record in records:
+            self._end_standings(identity, record.room, actor)
         for record, listener in product(records, self.sessions.ban_listeners):
             listener(identity, record.room)
         return len(covered)
+
+    def _end_standings(self, identity: str, scope: str, actor: Principal) -> None:
+        """End the promotions and admissions of an identity in the rooms where it is absent. An empty `scope` is all rooms."""
+        rooms = [self.sessions.rooms.get(scope)] if scope else self.sessions.index.with_standings.values()
+        for room in rooms:
+            if room is not None and identity not in room.peer_of:
+                if identity in room.standings.by_identity or identity in room.returning:
+                    room.withdraw_standing(identity, self.wall())
+                    if room.lock is not None:
+                        self.on_lock_decided(room, room.lock)  # the lock's record names those who may return
+                self._end_admission(room, identity, actor)
+
+    def _end_admission(self, room: Room, identity: str, actor: Principal) -> None:
+        """Take a removed identity off the list of a room's lock. Only the operator changes a registry of agent workers."""
+        if room.lock and identity in room.lock.admit and (actor is OPERATOR or not room.id.startswith(REGISTRY)):
+            self.set_lock(room, replace(room.lock, admit=room.lock.admit - {identity}), _as_seen_in(room, actor))
 
     def bans_after(self, id: str) -> Iterator[BanRecord]:
         """Yield the bans with ids greater than `id`, sorted by id, for pagination."""
@@ -544,6 +563,8 @@ class ModerationService:
         for session, cause in zip(sessions, causes, strict=True):
             room, target = session.room, session.participant
             if room is not None and target is not None:
+                if not (session.moves_by and reason == MOVED):
+                    self._end_admission(room, target.identity, actor)
                 by = room.dispatcher.visible_actor(cause.by.sid or EXTERNAL_ACTOR)
                 room.notify(events.YouKicked(by, reason, ban_id), to=target.peer)
         for session in sessions[:MAX_RECORDED_ENDS]:

@@ -150,10 +150,9 @@ class SignalingPlane:
             closed=directory.closed,
             has_successor=(lambda room: False) if forwarding is None else forwarding.has_successor,
             apply_plan=self._set_up_room,
-            saved_demotions=lambda room: self.saved_rooms.find_demotions(room),
+            closed_rules=lambda room: self.saved_rooms.entry_rules(room),
             failure_detection_seconds=lambda: SILENT_PINGS * live.gateway.ping_ms / 1000,
             turns=turns,
-            saved_standings=lambda room: self.saved_rooms.find_standings(room),
             wall=wall,
         )
         place = None if forwarding is None else forwarding.place_media
@@ -209,7 +208,6 @@ class SignalingPlane:
             join_policy=join_policy,
             node=node,
             check_opening_hours=self.prepared.check_opening_hours,
-            saved_rooms=self.saved_rooms,
             ends=self.ends,
             forwarding=forwarding,
         )

@@ -11,16 +11,19 @@ these entries without reading them.
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
 import msgspec
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from palaver.protocol.types import CallKind
 from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.decisions import Register
+from palaver.rooms.entry import NO_RULES, ClosedRoom
 from palaver.rooms.jobs import REGISTRY
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ModeratorMutes, RoleDemotions
@@ -110,13 +113,17 @@ class SavedRooms:
             saved.lock, saved.lock_decisions = record.lock, record.decisions
         return saved
 
-    def find_demotions(self, id: str) -> RoleDemotions | None:
-        saved = self.find(id)
-        return None if saved is None else saved.role_revocations
-
-    def find_standings(self, id: str) -> Standings | None:
-        saved = self.find(id)
-        return None if saved is None else saved.standings
+    def entry_rules(self, id: str) -> ClosedRoom:
+        """Return the rules of entry with which a room would open: a recorded lock, or else a saved or prepared one."""
+        rules = NO_RULES
+        if (saved := self.find(id)) is not None:
+            rules = ClosedRoom(saved.lock, saved.returning, saved.role_revocations, saved.standings)
+        elif (prepared := self.prepared.get(id)) is not None:
+            rules = ClosedRoom(prepared.plan.lock)
+        if (record := self.locks.find(id)) is None:
+            return rules
+        returning = rules.returning | dict.fromkeys(record.members, math.inf)
+        return replace(rules, lock=record.lock or rules.lock, returning=returning)
 
     def restore(self, room: Room) -> None:
         """Move the saved rules, if any, from the store to a room that is opening."""

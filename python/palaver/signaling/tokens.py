@@ -40,7 +40,20 @@ from palaver.protocol.types import (
     Source,
     Text,
 )
-from palaver.rooms.rights import RANK, Claims, Grants, RoomConfigClaim, WorkerClaim, viewer_claims, withdrawals_of
+from palaver.rooms.entry import decide_renewal
+from palaver.rooms.observer import EXTERNAL_ACTOR
+from palaver.rooms.participant import Participant
+from palaver.rooms.rights import (
+    RANK,
+    Claims,
+    Grants,
+    RoleAssignment,
+    RoomConfigClaim,
+    WorkerClaim,
+    is_moderator,
+    viewer_claims,
+    withdrawals_of,
+)
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
@@ -804,20 +817,35 @@ class TokenExpiryManager:
 
     def apply_claims(self, session: SignalingSession, claims: Claims) -> None:
         """Apply the claims of a new token to a session, keep the application's overrides, and schedule the renewal."""
-        if session.decision is not None:
-            session.decision = session.decision.with_token(claims)
-        if session.decision is not None:
-            claims = session.decision.claims
-        session.claims = claims
-        room, participant = session.room, session.participant
-        if room is not None and participant is not None:
-            before = participant.effective_grants
-            room.set_grants(participant, claims.grants)
-            if (grants := participant.effective_grants) != before and not session.awaits_join_reply:
-                room.notify(events.YouRole(participant.role, grants, participant.peer), to=participant.peer)
+        if session.room is not None and session.participant is not None:
+            self._apply_in_room(session.room, session.participant, claims)
+        else:
+            session.decision = session.decision and session.decision.with_token(claims)
+            session.claims = session.decision.claims if session.decision else claims
         self.set_media_blocked(session, False)
         session.renews_at = self.clock() + max(RENEWAL_SECONDS, self._remaining_seconds(claims) / 2)
         self.schedule(session)
+
+    def _apply_in_room(self, room: Room, participant: Participant, token: Claims) -> None:
+        """Give a participant the grants and the role that follow from a new token."""
+        session, before = participant.session, participant.effective_grants
+        previous = session.token_claims or token
+        role, session.decision = decide_renewal(token, room, participant, self.wall())
+        claims = session.claims = session.decision.claims if session.decision else token
+        room.set_grants(participant, claims.grants)
+        if room.set_role(participant, role, EXTERNAL_ACTOR, lists=is_moderator(role)):
+            room.return_to_audience(participant)
+        elif (grants := participant.effective_grants) != before and not session.awaits_join_reply:
+            room.notify(events.YouRole(role, grants, participant.peer), to=participant.peer)
+        demotions, identity = room.role_revocations, token.identity
+        if token.role != previous.role:
+            # A merge must not repeat an earlier `setRole` for this session. A demotion stays for the older tokens.
+            assigned, demoted_at = demotions.roles.get(identity, (role, None))
+            room.assign_role(identity, RoleAssignment(assigned, "", demoted_at), identity)
+            room.standings.record_join(participant, claims)
+        elif RANK[demoted := demotions.role_of(previous)] < RANK[demotions.role_of(token)]:
+            # The client joins with this token after a restart, so the demotion must cover the token.
+            room.assign_role(identity, RoleAssignment(demoted, participant.peer, token.decided_at), identity)
 
     def send_changed_token(self, session: SignalingSession) -> None:
         """Send `youToken` with a token that has the participant's changed grants and the same expiry.

@@ -282,7 +282,7 @@ class AuthHandler:
             self.invitations.check(claims)
         if isinstance(role := self._role(session, claims, room), Forward):
             return role
-        if (overrides := self.sessions.overrides_at(room, claims)) is not None:
+        if (overrides := self.sessions.rules_at(room).role_revocations.overrides_of(claims)) is not None:
             claims = overrides.claims
         if action == "publish":
             allowed = [source for source in _MEDIA_SOURCES if claims.grants.may_publish(source)]
@@ -302,7 +302,7 @@ class AuthHandler:
         participant = session.participant
         if participant is not None and session.room_id == room and participant.identity == claims.identity:
             return participant.role
-        return Forward(room) if room and not self.is_here(room) else self.sessions.role_at(room, claims)
+        return Forward(room) if room and not self.is_here(room) else self.sessions.entry_at(room, claims).role
 
     def refresh_token(self, message: Message, params: RefreshToken) -> RefreshTokenResult | Wait:
         """Accept a newer token from the client, or issue one if this node has the signing secret."""
@@ -316,6 +316,7 @@ class AuthHandler:
                     "forbidden", "the token is for another room than the one that you are in", need="room"
                 )
             self.check_bans(newer, session.room_id)
+            self.sessions.check_renewal(session.room_id or "", newer)
             self.assign_claims(message.caller, newer)
         else:
             current = session.token_claims

@@ -46,7 +46,7 @@ from palaver.rooms.rights import (
     is_moderator,
     token_identity,
 )
-from palaver.rooms.room import PreparedRoomSettings, Room, RoomLock, is_node_recorder
+from palaver.rooms.room import Room, RoomLock, is_node_recorder
 from palaver.rooms.session import REJOINED, SignalingSession
 from palaver.rooms.session_manager import JOINED_AGAIN, JoinRequest, SessionManager
 from palaver.sdp.local_candidates import mark_offer
@@ -55,7 +55,6 @@ from palaver.signaling.admission import (
     AdmissionController,
     attributes_size,
     check_attributes,
-    may_update_itself,
     require_grant,
     require_moderator,
 )
@@ -71,7 +70,6 @@ from palaver.signaling.ports import (
     SfuTransportId,
 )
 from palaver.signaling.router import HandlerMethod
-from palaver.signaling.saved_rooms import SavedRooms
 from palaver.signaling.session_ends import SessionEnd, SessionEnds
 from palaver.signaling.write_queue import completed
 
@@ -80,8 +78,6 @@ JOINS_IN_FLIGHT: Final = 4
 resources before the participant counts towards any limit."""
 RETRY_ELSEWHERE_MS: Final = 500
 """Retry delay for a client whose session is unknown here but may exist on a node that this one has lost contact with, in ms."""
-KNOCK_LOCK: Final = RoomLock("knock")
-"""Stand-in for a room lock. Sends a guest whose invitation requires approval to the waiting room even if the room is unlocked."""
 PAGE: Final = 200
 """Maximum number of participants in one page of `roomInfo`."""
 
@@ -121,9 +117,8 @@ class SessionHandler:
     is_here: Callable[[str], bool]
     join_policy: JoinPolicy | None
     node: str
-    check_opening_hours: Callable[[str], PreparedRoomSettings | None]
-    """Function that returns the prepared settings of a room, if any. Raises ProtocolError room_not_open or room_over."""
-    saved_rooms: SavedRooms
+    check_opening_hours: Callable[[str], object]
+    """Function that raises ProtocolError room_not_open or room_over for a prepared room."""
     ends: SessionEnds
     forwarding: ClientForwarder | None = None
     _joining: Counter[str] = field(default_factory=Counter, init=False)
@@ -175,6 +170,7 @@ class SessionHandler:
         if message.session.room_id != params.room:
             raise ProtocolError("wrong_state", "leave your current room first")
         self.auth.check_bans(claims, params.room)
+        self.sessions.check_renewal(params.room, claims)
         self.auth.assign_claims(message.caller, claims)
         return self._join_result(message)
 
@@ -182,6 +178,7 @@ class SessionHandler:
         """Resume the session of a ticket, and return the missed events or a snapshot."""
         _refuse_media(params, "a resumed session keeps its media: send offers and create producers afterwards")
         self.auth.check_bans(claims, params.room)
+        self.sessions.check_renewal(params.room, claims)
         missed = self._resume_session(message, claims, params.room, resume)
         result = self._join_result(message)
         result.resumed = True
@@ -228,9 +225,11 @@ class SessionHandler:
         _refuse_agent_identity(open_room, claims)
         earlier_decision = None if earlier_session is None else earlier_session.decision
         decision = None if earlier_decision is None else earlier_decision.with_token(claims)
-        decision = decision or self.sessions.overrides_at(params.room, claims)
+        decision = decision or self.sessions.rules_at(params.room).role_revocations.overrides_of(claims)
         effective = claims if decision is None else decision.claims
-        may_set_name = may_update_itself(effective.grants, self.sessions.role_at(params.room, claims))
+        may_set_name = effective.grants.can_update_own_metadata or is_moderator(
+            self.sessions.entry_at(params.room, claims).role
+        )
         request = JoinRequest(
             session,
             effective,
@@ -416,35 +415,12 @@ class SessionHandler:
         raise _locked(lock)
 
     def _find_lock(self, claims: Claims, name: str) -> RoomLock | None:
-        """Return the lock that keeps a client out of a room, or None.
-
-        Participants in the room pass, as do those who return after a restart. A lock admits moderators, the identities on its
-        list, and those who have just left the locked room; others may have to wait for approval, as some guests do in an open
-        room. A prepared, saved or recorded lock applies before the room is open.
-
-        Raise ProtocolError room_not_open, room_over or invitation_over.
-        """
+        """Return the lock that keeps a client out, or None. Raise ProtocolError room_not_open, room_over or invitation_over."""
         room = self.sessions.rooms.get(name)
         if room is not None and (claims.identity in room.peer_of or room.recording.is_requested_recorder(claims)):
             return None
-        plan = self.check_opening_hours(name)
-        has_to_knock = self.auth.invitations.check(claims)
-        rules = room or self.saved_rooms.find(name)
-        if rules is not None and claims.identity in rules.returning and self.wall() < rules.returning[claims.identity]:
-            return None
-        room_or_plan = rules or plan
-        lock = None if room_or_plan is None else room_or_plan.lock
-        if room is None and (record := self.saved_rooms.locks.find(name)) is not None:
-            if claims.identity in record.members:
-                return None
-            lock = record.lock or lock
-        if lock is not None:
-            if claims.identity in lock.admit:
-                return None
-            is_back = rules is not None and rules.standings.admits(claims.identity, self.wall())
-            if not is_back and not is_moderator(self.sessions.role_at(name, claims)):
-                return lock
-        return KNOCK_LOCK if has_to_knock else None
+        self.check_opening_hours(name)
+        return self.sessions.entry_at(name, claims, needs_approval=self.auth.invitations.check(claims)).lock
 
     def _authenticate_while_waiting(self, message: Message, claims: Claims) -> None:
         """Authenticate a client that waits for approval or admission, so that its connection stays open."""
@@ -520,7 +496,7 @@ class SessionHandler:
                 room=request.room,
                 identity=claims.identity,
                 address=address,
-                role=self.sessions.unpromoted_role_at(request.room, claims),
+                role=self.sessions.rules_at(request.room).role_revocations.role_of(claims),
                 grants=claims.wire_grants(),
                 name=claims.name if request.name is None else request.name,
                 attributes=request.all_attributes,

@@ -1,0 +1,75 @@
+"""Decision about who may enter a room, and with which role, as "Who may enter" in docs/protocol.md describes it.
+
+Joins, doors, moves, `validateToken` and new tokens all ask here. The functions change nothing, and `now` is in seconds since the
+Unix epoch. The caller must check what the room's rules do not cover: grants, bans, opening hours and free places.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from palaver.protocol.types import Role
+from palaver.rooms.participant import Participant
+from palaver.rooms.rights import RANK, ClaimOverrides, Claims, RoleDemotions, is_moderator
+from palaver.rooms.room import Room, RoomLock
+from palaver.rooms.standings import Standings
+
+KNOCK_LOCK: Final = RoomLock("knock")
+"""Stand-in for a room lock. Sends a guest whose invitation requires approval to the waiting room even if the room is unlocked."""
+
+
+class ClosedRoom(Struct, frozen=True):
+    """Rules of entry with which a room would open, under their names in `Room`."""
+
+    lock: RoomLock | None = None
+    returning: dict[str, float] = {}
+    role_revocations: RoleDemotions = field(default_factory=RoleDemotions)
+    standings: Standings = field(default_factory=Standings)
+
+
+NO_RULES: Final = ClosedRoom()
+
+
+class Entry(Struct, frozen=True, gc=False):
+    role: Role
+    lock: RoomLock | None = None
+    """Lock that keeps the client out, or None if the client may enter."""
+
+
+def decide_entry(
+    claims: Claims, room: Room | ClosedRoom, present: Participant | None, now: float, *, needs_approval: bool = False
+) -> Entry:
+    """Return whether the holder of a token may enter a room, and with which role.
+
+    `present` is the room's participant with the same identity. `needs_approval`: the holder's invitation makes the holder knock.
+    """
+    identity, lock, standings = claims.identity, room.lock, room.standings
+    role = room.role_revocations.role_of(claims)
+    if identity in standings.by_identity:
+        promotion = standings.promotion_of(identity, room.role_revocations, present, now)
+        if promotion is not None and promotion.applies_to(claims, room.role_revocations):
+            role = max(role, promotion.role, key=RANK.__getitem__)
+    if lock is None and not needs_approval:
+        return Entry(role)
+    if present is not None or now < room.returning.get(identity, 0.0) or (lock is not None and identity in lock.admit):
+        return Entry(role)
+    if lock is not None and not is_moderator(role) and not standings.admits(identity, now):
+        return Entry(role, lock)
+    return Entry(role, KNOCK_LOCK if needs_approval else None)
+
+
+def decide_renewal(token: Claims, room: Room, present: Participant, now: float) -> tuple[Role, ClaimOverrides | None]:
+    """Return the role and the application's overrides with which a participant continues after presenting another token.
+
+    Clients fetch tokens by themselves, so a token with the role of the previous one is no decision about the role.
+    """
+    previous, overrides = present.session.token_claims, present.session.decision
+    overrides = overrides and overrides.with_token(token)
+    if previous is None or token.role == previous.role:
+        return present.role, overrides
+    if overrides and overrides.role and RANK[token.role] < min(RANK[previous.role], RANK[overrides.role]):
+        overrides = replace(overrides, role=token.role)  # a login never voids overrides, but must be able to demote
+    return decide_entry(overrides.claims if overrides else token, room, present, now).role, overrides
