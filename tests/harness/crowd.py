@@ -159,7 +159,7 @@ class CrowdedRoom(Stage):
             "refreshToken": {"token": self.token("owner", role="owner", canSubscribe=False)},
             "join": {"room": "room", "token": self.token("late"), "producers": tracks},
             "join again": {"room": "room"},
-            "join with a ticket": {"room": "room", "token": self.token("owner"), "resume": ticket},
+            "join with a ticket": {"room": "room", "token": self.token("owner", role="owner"), "resume": ticket},
             "leave": {},
             "disconnect": {"keep": False},
             "heartbeat": {"t": 1, "seqSeen": self.owner.seq},

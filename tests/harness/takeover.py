@@ -42,8 +42,8 @@ class Takeover:
     def __init__(self, fault: str, cluster: Cluster | None = None, *, binary: bool = False) -> None:
         self.cluster = cluster or Cluster("a", "b", "c", "d")
         self.fault = FAULTS[fault]
-        self._identities: dict[str, str] = {}
-        """Identities by peer id."""
+        self._identities: dict[str, tuple[str, Any]] = {}
+        """Identity and role of each token, by peer id."""
         people = [self.enter(name, f"at {name}", binary=binary) for name in self.cluster.nodes]
         self.owner = self.cluster.owner()
         self.at_owner = next(each for each in people if each.node.name == self.owner)
@@ -58,7 +58,7 @@ class Takeover:
 
     def enter(self, node: str, identity: str, **more: Any) -> ClusterClient:
         client = self.cluster.enter_at(node, identity, **more)
-        self._identities[client.peer] = identity
+        self._identities[client.peer] = identity, more.get("role", "participant")
         return client
 
     def promote(self, client: ClusterClient) -> None:
@@ -79,7 +79,7 @@ class Takeover:
             return before
         runs = self.cluster.others()
         name = before.node.name if before.node.name in runs else runs[0]
-        client = self.cluster.connect_at(name, bearer=self.cluster.token(self._identities[before.peer]))
+        client = self.cluster.connect_at(name, bearer=self.cluster.token(*self._identities[before.peer]))
         assert client.resume(before)["resumed"] is True
         return client
 

@@ -289,6 +289,43 @@ class Meeting:
             other.restart()
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(15))
 def test_cluster_agrees_with_the_manual(seed: int) -> None:
     Meeting(seed).run()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("first_seed", range(100, 400, 20))
+def test_cluster_agrees_with_the_manual_in_many_meetings(first_seed: int) -> None:
+    for seed in range(first_seed, first_seed + 20):
+        Meeting(seed).run()
+
+
+def do_nothing(*arguments: Any) -> None:
+    pass
+
+
+STANDINGS = "palaver.rooms.standings"
+RENEWAL = "palaver.signaling.tokens.decide_renewal"
+MISTAKES = {
+    "a kick keeps the admission": ("palaver.signaling.administration.ModerationService._end_admission", do_nothing),
+    "a ban spares the absent": ("palaver.signaling.administration.ModerationService._end_standings", do_nothing),
+    "a kick keeps the promotion": (f"{STANDINGS}.Standings.withdraw", do_nothing),
+    "nobody may return": (f"{STANDINGS}.Standings.admits", do_nothing),
+    "standings never expire": (f"{STANDINGS}.RETURN_SECONDS", 1e6),
+    "a promotion applies to every token": (f"{STANDINGS}.Promotion.applies_to", lambda *arguments: True),
+    "a lock stops moderators": ("palaver.rooms.entry.is_moderator", do_nothing),
+    "a join lifts a demotion": ("palaver.rooms.rights.RoleDemotions.assign", do_nothing),
+    "a token never changes the role": (RENEWAL, lambda token, room, present, now: (present.role, None)),
+    "a renewal resets the role": (RENEWAL, lambda token, room, present, now: (token.role, None)),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_model_notices_a_planted_mistake(mistake: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(*MISTAKES[mistake])
+    with pytest.raises(Disagreement):
+        for seed in range(15):
+            Meeting(seed).run()

@@ -161,7 +161,8 @@ class History:
             if person.client.closed is not None:
                 person.read_events()
                 client = self.cluster.connect_at(
-                    self.chance.choice(self.cluster.others()), self.cluster.token(person.identity)
+                    self.chance.choice(self.cluster.others()),
+                    self.cluster.token(person.identity, "owner" if person is self.host else "participant"),
                 )
                 assert client.resume(person.client)["missed"] != "snapshot"
                 person.client = client

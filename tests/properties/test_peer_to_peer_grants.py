@@ -191,6 +191,7 @@ def test_newly_permitted_peer_to_peer_media_flow_without_a_new_offer_from_either
 ) -> None:
     stage = ReplicationCheckStage()
     boss = stage.enter("boss", role="owner")
+    token_roles = {"alice": hers["role"], "bob": his["role"]}
     given = {"alice": dict(hers), "bob": dict(his)}
     clients = {each: stage.enter_with(each, **given[each]) for each in PEERS}
     ends = {each: Endpoint(clients[each], clients[receiver_of(each)].peer) for each in PEERS}
@@ -200,7 +201,7 @@ def test_newly_permitted_peer_to_peer_media_flow_without_a_new_offer_from_either
             boss.call("setRole", peer=clients[who].peer, role=more)
             given[who]["role"] = more
         elif what == "token":
-            clients[who].call("refreshToken", token=stage.token(who, **more))
+            clients[who].call("refreshToken", token=stage.token(who, **more | {"role": token_roles[who]}))
             given[who] = more | {"role": given[who]["role"]}
         elif what == "offer":
             ends[who].offer()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import logging
 import time
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, asynccontextmanager
 from uuid import uuid4
 
 import pytest
@@ -18,7 +18,7 @@ from harness.mounted import SECRET, cookie, login_app, site, web_server
 from harness.raw_client import connected_client
 from harness.waiting import wait_until
 from harness.web_app import serve_application
-from palaver.app import embed
+from palaver.app import App, embed
 from palaver.client import RequestRefused, connect
 
 ADA = {"identity": "ada", "knows": True}
@@ -153,6 +153,65 @@ async def test_a_long_call_checks_the_login_again_and_ends_after_a_logout():
         reach_half_of_the_lifetime()
         with pytest.raises(RequestRefused, match="log in"):
             _ = [event async for event in ada.events()]
+
+
+@asynccontextmanager
+async def call_with_changing_login(role, answer=None):
+    """Yield ada's client, an owner's client, and a function that renews ada's login with a role and returns her new role."""
+    app, login = App(), {"identity": "ada", "room": "room", "role": role}
+
+    @app.authenticate
+    async def log_in(node, request):
+        return login | {"iat": time.time() + 20}  # as if each login came later than all decisions
+
+    @app.on_join
+    async def admit(node, join):
+        return {"admit": True} | (answer or {})
+
+    @app.method(role="observer")
+    async def get_role(node, caller):
+        return {"role": caller.role}
+
+    async def renew(role):
+        login["role"] = role
+        session, closes = node.sessions.rooms["room"].find_participant("ada").session, node.gateway.counters.closes
+        before, session.renews_at = closes[4005], 0
+        node.message_handler.auth.token_expiry.schedule(session)
+        await wait_until(lambda: closes[4005] > before)
+        assert (await ada.call("app.get_role"))["role"] == ada.room.you.role
+        return ada.room.you.role
+
+    async with (
+        embed(app, NO_MEDIA) as node,
+        connect(node.url, headers=cookie("ada")) as ada,
+        connect(node.url, node.make_token("host", "room", role="owner")) as host,
+    ):
+        await ada.join("room")
+        await host.join("room")
+        yield ada, host, renew
+
+
+async def test_a_renewed_login_demotes_and_promotes():
+    async with call_with_changing_login("owner") as (ada, host, renew):
+        assert await renew("observer") == "observer"
+        await wait_until(lambda: host.room.peers[ada.room.you.id].role == "observer")
+        with pytest.raises(RequestRefused) as refused:
+            await ada.call("lockRoom")
+        assert refused.value.reason == "forbidden"
+        assert await renew("moderator") == "moderator"
+        assert (await ada.call("lockRoom"))["changed"]
+
+
+@pytest.mark.parametrize("assigned", ["observer", "moderator"])
+async def test_a_renewed_login_keeps_the_role_that_a_moderator_has_assigned(assigned):
+    async with call_with_changing_login("participant") as (ada, host, renew):
+        await host.call("setRole", peer=ada.room.you.id, role=assigned)
+        assert [await renew("participant"), await renew("presenter")] == [assigned] * 2
+
+
+async def test_only_a_lowered_login_changes_the_role_from_on_join():
+    async with call_with_changing_login("participant", {"role": "moderator"}) as (_, _, renew):
+        assert [await renew("participant"), await renew("observer")] == ["moderator", "observer"]
 
 
 async def test_a_revocation_of_tokens_refuses_earlier_logins_only():

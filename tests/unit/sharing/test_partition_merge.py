@@ -17,6 +17,10 @@ from palaver.rooms.participant import MAX_REPLIES, ReplyCache
 CUT_SECONDS = 3.0
 
 
+def role_of(identity: str) -> Any:
+    return "owner" if identity.startswith("owner") else "participant"
+
+
 class Parted:
     """A room with people at every node, whose owner and successor are on different sides of a cut."""
 
@@ -35,8 +39,7 @@ class Parted:
 
     def enter(self, identity: str, side: str, **grants: Any) -> ClusterClient:
         """Somebody comes to the node of a side that does not decide the room."""
-        role = "owner" if identity.startswith("owner") else "participant"
-        self.people[identity] = self.cluster.enter_at(self.sides[side][1], identity, role=role, **grants)
+        self.people[identity] = self.cluster.enter_at(self.sides[side][1], identity, role=role_of(identity), **grants)
         return self.people[identity]
 
     def part(self) -> None:
@@ -55,7 +58,9 @@ class Parted:
         replies = {}
         for identity, before in self.people.items():
             if before.closed is not None and before.closed[0] == 4010:
-                client = self.cluster.connect_at(before.node.name, bearer=self.cluster.token(identity))
+                client = self.cluster.connect_at(
+                    before.node.name, bearer=self.cluster.token(identity, role_of(identity))
+                )
                 replies[identity] = client.resume(before)
                 assert client.peer == before.peer
                 self.people[identity] = client
@@ -210,7 +215,9 @@ def test_partition_merge_enforces_bans_and_kicks_of_either_side(side: str) -> No
         client = parted.people.pop(identity)
         assert client.closed is not None
         if client.closed[0] == 4010:  # it lost its side, and comes to hear why it is out
-            again = parted.cluster.connect_at(client.node.name, bearer=parted.cluster.token(identity))
+            again = parted.cluster.connect_at(
+                client.node.name, bearer=parted.cluster.token(identity, role_of(identity))
+            )
             with pytest.raises(Refusal) as refused:
                 again.resume(client)
             assert refused.value.reason == ("banned" if identity.startswith("bob") else "session_ended")

@@ -260,3 +260,15 @@ def test_audience_member_with_subscribe_none_gets_events_only_of_producers_that_
     hall.advance(1)
     assert [event["id"] for event in choosy.take("producerAdded", "producerPaused")] == ["mic"]
     assert len(hall.audience[0].take("producerAdded", "producerPaused")) == 4
+
+
+def test_new_token_lists_a_viewer_only_as_a_moderator_and_within_the_limit() -> None:
+    hall = Hall(audience=2, room_participants=2)
+    first, second = hall.audience
+    second.call("refreshToken", token=hall.token("guest-1", "presenter"))
+    first.call("refreshToken", token=hall.token("guest-0", "moderator"))
+    with pytest.raises(Refusal, match="limit"):
+        second.call("refreshToken", token=hall.token("guest-1", "moderator"))
+    hall.advance(2 * BATCH_SECONDS)
+    assert [event["role"] for event in second.take("youRole")] == ["presenter"]
+    assert [peer["role"] for peer in hall.host.call("roomInfo")["peers"]] == ["owner", "moderator"]
