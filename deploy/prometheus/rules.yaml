@@ -51,6 +51,14 @@ groups:
           summary: "The state directory of {{ $labels.instance }} has been deleted"
           runbook: "Calls continue, but a restart would lose bans, invitations, the node's identity and generated secrets. Stop the node, and restore the directory from a backup."
 
+      - alert: PalaverRecordsEvicted
+        expr: palaver_node_attention{kind="records"} == 1
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has evicted records that still matter"
+          runbook: "A removed client may return by itself, or a deletion may be undone. palaver doctor names the setting to change."
+
       - alert: PalaverSettingsBroken
         expr: palaver_node_attention{kind="settings"} == 1
         for: 5m

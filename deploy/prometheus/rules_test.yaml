@@ -11,6 +11,7 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="disk"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="draining"}', values: "0x50 1x20 0x18"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="state"}', values: "0x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="well", kind="records"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="settings"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="keys"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="well", kind="name"}', values: "0x90"}
@@ -55,6 +56,7 @@ tests:
       - {series: 'up{job="kubernetes-pods", instance="of others"}', values: "0x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="disk"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="state"}', values: "1x90"}
+      - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="records"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="settings"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="keys"}', values: "1x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="name"}', values: "1x90"}
@@ -108,6 +110,7 @@ tests:
           - {labels: '{alertname="PalaverCertificateEnded"}', value: 1}
           - {labels: '{alertname="PalaverCertificateEnds"}', value: 2}
           - {labels: '{alertname="PalaverStateLost"}', value: 1}
+          - {labels: '{alertname="PalaverRecordsEvicted"}', value: 1}
           - {labels: '{alertname="PalaverSettingsBroken"}', value: 1}
           - {labels: '{alertname="PalaverKeySetMissing"}', value: 1}
           - {labels: '{alertname="PalaverOverloaded"}', value: 1}

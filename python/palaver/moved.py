@@ -324,8 +324,8 @@ sharing.clients.remote_clients: routing.hosting routing.visitor Hosting=RemoteCl
 sharing.clients.resume_point: routing.bookmark Bookmark=ResumePoint
 sharing.owner_requests: routing.asking Asking=OwnerRequestForwarder
 sharing.ownership: routing.ownership Rooms=OwnershipCallbacks
-sharing.records: routing.ruling_marks routing.shared_rulings RulingMarks=RecordDigests SharedRulings=BanReplication
-    mark_of=digest_of
+sharing.records: routing.ruling_marks routing.shared_rulings SharedRulings=BanReplication
+    RulingMarks=palaver.signaling.record_index.RecordDigests mark_of=palaver.signaling.record_index.digest_of
 sharing.replica.replica_sender: routing.copying routing.marks Copying=ReplicaSender Marks=PendingReplicationAcks
 sharing.replica.replica_store: routing.copies Copies=ReplicaStore Copy=Replica
 sharing.roster: routing.roster Roster=NodeRoster

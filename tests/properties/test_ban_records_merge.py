@@ -13,7 +13,6 @@ from harness.ledger import DirectBanStore
 from harness.settings import node_settings
 from palaver.ledger import MemoryBanStorage
 from palaver.settings import LiveSettings
-from palaver.sharing.records import RecordDigests
 from palaver.signaling.bans import BanRecord, BanStore
 
 NOW = 1_700_000_000.0
@@ -41,9 +40,7 @@ def node(*told: Iterable[BanRecord]) -> BanStore:
 
 
 def held(rulings: BanStore) -> Any:
-    digests = RecordDigests()
-    for each in rulings.records():
-        digests.toggle(each)
+    digests = rulings.digests
     return {each.id: each.version for each in rulings.records()}, [*rulings.bans_after("", NOW)], digests.sums()
 
 

@@ -11,7 +11,6 @@ from hypothesis import strategies as st
 from harness.settings import node_settings
 from palaver.ledger import MemoryBanStorage
 from palaver.settings import LiveSettings
-from palaver.sharing.records import RecordDigests
 from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
 
 NOW = 1_700_000_000.0
@@ -35,10 +34,9 @@ def node(*told: Iterable[VersionedEntry]) -> ReplicatedEntryStore:
 
 
 def known(register: ReplicatedEntryStore) -> Any:
-    digests = RecordDigests(register.records())
     holding = [(kind, each.id) for kind in ("room", "invitation") for each in register.after(kind)]
     assert len(holding) == len(register)
-    return {each.stamp for each in register.records()}, holding, digests.sums()
+    return {each.stamp for each in register.records()}, holding, register.digests.sums()
 
 
 @given(told=st.lists(entries, max_size=12), cut=st.integers(0, 12), data=st.data())

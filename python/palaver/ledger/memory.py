@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from palaver.signaling.bans import BanRecord
-from palaver.signaling.replicated_store import VersionedEntry
+from palaver.signaling.replicated_store import StoredEntry, VersionedEntry
 
 
 class MemoryBanStorage:
@@ -44,18 +44,27 @@ class MemoryBanStorage:
 
 class MemoryRoomSetupStore:
     def __init__(self) -> None:
-        self._entries: dict[tuple[str, str], VersionedEntry] = {}
+        self._rows: dict[int, VersionedEntry] = {}
+        self._last_row = 0
+        self._unread: list[StoredEntry] = []
 
-    def load(self) -> Sequence[VersionedEntry]:
-        return list(self._entries.values())
+    def load(self) -> Sequence[StoredEntry]:
+        self._unread = []
+        return list(self._rows.items())
 
-    def record(self, entries: Sequence[VersionedEntry]) -> None:
-        for entry in entries:
-            self._entries[entry.key] = entry
+    def record(self, entries: Sequence[VersionedEntry], last_row: int) -> None:
+        rows = list(enumerate(entries, self._last_row + 1))
+        self._last_row += len(rows)
+        self._rows.update(rows)
+        self._unread += rows
 
-    def erase(self, entries: Sequence[VersionedEntry]) -> None:
-        for entry in entries:
-            self._entries.pop(entry.key, None)
+    def erase(self, rows: Sequence[int]) -> None:
+        for row in rows:
+            self._rows.pop(row, None)
 
-    def read_changes(self) -> Sequence[VersionedEntry]:
-        return ()
+    def read(self, row: int) -> VersionedEntry | None:
+        return self._rows.get(row)
+
+    def read_changes(self) -> Sequence[StoredEntry]:
+        rows, self._unread = self._unread, []
+        return rows

@@ -15,6 +15,7 @@ import sqlite3
 import time
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -22,7 +23,7 @@ import msgspec
 
 from palaver.errors import StartError
 from palaver.signaling.bans import BanRecord
-from palaver.signaling.replicated_store import VersionedEntry
+from palaver.signaling.replicated_store import StoredEntry, VersionedEntry
 from palaver.storage.database import LOCKED_SECONDS, closing_on_error, open_database
 from palaver.storage.file_owner import explain_file_error
 
@@ -39,7 +40,10 @@ TABLES: Final = ("rulings", "lifted")
 _SELECT_FROM_BOTH: Final = " UNION ALL ".join(
     f"SELECT id, until, body, checksum FROM {table} WHERE id = ?" for table in TABLES
 )
+ROWS_PER_STATEMENT: Final = 240
+"""Number of rows that one statement writes. SQLite before 3.32 allows 999 parameters."""
 
+_READ_ERRORS: Final = (sqlite3.Error, msgspec.DecodeError, UnicodeDecodeError, StartError)
 _decode_entry = msgspec.msgpack.Decoder(VersionedEntry).decode
 
 
@@ -213,10 +217,8 @@ class SqliteBanStorage(SqliteDatabase):
             body = msgspec.json.encode(record)
             rows.append((record.id, record.until, body, _checksum(record.id, record.until, body)))
         with self.writing() as database:
-            database.executemany(f"DELETE FROM {source} WHERE id = ?", [(record.id,) for record in records])
-            database.executemany(
-                f"INSERT OR REPLACE INTO {target} (id, until, body, checksum) VALUES (?, ?, ?, ?)", rows
-            )
+            _execute_for(database, f"DELETE FROM {source} WHERE id IN ({{}})", [(record.id,) for record in records])
+            _execute_for(database, f"INSERT OR REPLACE INTO {target} (id, until, body, checksum) VALUES {{}}", rows)
 
     def erase(self, id: str) -> None:
         self._delete_where("id = ?", id)
@@ -250,7 +252,7 @@ class SqliteBanStorage(SqliteDatabase):
             for _, id in changes:
                 row = database.execute(_SELECT_FROM_BOTH, (id, id)).fetchone()
                 changed[id] = None if row is None else self._read(*row)
-        except (sqlite3.Error, msgspec.DecodeError, UnicodeDecodeError, StartError) as error:
+        except _READ_ERRORS as error:
             self.record_error(error)
             return {}
         self._data_version = version
@@ -269,65 +271,90 @@ def _checksum(id: str, until: float | None, body: bytes) -> int:
     return zlib.crc32(body, zlib.crc32(f"{id}\n{end!r}\n".encode()))
 
 
-class SqliteRoomSetupStore:
-    """Persistent store of prepared rooms and invitations.
+def _execute_for(database: sqlite3.Connection, statement: str, rows: Sequence[tuple[object, ...]]) -> None:
+    """Execute a statement with a list of rows in place of `{}`.
 
-    Rows are numbered in order of writing, so that workers find new ones.
+    `executemany` would wait for Python's interpreter lock after each row, while it holds the file's write lock.
+    """
+    for start in range(0, len(rows), ROWS_PER_STATEMENT):
+        part = rows[start : start + ROWS_PER_STATEMENT]
+        placeholders = ",".join(f"({','.join('?' * len(row))})" for row in part)
+        database.execute(statement.format(placeholders), list(chain.from_iterable(part)))
+
+
+class SqliteRoomSetupStore:
+    """RoomSetupStore in the table "entries". Rows are numbered in order of writing, so that workers find new ones.
+
+    Releases before 0.7 read every row, but replace and delete rows by the columns `kind` and `id`, which an active entry
+    fills. An ended entry has a serial number there, because each random key would rewrite a page of the index.
     """
 
     def __init__(self, file: SqliteDatabase) -> None:
         """Create the table if necessary. Must be called within `file.reading()`."""
         self._file = file
+        self._has_written = False
         self._last_read = self._data_version = 0
         file.database.execute(
             "CREATE TABLE IF NOT EXISTS entries (number INTEGER PRIMARY KEY AUTOINCREMENT, "
             "kind TEXT NOT NULL, id TEXT NOT NULL, record BLOB NOT NULL, checksum INTEGER NOT NULL, UNIQUE (kind, id))"
         )
 
-    def load(self) -> Sequence[VersionedEntry]:
+    def load(self) -> Iterator[StoredEntry]:
         with self._file.reading():
             self._data_version = self._file.data_version  # must come first, so that no concurrent change is missed
-            self._last_read = 0
-            return self._read_new()
+            for row, entry in self._rows_after(self._file.reader, 0):
+                self._last_read = row
+                yield row, entry
 
-    def record(self, entries: Sequence[VersionedEntry]) -> None:
+    def record(self, entries: Sequence[VersionedEntry], last_row: int) -> None:
+        now = time.time()
         with self._file.writing() as database:
-            for entry in entries:
-                key = entry.key
-                row = database.execute("SELECT record, checksum FROM entries WHERE kind = ? AND id = ?", key).fetchone()
-                # Another worker may have stored a newer version.
-                if row is None or self._read(*row).stamp < entry.stamp:
-                    record = msgspec.msgpack.encode(entry)
-                    database.execute(
-                        "INSERT OR REPLACE INTO entries (kind, id, record, checksum) VALUES (?, ?, ?, ?)",
-                        (*key, record, zlib.crc32(record)),
-                    )
+            stored = {entry.key: entry.stamp for _, entry in self._rows_after(database, last_row)}
+            missing = (entry for entry in entries if entry.key not in stored or stored[entry.key] < entry.stamp)
+            (first,) = database.execute("SELECT coalesce(max(number), 0) + 1 FROM entries").fetchone()
+            rows = []
+            for serial, entry in enumerate(missing, first):
+                key = entry.key if entry.is_active(now) else ("", f"{serial:08x}")
+                record = msgspec.msgpack.encode(entry)
+                rows.append((*key, record, zlib.crc32(record)))
+            _execute_for(database, "INSERT OR REPLACE INTO entries (kind, id, record, checksum) VALUES {}", rows)
+        self._has_written = True
 
-    def erase(self, entries: Sequence[VersionedEntry]) -> None:
+    def erase(self, rows: Sequence[int]) -> None:
         with self._file.writing() as database:
-            database.executemany("DELETE FROM entries WHERE kind = ? AND id = ?", [entry.key for entry in entries])
+            _execute_for(database, "DELETE FROM entries WHERE number IN ({})", [(row,) for row in rows])
 
-    def read_changes(self) -> Sequence[VersionedEntry]:
-        if self._file.is_exclusive:
+    def read(self, row: int) -> VersionedEntry | None:
+        try:
+            found = self._file.reader.execute(
+                "SELECT record, checksum FROM entries WHERE number = ?", (row,)
+            ).fetchone()
+            return None if found is None else self._read(*found)
+        except _READ_ERRORS as error:
+            self._file.record_error(error)
+            return None
+
+    def read_changes(self) -> Sequence[StoredEntry]:
+        if self._file.is_exclusive and not self._has_written:
             return ()
+        self._has_written = False
         try:
             version = self._file.data_version
             if version == self._data_version:
                 return ()
-            entries = self._read_new()
-        except (sqlite3.Error, msgspec.DecodeError, StartError) as error:
+            rows = list(self._rows_after(self._file.reader, self._last_read))
+        except _READ_ERRORS as error:
             self._file.record_error(error)
             return ()
         self._data_version = version
-        return entries
+        self._last_read = rows[-1][0] if rows else self._last_read
+        return rows
 
-    def _read_new(self) -> list[VersionedEntry]:
-        rows = self._file.reader.execute(
-            "SELECT record, checksum, number FROM entries WHERE number > ? ORDER BY number", (self._last_read,)
-        ).fetchall()
-        entries = [self._read(record, checksum) for record, checksum, _ in rows]
-        self._last_read = rows[-1][2] if rows else self._last_read
-        return entries
+    def _rows_after(self, database: sqlite3.Connection, last_row: int) -> Iterator[StoredEntry]:
+        query = "SELECT number, record, checksum FROM entries WHERE number > ? ORDER BY number"
+        with contextlib.closing(database.execute(query, (last_row,))) as rows:
+            for row, record, checksum in rows:
+                yield row, self._read(record, checksum)
 
     def _read(self, record: bytes, checksum: int) -> VersionedEntry:
         """Decode a stored prepared room or invitation. Raise StartError if its checksum is wrong."""

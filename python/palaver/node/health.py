@@ -44,6 +44,7 @@ ISSUE_RULES: Final[dict[str, HealthIssuePolicy]] = {
     "full": HealthIssuePolicy(report_after_seconds=60),
     "certificate": HealthIssuePolicy(log_after_seconds=0),
     "state": HealthIssuePolicy(log_after_seconds=0),
+    "records": HealthIssuePolicy(log_after_seconds=3_600),
     "settings": HealthIssuePolicy(),
     "keys": HealthIssuePolicy(),
     "tokens": HealthIssuePolicy(),

@@ -16,6 +16,7 @@ from palaver.node.health import HealthIssue
 from palaver.observe.load import Resource
 from palaver.settings.addresses import redacted_source
 from palaver.settings.tls import certificate_expiry
+from palaver.signaling.record_kinds import kind_named
 from palaver.webhooks.callbacks import EVENT_CALLBACK
 
 if TYPE_CHECKING:
@@ -47,6 +48,7 @@ def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
     yield from check_readiness(node)
     yield from check_load(node)
     yield from check_state_directory(node)
+    yield from check_records(node)
     yield from check_settings(node)
     yield from check_acme(node)
     yield from check_expiries(node)
@@ -119,6 +121,13 @@ def check_state_directory(node: NodeParts) -> Iterator[HealthIssue]:
             "its bans, invitations, identity and generated secrets"
         )
         yield HealthIssue("state", "the state directory has been deleted", advice)
+
+
+def check_records(node: NodeParts) -> Iterator[HealthIssue]:
+    for name, until in (node.plane.rulings.missed_until | node.plane.register.missed_until).items():
+        if time.time() < until:
+            kind, summary = kind_named(name), "records have been evicted before the end of their lifetime"
+            yield HealthIssue("records", summary, f"{kind.remedy}; {kind.risk}", subject=name, may_wait=True)
 
 
 def check_settings(node: NodeParts) -> Iterator[HealthIssue]:

@@ -24,6 +24,7 @@ from palaver.protocol.errors import REASONS
 from palaver.settings import Settings
 from palaver.signaling.join_queue import JoinKind
 from palaver.signaling.plane import SignalingPlane
+from palaver.signaling.record_kinds import KINDS
 from palaver.version import VERSION, build
 
 if TYPE_CHECKING:
@@ -69,6 +70,7 @@ def metric_sources(node: NodeParts) -> dict[str, MetricSource]:
     sources: dict[str, MetricSource] = {
         "gateway": lambda: gateway_metrics(node.gateway),
         "signaling": lambda: signaling_metrics(node.plane),
+        "records": lambda: record_metrics(node.plane),
         "media": lambda: media_metrics(node.media),
         "connections": lambda: [connection_outcomes(node), *counters("media", {"moves": (reachability.moves, moves)})],
         "http": lambda: node.side_port.metrics(),  # the side port is created after its sources
@@ -388,6 +390,22 @@ def node_metrics(lag: LoopLag, draining: bool) -> list[Metric]:
         "draining": (float(draining), "Whether the node refuses new clients because it drains."),
     }
     return gauges("node", levels)
+
+
+def record_metrics(plane: SignalingPlane) -> list[Metric]:
+    def by_kind(counts: Mapping[str, int]) -> dict[tuple[str, ...], float]:
+        return {(kind,): counts.get(kind, 0) for kind in KINDS}
+
+    ended = by_kind(plane.rulings.count_ended() | plane.register.count_ended())
+    evicted = by_kind(plane.rulings.evictions + plane.register.evictions)
+    return [
+        Metric(
+            "records_ended", "gauge", "Number of stored records that have expired or are deleted.", ended, ("kind",)
+        ),
+        Metric(
+            "records_evicted", "counter", "Records that a limit has evicted within their lifetime.", evicted, ("kind",)
+        ),
+    ]
 
 
 def overload_metrics(overload: OverloadMonitor, plane: SignalingPlane) -> list[Metric]:

@@ -80,7 +80,7 @@ class TurnDriver:
             from palaver.turn import TurnService
 
             node = self._node
-            self._service = TurnService(node.live, node.plane.sessions, node.gateway, self._send)
+            self._service = TurnService(node.live, node.plane.sessions, node.gateway, self._send, node.plane.register)
         return self._service
 
     def _send(self, member: NodeIncarnation, message: wire.TurnRevocations) -> None:

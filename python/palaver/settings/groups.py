@@ -337,7 +337,7 @@ class LimitSettings(Struct, frozen=True, forbid_unknown_fields=True):
     prepared: Annotated[
         Count,
         "Maximum prepared rooms and invitations together; more are refused. Each takes about 1 KiB plus its content, in memory "
-        "and on disk. A node keeps as many records of expired entries, ended sessions and closed rooms.",
+        "and on disk. A node also keeps as many ended records of each kind, such as deleted rooms or ends of sessions.",
     ] = 100_000
 
 

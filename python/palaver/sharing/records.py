@@ -3,13 +3,15 @@
 A new record is sent to all members at once. Over a new link, both sides exchange their digest sums (the XOR of the record hashes
 in each bucket). Each side then requests the records that it lacks from one member after another, so that common records are sent
 once. The sums are also exchanged regularly, because two nodes without a link may have a common neighbour.
+
+The workers of a machine share one file. A worker writes its own records, and the worker with the lowest id writes those of other
+machines. Every other worker writes a record only if it is still missing in the file after STAND_IN_SECONDS.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from hashlib import blake2b
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final, Generic
 
 import msgspec
@@ -18,66 +20,17 @@ from palaver.links.port import Links, NodeIncarnation
 from palaver.sharing import wire
 from palaver.signaling.administration import ModerationService
 from palaver.signaling.bans import BanRecord
-from palaver.signaling.replicated_store import (
-    R,
-    ReplicatedEntryStore,
-    ReplicatedRecord,
-    ReplicatedStore,
-    VersionedEntry,
-)
+from palaver.signaling.replicated_store import R, ReplicatedEntryStore, ReplicatedStore, VersionedEntry
 
 log = logging.getLogger(__name__)
 
-BUCKETS: Final = 1024
-"""Number of hash buckets for record digests. With 100,000 records, two nodes exchange about a hundred digests to find one
-difference."""
-
-
-def digest_of(record: ReplicatedRecord) -> int:
-    return int.from_bytes(blake2b(wire.encode(record.stamp), digest_size=8).digest(), "little")
-
-
-class RecordDigests(Generic[R]):
-    """Hashes of all records in buckets, by which two nodes find the records that only one of them has."""
-
-    def __init__(self, records: Iterable[R] = ()) -> None:
-        self._records: dict[int, dict[int, R]] = {}
-        """Records by the number of their hash bucket, then by their digest."""
-        self._sums: dict[int, int] = {}
-        for record in records:
-            self.toggle(record)
-
-    def toggle(self, record: R) -> None:
-        """Add a record that is not in the set, or remove a record that is."""
-        digest = digest_of(record)
-        number = digest % BUCKETS
-        bucket = self._records.setdefault(number, {})
-        if bucket.pop(digest, None) is None:
-            bucket[digest] = record
-        self._sums[number] = self._sums.get(number, 0) ^ digest
-
-    def sums(self) -> dict[int, int]:
-        """Return the checksum (XOR of the record digests) of each non-empty hash bucket, for comparison with other nodes."""
-        return {number: sum for number, sum in self._sums.items() if sum}
-
-    def differing_buckets(self, sums: Mapping[int, int]) -> list[int]:
-        """Return the hash buckets whose checksums differ from another node's `sums`, and so contain different records."""
-        return [
-            bucket for bucket in sums.keys() | self._sums.keys() if sums.get(bucket, 0) != self._sums.get(bucket, 0)
-        ]
-
-    def digests_in(self, buckets: Iterable[int]) -> dict[int, list[int]]:
-        return {bucket: list(self._records.get(bucket, ())) for bucket in buckets}
-
-    def records_missing_from(self, digests: Mapping[int, Iterable[int]]) -> list[R]:
-        """Return the records that another node lacks, given that node's digests by bucket."""
-        records: list[R] = []
-        for number, theirs in digests.items():
-            ours = self._records.get(number, {})
-            records += [ours[digest] for digest in ours.keys() - theirs]
-        return records
-
-
+BATCH_SECONDS: Final = 0.1
+"""Minimum interval between two writes of records from other machines, in seconds."""
+STAND_IN_SECONDS: Final = 0.3
+"""Time that a worker waits for another worker to write a record, in seconds. A lock must be on all disks within a second, of
+which its owner may take half."""
+RETRY_SECONDS: Final = 3600.0
+"""Interval at which records that this node has declined are requested again, in seconds. Its clock or limits may have changed."""
 SYNC_SECONDS: Final = 5.0
 """Interval between anti-entropy rounds, in seconds. In each round, a node sends its checksums to one member, in rotation."""
 BUCKETS_AT_ONCE: Final = 64
@@ -85,32 +38,40 @@ BUCKETS_AT_ONCE: Final = 64
 PIECE_BYTES: Final = 64 * 1024
 """Approximate size of the records in one message, in bytes. Applying and writing them takes about 10 ms of CPU time."""
 
+IsSibling = Callable[[NodeIncarnation], bool]
+
 
 class RecordSync(Generic[R]):
     """Anti-entropy protocol that keeps one kind of records, such as bans, equal on all nodes.
 
-    `clock` returns monotonic seconds. `sweep` removes expired records. A subclass supplies the constructors of the three
-    messages, and applies the records that arrive.
+    `clock` returns monotonic seconds. `is_sibling` returns whether a member shares this node's file. A subclass supplies the
+    functions below, and applies the records that arrive.
     """
 
     _sums_message: Callable[[dict[int, int]], wire.Message]
     _request_message: Callable[[dict[int, list[int]]], wire.Message]
     _records_message: Callable[[list[bytes], bool], wire.Message]
+    _sweep: Callable[[], None]
+    _catch_up: Callable[[], None]
 
     def __init__(
-        self, links: Links, store: ReplicatedStore[R], sweep: Callable[[], object], clock: Callable[[], float]
+        self, links: Links, store: ReplicatedStore[R], clock: Callable[[], float], is_sibling: IsSibling
     ) -> None:
         self._links = links
-        self._digests = RecordDigests(store.records())
-        store.on_record_changed, store.on_local_change = self._digests.toggle, self.broadcast
+        self._store = store
+        self._digests = store.digests
+        store.on_local_change = self.broadcast
         store.has_others = lambda: bool(self._members)
-        self._sweep = sweep
+        self._is_sibling = is_sibling
         self._clock = clock
-        self._next_sums_at = 0.0
+        self._next_sums_at = self._next_batch_at = self._next_retry_at = 0.0
         self._members: dict[NodeIncarnation, None] = {}
         """Linked members as an ordered set, in the order in which they get their turn in the anti-entropy rounds."""
         self._sums: dict[NodeIncarnation, dict[int, int]] = {}
         """Per-bucket checksums that members have sent and that this node has not compared with its own yet."""
+        self._differences: dict[NodeIncarnation, dict[int, int]] = {}
+        """Result of the latest comparison with each member. A difference that has outlasted a request consists of records that
+        one side has purged, so its bucket is not requested again."""
         self._requested_from: NodeIncarnation | None = None
         self._missing: list[int] = []
         """Hash buckets whose records still have to be requested from the member that this node is synchronizing with."""
@@ -127,21 +88,40 @@ class RecordSync(Generic[R]):
     def unlinked(self, member: NodeIncarnation) -> None:
         del self._members[member]
         self._sums.pop(member, None)
+        self._differences.pop(member, None)
         if self._requested_from == member:
             self._missing = []
             self._request_buckets()
 
     def tick(self) -> None:
-        """Every SYNC_SECONDS, send the checksums to the next member and remove expired records. Call this regularly."""
+        """Write overdue records. Every SYNC_SECONDS, purge ended records and send the checksums to the next member."""
+        self._write_overdue()
         if self._clock() < self._next_sums_at:
             return
         self._next_sums_at = self._clock() + SYNC_SECONDS
+        if self._clock() >= self._next_retry_at:
+            self._next_retry_at = self._clock() + RETRY_SECONDS
+            self._differences.clear()
+        self._sweep()
         if self._members:
             member = next(iter(self._members))
             del self._members[member]
             self._members[member] = None
             self._send_sums(member)
-        self._sweep()
+
+    def _write_deadline(self, sender: NodeIncarnation) -> float:
+        siblings = filter(self._is_sibling, self._members)
+        if any(sibling == sender or sibling.node < self._links.me.node for sibling in siblings):
+            return self._clock() + STAND_IN_SECONDS
+        return self._next_batch_at
+
+    def _write_overdue(self) -> None:
+        if not self._store.has_overdue(now := self._clock()):
+            return
+        self._catch_up()
+        if self._store.has_overdue(now):
+            self._next_batch_at = now + BATCH_SECONDS
+            self._store.write_pending()
 
     def broadcast(self, records: Iterable[R]) -> None:
         for piece in _pieces(records):
@@ -153,6 +133,7 @@ class RecordSync(Generic[R]):
 
     def compare_sums(self, member: NodeIncarnation, message: wire.BanChecksums | wire.RoomSetupChecksums) -> None:
         """Compare a member's per-bucket checksums with this node's, and request the records of the buckets that differ."""
+        self._sweep()
         self._sums[member] = message.sums
         if self._requested_from is None:
             self._request_buckets()
@@ -161,14 +142,16 @@ class RecordSync(Generic[R]):
         self, member: NodeIncarnation, request: wire.BanRecordsRequest | wire.RoomSetupRecordsRequest
     ) -> None:
         """Send the records that the member's digests do not cover."""
-        *pieces, last = _pieces(self._digests.records_missing_from(request.digests))
+        missing = map(self._store.find_by_hash, self._digests.missing_from(request.digests))
+        *pieces, last = _pieces(record for record in missing if record is not None)
         for piece in pieces:
             wire.send(self._links, member, self._records_message(piece, False))
         wire.send(self._links, member, self._records_message(last, True))
 
-    def request_next(self, member: NodeIncarnation) -> None:
-        """Send the next request for records, after a member has answered the previous request completely."""
-        if member == self._requested_from:
+    def _on_records(self, member: NodeIncarnation, *, is_last: bool) -> None:
+        """Write the records that have been applied, and send the next request once a member has answered completely."""
+        self._write_overdue()
+        if is_last and member == self._requested_from:
             self._request_buckets()
 
     def _request_buckets(self) -> None:
@@ -177,7 +160,10 @@ class RecordSync(Generic[R]):
             self._requested_from = next(iter(self._sums), None)
             if self._requested_from is None:
                 return
-            self._missing = self._digests.differing_buckets(self._sums.pop(self._requested_from))
+            before = self._differences.get(self._requested_from, {})
+            differences = self._digests.differences(self._sums.pop(self._requested_from))
+            self._differences[self._requested_from] = differences
+            self._missing = [bucket for bucket, sum in differences.items() if sum != before.get(bucket)]
         assert self._requested_from is not None, "missing buckets are only known from a member's sums"
         buckets, self._missing = self._missing[:BUCKETS_AT_ONCE], self._missing[BUCKETS_AT_ONCE:]
         self._links.send(self._requested_from, wire.encode(self._request_message(self._digests.digests_in(buckets))))
@@ -215,7 +201,9 @@ MAX_CLOCK_SKEW_SECONDS: Final = 10.0
 class BanReplication(RecordSync[BanRecord]):
     """Replication of bans and revocations between this node and all others. Also detects clock skew between nodes."""
 
-    def __init__(self, links: Links, administration: ModerationService, clock: Callable[[], float]) -> None:
+    def __init__(
+        self, links: Links, administration: ModerationService, clock: Callable[[], float], is_sibling: IsSibling
+    ) -> None:
         self._administration, bans = administration, administration.ban_store
         self.clock_skews: dict[NodeIncarnation, float] = {}
         """Offsets of members' clocks from this node's clock, in seconds, if greater than MAX_CLOCK_SKEW_SECONDS."""
@@ -224,7 +212,8 @@ class BanReplication(RecordSync[BanRecord]):
         self._sums_message = lambda sums: wire.BanChecksums(sums, administration.wall())
         self._request_message = wire.BanRecordsRequest
         self._records_message = lambda records, is_last: wire.BanRecords(administration.wall(), records, is_last)
-        super().__init__(links, bans, lambda: bans.sweep(administration.wall()), clock)
+        self._sweep, self._catch_up = lambda: bans.sweep(administration.wall()), administration.catch_up
+        super().__init__(links, bans, clock, is_sibling)
 
     def unlinked(self, member: NodeIncarnation) -> None:
         super().unlinked(member)
@@ -235,9 +224,9 @@ class BanReplication(RecordSync[BanRecord]):
         self.compare_sums(member, message)
 
     def handle_records(self, member: NodeIncarnation, message: wire.BanRecords) -> None:
-        self._administration.apply_replicated(decode_known(message.rulings, BanRecord), message.now)
-        if message.is_last:
-            self.request_next(member)
+        records = decode_known(message.rulings, BanRecord)
+        self._administration.apply_replicated(records, message.now, self._write_deadline(member))
+        self._on_records(member, is_last=message.is_last)
 
     def _compare_clocks(self, member: NodeIncarnation, now: float | None) -> None:
         """Record and log a member's clock skew, which matters because each node checks the expiry of tokens by its own clock."""
@@ -260,13 +249,14 @@ class BanReplication(RecordSync[BanRecord]):
 class RoomSetupReplication(RecordSync[VersionedEntry]):
     """Replication of pre-configured rooms and guest invitations between this node and all others."""
 
-    def __init__(self, links: Links, store: ReplicatedEntryStore, clock: Callable[[], float]) -> None:
-        self._store = store
+    def __init__(
+        self, links: Links, store: ReplicatedEntryStore, clock: Callable[[], float], is_sibling: IsSibling
+    ) -> None:
+        self._apply, self._sweep, self._catch_up = store.apply_replicated, store.sweep, store.catch_up
         self._sums_message, self._request_message = wire.RoomSetupChecksums, wire.RoomSetupRecordsRequest
         self._records_message = wire.RoomSetupRecords
-        super().__init__(links, store, store.sweep, clock)
+        super().__init__(links, store, clock, is_sibling)
 
     def handle_records(self, member: NodeIncarnation, message: wire.RoomSetupRecords) -> None:
-        self._store.apply_replicated(decode_known(message.entries, VersionedEntry))
-        if message.is_last:
-            self.request_next(member)
+        self._apply(decode_known(message.entries, VersionedEntry), self._write_deadline(member))
+        self._on_records(member, is_last=message.is_last)

@@ -201,8 +201,8 @@ class RoomRouter:
             is_routed=is_routed,
         )
         self.owner_requests = OwnerRequestForwarder(self.ownership, answer, plane.room_queries.answer)
-        self.bans = BanReplication(links, plane.administration, clock)
-        self.room_setup = RoomSetupReplication(links, plane.register, clock)
+        self.bans = BanReplication(links, plane.administration, clock, is_sibling)
+        self.room_setup = RoomSetupReplication(links, plane.register, clock, is_sibling)
         self.hosted_media = hosted_media
         hosted_media.begin(links, plane)
         self.media = MediaNodes(

@@ -29,7 +29,9 @@ DECISIONS: Final = "decisions"
 """Feature of a node that understands `Snapshot.last_epoch` and the webhook event `decision_overruled`."""
 CONSENSUS: Final = "consensus"
 """Feature of a node that asks a leader about leases. It replaces "votes", without which nodes of 0.6 vote unanimously."""
-FEATURES: Final = REQUIRED_FEATURES | {CENSUS, DECISIONS, CONSENSUS}
+TURN_RECORDS: Final = "turn-records"
+"""Feature of a node that reads revocations of TURN from its records, and so needs no `TurnRevocations`."""
+FEATURES: Final = REQUIRED_FEATURES | {TURN_RECORDS, CENSUS, DECISIONS, CONSENSUS}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"
@@ -333,7 +335,7 @@ class VoteReply(Message, frozen=True):
 
 
 class TurnRevocations(Message, frozen=True):
-    """TURN credentials that may allocate no more, because their participants were removed."""
+    """TURN credentials that may allocate no more, from or to a member without the feature TURN_RECORDS."""
 
     route = "member", "member"
     revocations: list[TurnRevocation]

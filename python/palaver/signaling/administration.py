@@ -380,7 +380,7 @@ class ModerationService:
         """
         self._enforce(self.ban_store.catch_up())
 
-    def apply_replicated(self, records: Iterable[BanRecord], sent_at: float) -> None:
+    def apply_replicated(self, records: Iterable[BanRecord], sent_at: float, write_by: float | None = None) -> None:
         """Apply bans and revocations from another node of the cluster, and remove the affected participants.
 
         `sent_at` is the sender's clock at the time of sending. A ban keeps its remaining duration even if the clocks
@@ -389,7 +389,8 @@ class ModerationService:
         # Bans of this node's workers must be read first, because they may be among those received.
         self.catch_up()
         now = self.wall()
-        self._enforce(self.ban_store.apply_replicated([record.shift_clock(now - sent_at) for record in records], now))
+        shifted = [record.shift_clock(now - sent_at) for record in records]
+        self._enforce(self.ban_store.apply_replicated(shifted, now, write_by))
 
     def enforce_in(self, id: str) -> None:
         """Apply the bans and revocations in force to a room that this node has taken over, in case its owner missed some."""
@@ -477,7 +478,7 @@ class ModerationService:
         ban = self.ban_store.get(id)
         if ban is None or ban.kind != "ban" or ban.lifted or ban.has_expired(self.wall()):
             raise ProtocolError("not_found", "there is no such ban")
-        yield from self.ban_store.lift(id)
+        yield from self.ban_store.lift(id, self.wall())
         self._observe_record("ban_lifted", ban, actor, self.sessions.rooms.get(ban.room))
 
     @durable

@@ -17,8 +17,10 @@ from palaver.rooms.rights import RANK, Claims, shared_identities, viewer_prefix
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
 from palaver.signaling.ports import BanStorage
+from palaver.signaling.record_index import digest_of
+from palaver.signaling.record_kinds import KINDS, LIFTED_BAN_KIND
 from palaver.signaling.replicated_store import ReplicatedStore
-from palaver.signaling.write_queue import Change, WriteQueue
+from palaver.signaling.write_queue import Change, Write, WriteQueue
 
 OPERATOR_RANK: Final = max(RANK.values()) + 1
 """Rank of the node's operator, above all roles."""
@@ -50,6 +52,8 @@ class BanRecord(Struct, frozen=True):
     lifted: bool = False
     """Whether the ban was lifted before its expiry. The record stays as a tombstone, so that replication cannot restore the
     ban."""
+    lifted_at: float = 0.0
+    """Time at which the ban was lifted; 0 from releases before 0.7."""
 
     @property
     def key(self) -> str:
@@ -109,6 +113,10 @@ def creation_key(record: BanRecord) -> tuple[float, str]:
     return record.made_at, record.id
 
 
+def _lifting_key(record: BanRecord) -> tuple[float, str]:
+    return record.lifted_at or record.made_at, record.id
+
+
 def merge_records(records: Sequence[BanRecord], now: float) -> BanRecord | None:
     """Merge the unexpired bans or revocations of one target into the oldest, with the longest duration and highest rank.
 
@@ -144,14 +152,21 @@ class BanStore(ReplicatedStore[BanRecord]):
         self._by_expiry: SortedKeys[tuple[float, str]] = SortedKeys()
         """Expiry time and id of each record that expires, including lifted bans."""
         self._oldest_lifted: SortedKeys[tuple[float, str]] = SortedKeys()
-        """Creation time and id of each lifted ban, oldest first."""
-        self._apply(chain(ledger.load(), self._load_lifted()))
+        """Time of the lifting and id of each lifted ban, oldest first."""
+        self._apply(chain(ledger.load(), self._load_lifted()), is_stored=True)
 
     def __len__(self) -> int:
         return len(self._active)
 
     def get(self, id: str) -> BanRecord | None:
-        return self._records.get(id)
+        return self._records.get(hash(id))
+
+    def records(self) -> Iterable[BanRecord]:
+        """Return all records, including expired records and tombstones."""
+        return self._records.values()
+
+    def count_ended(self) -> dict[str, int]:
+        return {LIFTED_BAN_KIND: len(self._records) - len(self._active)}
 
     def add(self, records: Iterable[BanRecord]) -> Change[list[BanRecord]]:
         """Store bans and revocations, and return the records now in force, which may be older ones that were extended.
@@ -166,7 +181,7 @@ class BanStore(ReplicatedStore[BanRecord]):
         for record in requested:
             existing = in_force.get(record.subject) or self.find(record, record.made_at)
             merged = in_force[record.subject] = record if existing is None else existing.extended_by(record)
-            if merged is not existing or merged.id in self._unwritten:
+            if merged is not existing or hash(merged.id) in self._unwritten:
                 changed[record.subject] = merged
         to_write = list(changed.values())
         self._check_limits([record for record in to_write if record.id not in self._active])
@@ -174,7 +189,7 @@ class BanStore(ReplicatedStore[BanRecord]):
             yield from self._commit(to_write, "the ban or revocation cannot be stored")
         return [in_force[record.subject] for record in requested]
 
-    def lift(self, id: str) -> Change[None]:
+    def lift(self, id: str, now: float = 0.0) -> Change[None]:
         """Lift a ban, and all other bans of the same identity from the same room. Unknown ids are ignored.
 
         Raise ProtocolError unavailable if the change cannot be written; the ban then stays in force.
@@ -182,7 +197,7 @@ class BanStore(ReplicatedStore[BanRecord]):
         ban = self._active.get(id)
         if ban is None:
             return
-        lifted = [replace(record, lifted=True) for record in self._same_target(ban)]
+        lifted = [replace(record, lifted=True, lifted_at=now) for record in self._same_target(ban)]
         yield from self._commit(lifted, "the ban or revocation cannot be lifted")
 
     # --- changes by other workers and nodes ---
@@ -194,22 +209,38 @@ class BanStore(ReplicatedStore[BanRecord]):
             stored = {record.id: record for record in chain(self._ledger.load(), self._load_lifted())}
             deleted = [record.id for record in self.records() if record.id not in stored]
             changes = {**dict.fromkeys(deleted), **stored}
-        self._remove(id for id, record in changes.items() if record is None and id not in self._unwritten)
+        self._remove(id for id, record in changes.items() if record is None and hash(id) not in self._unwritten)
+        for record in filter(None, changes.values()):
+            if (unwritten := self._unwritten.get(hash(record.id))) and unwritten.stamp == record.stamp:
+                self._cancel_write(hash(record.id))
         changed = [record for record in changes.values() if record is not None and self._is_news(record)]
-        return self._merged_in_force(self._apply(changed))
+        return self._merged_in_force(self._apply(changed, is_stored=True))
 
     def _is_news(self, stored: BanRecord) -> bool:
         """Return whether another worker has written a record. The disk may lag behind this worker's memory, or be ahead."""
-        if stored.id in self._unwritten and not self._is_newer(stored):
+        if hash(stored.id) in self._unwritten and not self._is_newer(stored):
             return False
         return stored != self.get(stored.id) and not self._is_committing(stored)
 
-    def apply_replicated(self, records: Iterable[BanRecord], now: float) -> list[BanRecord]:
+    def apply_replicated(
+        self, records: Iterable[BanRecord], now: float, write_by: float | None = None
+    ) -> list[BanRecord]:
         """Apply bans and revocations from other nodes, in any order, and return the new and extended ones.
 
         They take effect before they are on disk, and `sweep` retries a failed write.
         """
-        return self._merged_in_force(self._merge(record for record in records if not record.has_expired(now)))
+        wanted = (record for record in records if not record.has_expired(now) and not self._is_evicted(record))
+        return self._merged_in_force(self._merge(wanted, write_by))
+
+    def _is_evicted(self, record: BanRecord) -> bool:
+        """Return whether a record is an unknown tombstone that is older than all those of a full table."""
+        if not record.lifted or self.get(record.id) is not None or self._excess_tombstones < 0:
+            return False
+        return _lifting_key(record) < next(iter(self._oldest_lifted))
+
+    @property
+    def _excess_tombstones(self) -> int:
+        return len(self._records) - len(self._active) - KINDS[LIFTED_BAN_KIND].limit(self._settings)
 
     def _merged_in_force(self, records: list[BanRecord]) -> list[BanRecord]:
         return [merged for record in records if not record.lifted and (merged := self.find(record)) is not None]
@@ -266,17 +297,36 @@ class BanStore(ReplicatedStore[BanRecord]):
 
     # --- records ---
 
+    def _is_newer(self, record: BanRecord) -> bool:
+        known = self.get(record.id)
+        return known is None or known.stamp < record.stamp
+
+    def _remove(self, ids: Iterable[str]) -> list[BanRecord]:
+        """Remove and return the records that exist for `ids`, which may iterate over an index."""
+        removed = list(filter(None, map(self.get, ids)))
+        for record in removed:
+            self._unindex(record)
+            self._cancel_write(hash(record.id))
+        return removed
+
+    def _prepare_write(self, records: list[BanRecord]) -> Write:
+        return partial(self._write, records)
+
     def _write(self, records: list[BanRecord]) -> None:
         if in_force := [record for record in records if not record.lifted]:
             self._ledger.record(in_force)
         if lifted := [record for record in records if record.lifted]:
             self._lift(lifted)
 
-    def _index(self, record: BanRecord) -> None:
+    def _replace(self, record: BanRecord) -> None:
+        if (known := self.get(record.id)) is not None:
+            self._unindex(known)
+        self._records[hash(record.id)] = record
+        self.digests.add(digest_of(record.stamp), hash(record.id))
         if record.until is not None:
             self._by_expiry.add((record.until, record.id))
         if record.lifted:
-            self._oldest_lifted.add(creation_key(record))
+            self._oldest_lifted.add(_lifting_key(record))
             return
         self._active[record.id] = record
         if record.kind == "ban":
@@ -285,10 +335,12 @@ class BanStore(ReplicatedStore[BanRecord]):
         self._count_by_room[record.room] += 1
 
     def _unindex(self, record: BanRecord) -> None:
+        del self._records[hash(record.id)]
+        self.digests.remove(digest_of(record.stamp))
         if record.until is not None:
             self._by_expiry.remove((record.until, record.id))
         if record.lifted:
-            self._oldest_lifted.remove(creation_key(record))
+            self._oldest_lifted.remove(_lifting_key(record))
             return
         del self._active[record.id]
         if record.kind == "ban":
@@ -328,14 +380,14 @@ class BanStore(ReplicatedStore[BanRecord]):
         if not self._begin_sweep(now, is_urgent=len(self._active) >= limit):
             return
         expired = self._remove(id for _, id in takewhile(lambda end: end[0] <= now, self._by_expiry))
-        tombstones = len(self._records) - len(self._active)
-        excess = self._remove(id for _, id in islice(self._oldest_lifted, max(0, tombstones - limit)))
+        excess = self._remove(id for _, id in islice(self._oldest_lifted, max(0, self._excess_tombstones)))
+        self._report_evictions(LIFTED_BAN_KIND, (_lifting_key(record)[0] for record in excess), now)
         if expired or excess:
-            self._erase_in_background(lambda: partial(self._purge, now, self._still_removed(excess)))
+            self._erase_in_background(partial(self._purge, now, excess))
 
-    def _purge(self, now: float, tombstones: list[BanRecord]) -> None:
-        self._ledger.purge(now)
-        self._erase(tombstones)
+    def _purge(self, now: float, tombstones: list[BanRecord]) -> Change[None]:
+        yield partial(self._ledger.purge, now)
+        yield partial(self._erase, [record for record in tombstones if self.get(record.id) is None])
 
     def _erase(self, records: Iterable[BanRecord]) -> None:
         for record in records:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from palaver.rooms.reservations import LeaseRequest
     from palaver.rooms.room import Room
     from palaver.signaling.bans import BanRecord
-    from palaver.signaling.replicated_store import VersionedEntry
+    from palaver.signaling.replicated_store import StoredEntry, VersionedEntry
 
 Direction = Literal["send", "recv"]
 TransportState = Literal["new", "connecting", "connected", "failed", "closed"]
@@ -332,18 +332,27 @@ class BanStorage(Protocol):
 
 
 class RoomSetupStore(Protocol):
-    """Durable storage of invitations and prepared rooms, which a BanStorage offers as its attribute `entries`."""
+    """Durable storage of entries in numbered rows, which a BanStorage offers as its attribute `entries`.
 
-    def load(self) -> Iterable[VersionedEntry]: ...
+    Rows with older versions of an entry may stay until the caller erases them.
+    """
 
-    def record(self, entries: Sequence[VersionedEntry]) -> None:
-        """Write all entries or none, replacing those with the same kind and id. Return when durable. Raise OSError on failure."""
+    def load(self) -> Iterable[StoredEntry]: ...
 
-    def erase(self, entries: Sequence[VersionedEntry]) -> None:
-        """Delete entries durably. Raise OSError on failure."""
+    def record(self, entries: Sequence[VersionedEntry], last_row: int) -> None:
+        """Write entries atomically and durably. Raise OSError on failure.
 
-    def read_changes(self) -> Iterable[VersionedEntry]:
-        """Return entries that other processes have recorded since `load` or the previous call. Never raise."""
+        The caller has read the rows up to `last_row`. Skip each entry that a later row has in the same or a newer version.
+        """
+
+    def erase(self, rows: Sequence[int]) -> None:
+        """Delete rows atomically and durably, as far as they exist. Raise OSError on failure."""
+
+    def read(self, row: int) -> VersionedEntry | None:
+        """Return the entry of a row, or None if the row is deleted or unreadable. Never raise."""
+
+    def read_changes(self) -> Sequence[StoredEntry]:
+        """Return the rows that any process has written since `load` or the previous call. Never raise."""
 
 
 class RoomDirectory(Protocol):

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import logging
 import math
 from abc import ABC, abstractmethod
+from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import chain, islice, takewhile
+from itertools import islice, takewhile
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from msgspec import Struct
@@ -17,21 +19,20 @@ from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
 from palaver.signaling.ports import RoomSetupStore
+from palaver.signaling.record_index import EntryIndex, EntrySummary, RecordDigests, digest_of
+from palaver.signaling.record_kinds import LOCK_KIND as LOCK_KIND
+from palaver.signaling.record_kinds import SAVED_ROOM_KIND as SAVED_ROOM_KIND
+from palaver.signaling.record_kinds import kind_named
 from palaver.signaling.write_queue import Change, Write, WriteQueue
 
+log = logging.getLogger(__name__)
+
 SWEEP_SECONDS: Final = 60.0
-"""Minimum interval between sweeps that purge expired and deleted records, in seconds."""
-MAX_BATCH: Final = 250
+"""Interval between sweeps that purge ended records, in seconds. Sweeps follow the wall clock, so all nodes purge together."""
+MAX_BATCH: Final = 1000
 """Maximum number of records in one background write, behind which a request may have to wait."""
 MAX_EXCESS_ENTRIES: Final = 1000
-"""Number of expired or deleted entries above `limits.prepared` that triggers an immediate sweep."""
-KEEP_ENDED_SECONDS: Final = 24 * 3600.0
-"""Time for which an expired entry is kept, in seconds, so that late guests learn why their invitation is refused."""
-
-SAVED_ROOM_KIND: Final = "saved room"
-"""Kind of the entries of `SavedRooms`. They expire within minutes, and do not count towards `limits.prepared`."""
-LOCK_KIND: Final = "lock"
-"""Kind of the entries of `RoomLocks`. They belong to rooms that are or were open, and do not count towards `limits.prepared`."""
+"""Number of ended entries above the limit of their kind, or of outdated rows on disk, that triggers an immediate sweep."""
 
 Key = tuple[str, str]
 """Key of a stored entry: its kind and its id."""
@@ -50,42 +51,50 @@ R = TypeVar("R", bound=ReplicatedRecord)
 
 
 class ReplicatedStore(ABC, Generic[R]):
-    """Records that every node has in memory and on disk. A subclass adds the storage, indexes and retention of its kind.
+    """Records that every node knows and has on disk. A subclass adds the storage, indexes and retention of its kind.
 
-    Only `_apply` and `_remove` may change `_records`. Otherwise, the indexes and the digests of replication become wrong.
-    Methods that return a `Change` must run in the queue `writes`.
+    A subclass must keep `digests` equal to its records. Methods that return a `Change` must run in the queue `writes`.
     """
 
     def __init__(self, writes: WriteQueue | None) -> None:
         self.writes = writes or WriteQueue()
-        self._records: dict[Hashable, R] = {}
-        self._unwritten: dict[Hashable, None] = {}
-        """Ordered set of the keys of records that are in force, but not on disk yet."""
+        self.digests = RecordDigests()
+        self.evictions: Counter[str] = Counter()
+        """Number of records that a limit has evicted within their lifetime, by kind."""
+        self.missed_until: dict[str, float] = {}
+        """Unix time at which the lifetime of the last evicted record ends, by kind."""
+        self._records: dict[int, R] = {}
+        """Records in memory, by the 64-bit `hash` of their key."""
+        self._unwritten: dict[int, R] = {}
+        """Records that are in force, but not on disk yet, by key hash."""
+        self._deferred: dict[int, float] = {}
+        """Deadlines of the unwritten records that wait for a batch, or for another worker to write them."""
         self._is_write_queued = False
         self._is_erasing = False
         self._committing: list[list[R]] = []
         """Records of the local changes that are being written. `catch_up` may read them before the change has ended."""
-        self._next_sweep = 0.0
-        self.on_record_changed: Callable[[R], None] = lambda record: None
-        """Callback for each record that is added to or removed from memory."""
+        self._swept_at = -math.inf
         self.on_local_change: Callable[[list[R]], None] = lambda records: None
         """Callback for the records that this node has changed, once they are in force."""
         self.has_others: Callable[[], bool] = lambda: False
         """Whether other nodes are linked, which apply a change later than this node."""
 
     @abstractmethod
-    def _write(self, records: list[R]) -> None:
-        """Write records durably, on the thread of the writer. Raise OSError on failure."""
+    def _prepare_write(self, records: list[R]) -> Write:
+        """Return the function that writes records durably, and raises OSError on failure."""
 
     @abstractmethod
-    def _index(self, record: R) -> None: ...
+    def _is_newer(self, record: R) -> bool: ...
 
     @abstractmethod
-    def _unindex(self, record: R) -> None: ...
+    def _replace(self, record: R) -> None:
+        """Put a record in force, in place of its known version."""
 
-    def records(self) -> Iterable[R]:
-        """Return all records, including expired records and tombstones."""
-        return self._records.values()
+    def _on_written(self) -> None:
+        """Do whatever must follow a successful write."""
+
+    def find_by_hash(self, key_hash: int) -> R | None:
+        return self._records.get(key_hash)
 
     @property
     def unwritten(self) -> int:
@@ -96,96 +105,113 @@ class ReplicatedStore(ABC, Generic[R]):
         """Write, apply and replicate a local change. If the write fails, raise ProtocolError with the text `failure`."""
         self._committing.append(records)
         try:
-            yield partial(self._write, records)
+            yield self._prepare_write(records)
         except OSError as error:
             raise ProtocolError("unavailable", f"{failure}: {error.strerror or error}") from error
         finally:
             self._committing.remove(records)
         # Another node's newer version may have arrived meanwhile.
-        self.on_local_change(self._apply(filter(self._is_newer, records)))
+        self.on_local_change(self._apply(filter(self._is_newer, records), is_stored=True))
+        self._on_written()
 
     def _is_committing(self, record: R) -> bool:
         return any(record in records for records in self._committing)
 
-    def _merge(self, records: Iterable[R]) -> list[R]:
-        """Apply and return the records that are newer than the known ones, and write them to disk in the background."""
-        applied = self._apply(filter(self._is_newer, records))
-        self._unwritten.update((record.key, None) for record in applied)
-        self.write_pending()
+    def _merge(self, records: Iterable[R], write_by: float | None = None) -> list[R]:
+        """Apply and return the records that are newer than the known ones, and write them to disk in the background.
+
+        With the deadline `write_by`, the write waits. The caller must then call `write_pending` once `has_overdue` is true.
+        """
+        applied = self._apply(filter(self._is_newer, records), write_by=write_by)
+        self._start_writing()
         return applied
 
-    def _is_newer(self, record: R) -> bool:
-        known = self._records.get(record.key)
-        return known is None or known.stamp < record.stamp
+    def _apply(self, records: Iterable[R], *, is_stored: bool = False, write_by: float | None = None) -> list[R]:
+        """Replace the known versions one by one, so that a lazy filter sees the records applied so far."""
+        applied = []
+        for record in records:
+            key_hash = hash(record.key)
+            self._replace(record)
+            applied.append(record)
+            if is_stored:
+                self._cancel_write(key_hash)
+                continue
+            if write_by is None:
+                self._deferred.pop(key_hash, None)
+            elif key_hash not in self._unwritten:
+                self._deferred[key_hash] = write_by
+            self._unwritten[key_hash] = record
+        return applied
+
+    def has_overdue(self, now: float) -> bool:
+        return bool(self._deferred) and min(self._deferred.values()) <= now
 
     def write_pending(self) -> None:
-        """Start to write the records that are in force, but not on disk."""
-        if self._unwritten and not self._is_write_queued:
+        """Start to write all records that are in force, but not on disk."""
+        self._deferred.clear()
+        self._start_writing()
+
+    def _start_writing(self) -> None:
+        if len(self._unwritten) > len(self._deferred) and not self._is_write_queued:
             self._is_write_queued = True
             self.writes.run_in_background(self._write_batch)
 
     def _write_batch(self) -> Change[None]:
-        batch = {key: self._records.get(key) for key in islice(self._unwritten, MAX_BATCH)}
         try:
-            yield partial(self._write, [record for record in batch.values() if record is not None])
+            yield lambda: None  # ends this turn of the event loop, so that all records of a request share a transaction
+            if batch := dict(islice(self._unwritten.items(), MAX_BATCH)):
+                yield self._prepare_write(list(batch.values()))
         except OSError:
             return  # the next sweep tries again
         finally:
             self._is_write_queued = False
-        for key, record in batch.items():
-            if self._records.get(key) is record:
-                self._unwritten.pop(key, None)
-        self.write_pending()
+        for key_hash, record in batch.items():
+            if self._unwritten.get(key_hash) is record:
+                self._cancel_write(key_hash)
+        self._on_written()
+        self._start_writing()
 
-    def _erase_in_background(self, erase: Callable[[], Write]) -> None:
-        """Queue the write that `erase` returns in its turn. No further sweep begins until the write has ended."""
+    def _cancel_write(self, key_hash: int) -> None:
+        self._unwritten.pop(key_hash, None)
+        self._deferred.pop(key_hash, None)
+
+    def _erase_in_background(self, erase: Callable[[], Change[None]]) -> None:
+        """Queue a change that deletes records from the disk. No further sweep begins until the change has ended."""
 
         def change() -> Change[None]:
             try:
-                with suppress(OSError):  # the records are removed again after a restart
-                    yield erase()
+                with suppress(OSError):  # the records are removed again after a restart, at the latest
+                    yield from erase()
             finally:
                 self._is_erasing = False
 
         self._is_erasing = True
         self.writes.run_in_background(change)
 
-    def _still_removed(self, records: list[R]) -> list[R]:
-        return [record for record in records if record.key not in self._records]
-
     def _begin_sweep(self, now: float, *, is_urgent: bool) -> bool:
-        """Return whether a sweep is due. If so, schedule the next sweep and retry failed writes."""
-        if self._is_erasing or (now < self._next_sweep and not is_urgent):
+        """Return whether a sweep is due. If so, retry failed writes."""
+        start = now - now % SWEEP_SECONDS
+        if self._is_erasing or (start == self._swept_at and not is_urgent):
             return False
-        self._next_sweep = now + SWEEP_SECONDS
-        self.write_pending()
+        self._swept_at = start
+        self._start_writing()
         return True
 
-    def _apply(self, records: Iterable[R]) -> list[R]:
-        """Replace the known versions in memory, one by one, so that a lazy filter sees the records applied so far."""
-        applied = []
-        for record in records:
-            self._remove([record.key])
-            self.on_record_changed(record)
-            self._records[record.key] = record
-            self._index(record)
-            applied.append(record)
-        return applied
-
-    def _remove(self, keys: Iterable[Hashable]) -> list[R]:
-        """Remove and return the records that exist for `keys`, which may iterate over an index."""
-        removed = [self._records.pop(key) for key in keys if key in self._records]
-        for record in removed:
-            self.on_record_changed(record)
-            self._unindex(record)
-        return removed
+    def _report_evictions(self, name: str, ends: Iterable[float], now: float) -> None:
+        """Count the evicted records of a kind that still matter, given the times of their ends. Log the first of a series."""
+        kind, before = kind_named(name), self.missed_until.get(name, 0.0)
+        if missed := [end + kind.lifetime for end in ends if end + kind.lifetime > now]:
+            self.evictions[name] += len(missed)
+            self.missed_until[name] = max(before, *missed)
+            if before <= now:
+                log.warning("records are evicted early, so %s: %s", kind.risk, kind.remedy, extra={"kind": name})
 
 
 class VersionedEntry(Struct, frozen=True):
     """One version of a prepared room or an invitation. Times are in seconds since the Unix epoch."""
 
     kind: str
-    """Type of the entry: "room", "invitation", "saved room" or "lock". Nodes of other releases may replicate further kinds."""
+    """Name of a row of `record_kinds.KINDS`. Nodes of other releases may replicate further kinds."""
     id: str
     version: int
     """Number that increases with each change: milliseconds since the Unix epoch, or the previous version plus one."""
@@ -211,15 +237,24 @@ class VersionedEntry(Struct, frozen=True):
     def end(self) -> float:
         return math.inf if self.until is None else self.until
 
+    @property
+    def ended_at(self) -> float:
+        """Time of the expiry, or of an earlier deletion. A kind with greater versions than milliseconds must set `until`."""
+        return min(self.end, self.version / 1000) if self.gone else self.end
+
     def is_active(self, now: float) -> bool:
         return not self.gone and now < self.end
 
 
-class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
-    """Replicated store of prepared rooms and invitations, by kind and id.
+StoredEntry = tuple[int, VersionedEntry]
+"""Number of a row on disk, and its entry. Later rows have greater numbers."""
 
-    Local changes are written to disk before they take effect, except with `write_behind`. Expired and deleted entries are kept
-    for a while, up to `limits.prepared` entries.
+
+class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
+    """Replicated store of all records but bans, by kind and id.
+
+    Local changes are written to disk before they take effect, except with `write_behind`. Of an entry that has ended and is
+    on disk, only a summary stays in memory. The store learns the numbers of all rows, also of its own, in `catch_up`.
     """
 
     def __init__(
@@ -237,26 +272,51 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         self._subscribers: dict[str, list[Callable[[VersionedEntry], object]]] = {}
         self._ids: dict[str, SortedKeys[str]] = {}
         """Ids of active entries by kind."""
-        self._active: set[Key] = set()
-        self._uncounted = 0
-        """Number of active entries of SAVED_ROOM_KIND and LOCK_KIND."""
-        self._ends: SortedKeys[tuple[float, Key]] = SortedKeys()
-        """Expiry times and keys of active entries."""
-        self._ended: SortedKeys[tuple[float, int, Key]] = SortedKeys()
-        """Time of removal, version and key of each expired or deleted entry, in the order in which `sweep` purges them."""
-        self._apply(disk.load() if disk is not None else ())
+        self._ends: SortedKeys[tuple[float, int]] = SortedKeys()
+        """Expiry times and key hashes of active entries."""
+        self._indexes: defaultdict[str, EntryIndex] = defaultdict(EntryIndex)
+        self._last_row = 0
+        self._committing_rows: list[StoredEntry] = []
+        """Rows that were read before their local change had ended."""
+        self._replaced_rows: dict[int, list[int]] = {}
+        """Rows of older versions, which must stay until the latest version is on disk, by key hash."""
+        self._outdated_rows: list[int] = []
+        """Rows of replaced and purged entries, which the next sweep deletes."""
+        self._outdated_at_sweep = 0
+        """Number of outdated rows that the latest sweep has not deleted. They make no further sweep urgent."""
+        for row, entry in disk.load() if disk is not None else ():
+            self._read_row(row, entry)
 
     def __len__(self) -> int:
         """Return the number of active entries that count towards `limits.prepared`."""
-        return len(self._active) - self._uncounted
+        return sum(index.active for name, index in self._indexes.items() if kind_named(name).is_prepared)
+
+    def count_ended(self) -> dict[str, int]:
+        return {kind: index.ended for kind, index in self._indexes.items()}
 
     def subscribe(self, kind: str, changed: Callable[[VersionedEntry], object]) -> None:
         """Call `changed` with each new version of an entry of this kind, from any node."""
         self._subscribers.setdefault(kind, []).append(changed)
 
     def get(self, kind: str, id: str) -> VersionedEntry | None:
-        """Return the latest version of an entry, which may be expired or deleted (see `VersionedEntry.is_active`), or None."""
-        return self._records.get((kind, id))
+        """Return the latest version of an entry, which may be expired or deleted (see `VersionedEntry.is_active`), or None.
+
+        Only an ended entry is read from the disk, not an active or unknown one.
+        """
+        return self._load(kind, hash((kind, id))) if kind in self._indexes else None
+
+    def version_of(self, kind: str, id: str) -> float:
+        """Return the version of an entry with the precision of a float, or 0, without reading the disk."""
+        summary = self._summary(kind, hash((kind, id))) if kind in self._indexes else None
+        return 0 if summary is None else summary.version
+
+    def records(self, *kinds: str) -> list[VersionedEntry]:
+        """Return all entries of these kinds, by default of all kinds. Reads each ended entry from the disk."""
+        keys = ((kind, key_hash) for kind in kinds or self._indexes for key_hash in self._indexes.get(kind, ()))
+        return [entry for kind, key_hash in keys if (entry := self._load(kind, key_hash))]
+
+    def find_by_hash(self, key_hash: int) -> VersionedEntry | None:
+        return next(filter(None, (self._load(kind, key_hash) for kind in self._indexes)), None)
 
     def after(self, kind: str, id: str = "") -> Iterator[VersionedEntry]:
         """Yield the active entries with ids greater than `id`, sorted by id.
@@ -265,7 +325,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         """
         self._expire(self._wall())
         for entry_id in self._ids.get(kind, SortedKeys()).after(id):
-            yield self._records[kind, entry_id]
+            yield self._records[hash((kind, entry_id))]
 
     def put(self, kind: str, id: str, body: bytes, until: float | None = None) -> Change[VersionedEntry]:
         """Create or update an entry.
@@ -284,8 +344,8 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         """Raise ProtocolError with `limit` if the entry is new and would exceed `limits.prepared`."""
         self.catch_up()
         self.sweep()
-        limit = self._settings.limits.prepared
-        if (kind, id) not in self._active and len(self) >= limit:
+        limit, known = self._settings.limits.prepared, self._summary(kind, hash((kind, id)))
+        if not (known and known.is_active) and len(self) >= limit:
             raise ProtocolError(
                 "limit",
                 f"this node stores at most {limit} prepared rooms and invitations",
@@ -300,7 +360,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
             yield from self._commit_entry(VersionedEntry(kind, id, 0, known.until, gone=True))
 
     def _next_version(self, entry: VersionedEntry) -> VersionedEntry:
-        known = self._records.get(entry.key)
+        known = self.get(*entry.key)
         version = max(entry.version or round(self._wall() * 1000), known.version + 1 if known is not None else 0)
         reach = max(entry.end, known.reach) if known is not None else entry.end
         return replace(entry, version=version, reach=reach)
@@ -319,85 +379,154 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         """
         if changed := self._merge(map(self._next_version, entries)):
             self.on_local_change(changed)
+        self.sweep()  # nothing else does at a standalone node
 
     # --- entries of other workers and nodes ---
 
     def catch_up(self) -> None:
         """Apply the entries that other worker processes of this node have written to the shared store."""
-        if self._disk is not None and (changes := self._disk.read_changes()):
-            self._apply(entry for entry in changes if self._is_newer(entry) and not self._is_committing(entry))
+        if self._disk is not None and ((rows := self._disk.read_changes()) or self._committing_rows):
+            rows, self._committing_rows = [*self._committing_rows, *rows], []
+            self._notify([entry for row, entry in rows if self._read_row(row, entry)])
 
-    def apply_replicated(self, entries: Iterable[VersionedEntry]) -> None:
+    def _read_row(self, row: int, entry: VersionedEntry) -> bool:
+        """Note that a version of an entry is on disk. If that version is newer than the known one, apply it and return True."""
+        self._last_row = max(self._last_row, row)
+        if self._committing and self._is_committing(entry):
+            self._committing_rows.append((row, entry))
+            return False
+        key_hash, is_newer = hash(entry.key), self._is_newer(entry)
+        if is_newer or self._is_known(entry):
+            self._replace(entry if is_newer else self._records.get(key_hash, entry), row)
+            self._cancel_write(key_hash)
+        elif key_hash in self._unwritten:
+            self._replaced_rows.setdefault(key_hash, []).append(row)
+        else:
+            self._outdated_rows.append(row)
+        return is_newer
+
+    def apply_replicated(self, entries: Iterable[VersionedEntry], write_by: float | None = None) -> None:
         """Apply entries from other cluster nodes, in any order, even if the entries cannot be written to disk."""
         # Entries of this node's workers must be read first, because they may be among those received.
         self.catch_up()
-        now = self._wall()
-        self._merge(entry for entry in entries if entry.reach + KEEP_ENDED_SECONDS > now)
+        self._merge(filter(self._is_wanted, entries), write_by)
         self.sweep()
+
+    def _is_wanted(self, entry: VersionedEntry) -> bool:
+        """Return False for an entry that replaces nothing, and that this node has purged or would have purged."""
+        now, index = self._wall(), self._indexes[entry.kind]
+        if entry.is_active(now) or index.get(hash(entry.key)) is not None:
+            return True
+        is_outlived = _purge_time(entry) <= now - now % SWEEP_SECONDS
+        return not is_outlived and (entry.ended_at, digest_of(entry.stamp)) >= index.oldest_kept
 
     # --- records ---
 
-    def _apply(self, entries: Iterable[VersionedEntry]) -> list[VersionedEntry]:
-        applied = super()._apply(entries)
-        for entry in applied:
-            for changed in self._subscribers.get(entry.kind, ()):
-                changed(entry)
+    def _summary(self, kind: str, key_hash: int) -> EntrySummary | None:
+        return self._indexes[kind].get(key_hash)
+
+    def _load(self, kind: str, key_hash: int) -> VersionedEntry | None:
+        if (entry := self._records.get(key_hash)) is not None or self._disk is None:
+            return entry
+        summary = self._summary(kind, key_hash)
+        return None if summary is None else self._disk.read(summary.row)
+
+    def _is_known(self, entry: VersionedEntry) -> bool:
+        summary = self._summary(entry.kind, hash(entry.key))
+        return summary is not None and summary.digest == digest_of(entry.stamp)
+
+    def _is_newer(self, entry: VersionedEntry) -> bool:
+        summary = self._summary(entry.kind, hash(entry.key))
+        if summary is None or summary.version != float(entry.version):
+            return summary is None or summary.version < entry.version
+        if summary.digest == digest_of(entry.stamp):
+            return False
+        known = self.get(*entry.key)
+        return known is None or known.stamp < entry.stamp
+
+    def _apply(
+        self, entries: Iterable[VersionedEntry], *, is_stored: bool = False, write_by: float | None = None
+    ) -> list[VersionedEntry]:
+        applied = super()._apply(entries, is_stored=is_stored, write_by=write_by)
+        self._notify(applied)
         return applied
 
-    def _write(self, entries: list[VersionedEntry]) -> None:
-        if self._disk is not None:
-            self._disk.record(entries)
+    def _notify(self, entries: list[VersionedEntry]) -> None:
+        for entry in entries:
+            for changed in self._subscribers.get(entry.kind, ()):
+                changed(entry)
 
-    def _index(self, entry: VersionedEntry) -> None:
-        if entry.gone:
-            self._ended.add(_removal_key(entry))
-            return
-        self._active.add(entry.key)
-        self._uncounted += entry.kind in (SAVED_ROOM_KIND, LOCK_KIND)
-        self._ids.setdefault(entry.kind, SortedKeys()).add(entry.id)
-        if entry.until is not None:
-            self._ends.add((entry.until, entry.key))
+    def _prepare_write(self, entries: list[VersionedEntry]) -> Write:
+        return (lambda: None) if self._disk is None else partial(self._disk.record, entries, self._last_row)
 
-    def _unindex(self, entry: VersionedEntry) -> None:
-        if entry.key in self._active:
-            self._deactivate(entry)
-        else:
-            self._ended.remove(_removal_key(entry))
+    def _on_written(self) -> None:
+        self.catch_up()
 
-    def _deactivate(self, entry: VersionedEntry) -> None:
-        """Remove an entry from the indexes of active entries."""
-        self._active.remove(entry.key)
-        self._uncounted -= entry.kind in (SAVED_ROOM_KIND, LOCK_KIND)
-        self._ids[entry.kind].remove(entry.id)
-        if entry.until is not None:
-            self._ends.remove((entry.until, entry.key))
+    def _replace(self, entry: VersionedEntry, row: int = 0) -> None:
+        """Put an entry in force. `row` is its row on disk, if that is known."""
+        key_hash, digest = hash(entry.key), digest_of(entry.stamp)
+        if self._summary(entry.kind, key_hash) and (previous_row := self._remove(entry.kind, key_hash).row):
+            self._replaced_rows.setdefault(key_hash, []).append(previous_row)
+        if row:
+            self._outdated_rows += self._replaced_rows.pop(key_hash, ())
+        is_active = entry.is_active(self._wall())
+        ended_at = math.inf if is_active else entry.ended_at
+        summary = EntrySummary(key_hash, digest, entry.version, ended_at, _purge_time(entry), row)
+        self._indexes[entry.kind].add(summary)
+        self.digests.add(digest, key_hash)
+        if is_active or not row:
+            self._records[key_hash] = entry
+        if is_active:
+            self._ids.setdefault(entry.kind, SortedKeys()).add(entry.id)
+            self._ends.add((entry.end, key_hash))
+
+    def _remove(self, kind: str, key_hash: int) -> EntrySummary:
+        summary, entry = self._indexes[kind].pop(key_hash), self._records.pop(key_hash, None)
+        self.digests.remove(summary.digest)
+        if entry is not None and summary.is_active:
+            self._ids[kind].remove(entry.id)
+            self._ends.remove((entry.end, key_hash))
+        return summary
 
     def _expire(self, now: float) -> None:
-        for _, key in list(takewhile(lambda end: end[0] <= now, self._ends)):
-            self._deactivate(self._records[key])
-            self._ended.add(_removal_key(self._records[key]))
+        for _, key_hash in list(takewhile(lambda end: end[0] <= now, self._ends)):
+            entry = self._records[key_hash]
+            self._replace(entry, self._remove(entry.kind, key_hash).row)
 
     def sweep(self) -> None:
-        """Purge expired and deleted entries that are past their retention time or exceed `limits.prepared`.
+        """Purge the ended entries that are past the lifetime or beyond the limit of their kind.
 
-        Run at most once per SWEEP_SECONDS, unless the excess has reached MAX_EXCESS_ENTRIES.
+        Run once per SWEEP_SECONDS, and whenever an excess has reached MAX_EXCESS_ENTRIES.
         """
-        now, limit = self._wall(), self._settings.limits.prepared
+        now = self._wall()
         self._expire(now)
-        excess = max(0, len(self._records) - len(self._active) - limit)
-        if not self._begin_sweep(now, is_urgent=excess >= MAX_EXCESS_ENTRIES):
+        limits = {kind: kind_named(kind).limit(self._settings) for kind in self._indexes}
+        excesses = [self._indexes[kind].ended - limit for kind, limit in limits.items()]
+        outdated = len(self._outdated_rows) - self._outdated_at_sweep
+        if not self._begin_sweep(now, is_urgent=max([outdated, *excesses]) >= MAX_EXCESS_ENTRIES):
             return
-        due = takewhile(lambda removal: removal[0] <= now, self._ended)
-        purged = self._remove(key for _, _, key in chain(due, islice(self._ended, excess)))
-        for entry in purged:  # or the keys would accumulate while the disk fails
-            self._unwritten.pop(entry.key, None)
-        if purged and (disk := self._disk) is not None:
-            self._erase_in_background(lambda: partial(disk.erase, self._still_removed(purged)))
+        for kind, limit in limits.items():
+            self._purge(kind, self._indexes[kind].find_outlived(self._swept_at))
+            evicted = self._purge(kind, self._indexes[kind].find_excess(limit))
+            self._report_evictions(kind, (summary.ended_at for summary in evicted), now)
+        self._outdated_at_sweep = len(self._outdated_rows)
+        if self._outdated_rows and self._disk is not None:
+            self._erase_in_background(partial(self._erase_outdated, self._disk))
+
+    def _purge(self, kind: str, key_hashes: list[int]) -> list[EntrySummary]:
+        purged = [self._remove(kind, key_hash) for key_hash in key_hashes]
+        for summary in purged:
+            self._cancel_write(summary.key_hash)
+            self._outdated_rows += filter(None, [summary.row, *self._replaced_rows.pop(summary.key_hash, ())])
+        return purged
+
+    def _erase_outdated(self, disk: RoomSetupStore) -> Change[None]:
+        """Delete all outdated rows or none, so that no replaced version outlasts its tombstone."""
+        rows = self._outdated_rows.copy()
+        yield partial(disk.erase, rows)
+        del self._outdated_rows[: len(rows)]
+        self._outdated_at_sweep = 0
 
 
-def _removal_key(entry: VersionedEntry) -> tuple[float, int, Key]:
-    """Return the key that orders expired and deleted entries for purging: time of removal, version and key.
-
-    Entries without an expiry time sort last, by version.
-    """
-    return entry.reach + KEEP_ENDED_SECONDS, entry.version, entry.key
+def _purge_time(entry: VersionedEntry) -> float:
+    return entry.reach + kind_named(entry.kind).lifetime

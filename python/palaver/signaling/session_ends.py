@@ -1,8 +1,7 @@
 """Records of why sessions have ended, at all nodes and on their disks, so that no client undoes an end by reconnecting.
 
 Only decisions are recorded: joins, leaves and timeouts write nothing. A closed room has one record for all its sessions, also
-for those that had expired before. The records are tombstones of the entry store, which keeps them for KEEP_ENDED_SECONDS
-and bounds them by `limits.prepared`, the oldest first.
+for those that had expired before. The records are tombstones of the entry store.
 """
 
 from __future__ import annotations
@@ -18,9 +17,9 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.events import YouMoved
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
-from palaver.signaling.replicated_store import KEEP_ENDED_SECONDS, ReplicatedEntryStore, VersionedEntry
+from palaver.signaling.record_kinds import KINDS, SESSION_ENDS_KIND
+from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
 
-ENTRY_KIND: Final = "session ends"
 MAX_ENDS: Final = 8
 """Maximum number of ends in the record of one identity in one room, so that no client can displace the records of others."""
 
@@ -60,11 +59,12 @@ class SessionEnds:
         return ends[0] if ends else None
 
     def _read(self, id: str) -> list[SessionEnd]:
-        entry = self.store.get(ENTRY_KIND, id)
-        if entry is None or entry.end + KEEP_ENDED_SECONDS <= self.wall():
+        entry = self.store.get(SESSION_ENDS_KIND, id)
+        if entry is None or entry.end + KINDS[SESSION_ENDS_KIND].lifetime <= self.wall():
             return []
         return msgspec.msgpack.decode(entry.body, type=list[SessionEnd])
 
     def _write(self, id: str, ends: list[SessionEnd]) -> None:
-        self.store.write_behind([VersionedEntry(ENTRY_KIND, id, 0, self.wall(), True, msgspec.msgpack.encode(ends))])
-        self.store.sweep()  # nothing else does at a standalone node
+        self.store.write_behind(
+            [VersionedEntry(SESSION_ENDS_KIND, id, 0, self.wall(), True, msgspec.msgpack.encode(ends))]
+        )

@@ -9,16 +9,15 @@ from __future__ import annotations
 import base64
 import hashlib
 import hmac
-from collections.abc import Iterable
 from typing import Final
 
 from palaver.sharing.wire import TurnKey, TurnRevocation
+from palaver.signaling.record_kinds import TURN_REVOCATION_KIND
+from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
 
 KEY_BYTES: Final = 32
 MAX_KEYS: Final = 256
 """Number of keys that are accepted. Only nodes that start together sign with different keys, and only for a moment."""
-MAX_REVOCATIONS: Final = 16_384
-"""Number of revocations that are kept; the oldest is forgotten first. A new member receives all of them in one message."""
 CLOCK_MARGIN_SECONDS: Final = 60
 """Time by which a revocation outlasts the credentials, in seconds. Their issuer may have had a clock that is ahead."""
 WHOLE_ROOM: Final = ""
@@ -34,17 +33,27 @@ def digest_name(name: str) -> str:
     return hashlib.blake2b(name.encode(errors="surrogatepass"), digest_size=12).hexdigest()
 
 
+def entry_of(revocation: TurnRevocation) -> VersionedEntry:
+    """Return the record of a revocation. Its version is the revoked expiry, so that the revocation that covers more wins."""
+    id, until = f"{revocation.room}:{revocation.participant}", float(revocation.until)
+    return VersionedEntry(TURN_REVOCATION_KIND, id, revocation.until * 1000, until, gone=True, reach=until)
+
+
+def revocation_of(entry: VersionedEntry) -> TurnRevocation:
+    room, _, participant = entry.id.partition(":")
+    return TurnRevocation(room, participant, entry.version // 1000)
+
+
 class TurnCredentials:
     """Issuer of user names and passwords. Times are in seconds since the Unix epoch."""
 
-    def __init__(self) -> None:
+    def __init__(self, store: ReplicatedEntryStore) -> None:
+        self._store = store
         self.key: TurnKey | None = None
         """Key that signs new credentials; None until a TURN server has contributed one."""
         self.accepted: dict[str, bytes] = {}
         """Secrets of all keys that may have signed credentials, by key id."""
         self._key_id = ""
-        self._revoked: dict[tuple[str, str], int] = {}
-        """Latest revoked expiry by the digests of room and identity, oldest revocation first."""
         self._latest_expiry = 0
         """Latest expiry of the credentials that this node has issued. A reload may have shortened their lifetime since."""
 
@@ -69,28 +78,20 @@ class TurnCredentials:
         username = f"{expiry}:{self._key_id}:{room}:{identity}"
         return username, base64.b64encode(hmac.digest(self.key.secret, username.encode(), "sha1")).decode()
 
-    def make_revocation(self, room: str, identity: str | None, now: float, seconds: float) -> TurnRevocation:
-        """Return a revocation of all credentials so far of an identity, or with None of a room. `seconds` is their lifetime."""
+    def revoke(self, room: str, identity: str | None, now: float, seconds: float) -> TurnRevocation:
+        """Revoke all credentials so far of an identity, or with None of a room. `seconds` is their lifetime."""
         room, identity = digest_name(room), WHOLE_ROOM if identity is None else digest_name(identity)
         of_other_nodes = max(int(now + seconds) + CLOCK_MARGIN_SECONDS, self._revoked_until(room, identity) + 1)
-        return TurnRevocation(room, identity, max(self._latest_expiry, of_other_nodes))
-
-    def add_revocations(self, revocations: Iterable[TurnRevocation], now: float) -> list[TurnRevocation]:
-        """Record revocations, and return those that were not known yet."""
-        added = []
-        for revocation in revocations:
-            subject = revocation.room, revocation.participant
-            if revocation.until > max(now, self._revoked.get(subject, 0)):
-                self._revoked.pop(subject, None)
-                self._revoked[subject] = revocation.until
-                added.append(revocation)
-                if len(self._revoked) > MAX_REVOCATIONS:
-                    del self._revoked[next(iter(self._revoked))]
-        return added
+        revocation = TurnRevocation(room, identity, max(self._latest_expiry, of_other_nodes))
+        self._store.write_behind([entry_of(revocation)])
+        return revocation
 
     def list_revocations(self, now: float) -> list[TurnRevocation]:
-        """Return the revocations whose credentials have not expired."""
-        return [TurnRevocation(*subject, until) for subject, until in self._revoked.items() if until > now]
+        """Return the revocations whose credentials have not expired, oldest first."""
+        entries = sorted(self._store.records(TURN_REVOCATION_KIND), key=lambda entry: entry.version)
+        return [revocation_of(entry) for entry in entries if entry.end > now]
 
     def _revoked_until(self, room: str, identity: str) -> int:
-        return max(self._revoked.get((room, identity), 0), self._revoked.get((room, WHOLE_ROOM), 0))
+        of_identity = self._store.version_of(TURN_REVOCATION_KIND, f"{room}:{identity}")
+        of_room = self._store.version_of(TURN_REVOCATION_KIND, f"{room}:{WHOLE_ROOM}")
+        return int(max(of_identity, of_room)) // 1000

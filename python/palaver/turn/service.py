@@ -4,8 +4,8 @@
 |---|---|---|---|
 | URLs, addresses and key of a TURN server | its node | all members | `NodeStatus.turn` |
 | addresses of a media engine | its node | all members | `NodeStatus.engine_addresses` |
-| a revocation | the room's owner | all members | `TurnRevocations` |
-| all revocations in force | each member | a newly linked member | `TurnRevocations` |
+| a revocation | the room's owner | all members | a replicated record |
+| a revocation, and all of them over a new link | each member | members of release 0.6 | `TurnRevocations` |
 
 A node without a server of its own issues credentials for those of the others.
 """
@@ -35,7 +35,9 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.settings.addresses import host_addresses, split_host_and_port, url_host
 from palaver.sharing.clients.remote_clients import RemoteClient
-from palaver.sharing.wire import NodeStatus, TurnKey, TurnRevocation, TurnRevocations, TurnStatus
+from palaver.sharing.wire import TURN_RECORDS, NodeStatus, TurnKey, TurnRevocation, TurnRevocations, TurnStatus
+from palaver.signaling.record_kinds import TURN_REVOCATION_KIND
+from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.storage.private_file import read_private, write_private
 from palaver.turn.addresses import (
     CLIENT_HOST,
@@ -46,7 +48,7 @@ from palaver.turn.addresses import (
     tls_urls,
     udp_urls,
 )
-from palaver.turn.credentials import KEY_BYTES, TurnCredentials, key_id
+from palaver.turn.credentials import KEY_BYTES, TurnCredentials, entry_of, key_id, revocation_of
 from palaver.turn.server import LocalTurnServer
 
 log = logging.getLogger(__name__)
@@ -55,6 +57,8 @@ STATE_FILE: Final = "turn.state"
 MAX_STATE_BYTES: Final = 4 << 20
 LOST_NODE_SECONDS: Final = 60.0
 """Time for which packets still go to a node without a link, in seconds. Its event loop may be blocked while its threads run."""
+MAX_SENT_REVOCATIONS: Final = 16_384
+"""Number of revocations that a member of release 0.6 keeps."""
 MAX_FORMER_ADDRESSES: Final = 64
 MAX_DEPARTED: Final = 16_384
 """Number of identities whose recent rooms are remembered after they have left, for a later ban."""
@@ -74,10 +78,11 @@ class ClusterNode(NamedTuple):
 
 
 class _SavedState(Struct):
-    """Key and revocations, which keep credentials valid and revoked ones invalid across a restart."""
+    """Content of STATE_FILE, whose key keeps credentials valid across a restart."""
 
     key: TurnKey
     revocations: list[TurnRevocation]
+    """Revocations that release 0.6 has saved. They stay until they expire, because their records may not be on disk yet."""
 
 
 class TurnService:
@@ -92,14 +97,18 @@ class TurnService:
         sessions: SessionManager,
         gateway: ClientGateway,
         send: Callable[[NodeIncarnation, TurnRevocations], None],
+        store: ReplicatedEntryStore | None = None,
     ) -> None:
+        """Create the service. Without the node's `store`, revocations are neither stored nor replicated."""
         self.server: LocalTurnServer | None = None
         self.status: TurnStatus | None = None
         """Description of this node's server for the other members, as of the latest `update`."""
         self.is_drained = False
         """Whether a drain has ended all allocations, so that the server refuses new ones."""
         self._live, self._sessions, self._gateway, self._send = live, sessions, gateway, send
-        self._credentials = TurnCredentials()
+        self._store = ReplicatedEntryStore(None, live, time.time) if store is None else store
+        self._store.subscribe(TURN_REVOCATION_KIND, self._on_revocation)
+        self._credentials = TurnCredentials(self._store)
         self._members: dict[NodeIncarnation, ClusterNode] = {}
         self._recent: dict[str, tuple[ClusterNode, float]] = {}
         """Members that have announced their status, with the time when each was last linked, by node id."""
@@ -107,7 +116,9 @@ class TurnService:
         """URLs and addresses of this machine's UDP port, which may belong to another worker."""
         self._bound: list[Address] = []
         self._engines: dict[Address, Address] = {}
-        self._unsent: list[TurnRevocation] = []
+        self._earlier_members: set[NodeIncarnation] = set()
+        """Members whose release does not read revocations from its records."""
+        self._saved_revocations: list[TurnRevocation] = []
         self._departed: OrderedDict[str, tuple[str, ...]] = OrderedDict()
         """Rooms that each identity has left with valid credentials, oldest departure first."""
         self._saving: asyncio.Future[None] | None = None
@@ -127,7 +138,8 @@ class TurnService:
         if self.server is not None:  # a worker that becomes the first one has had a server without the port
             self.server.close()
         self.server = server
-        self._credentials.add_revocations(saved.revocations, time.time())
+        self._saved_revocations = [revocation for revocation in saved.revocations if revocation.until > time.time()]
+        self.add_revocations(self._saved_revocations)
         server.revoke(self._credentials.list_revocations(time.time()))
         self._bound = [*_expand_wildcards(server.bound_addresses)]
         self._gateway.table.turn = server.accept
@@ -206,25 +218,17 @@ class TurnService:
             self._revoke(room.id, None)
 
     def _revoke(self, room: str, identity: str | None) -> None:
-        seconds = self._live.media.turn_ttl_seconds
-        revocation = self._credentials.make_revocation(room, identity, time.time(), seconds)
-        self.add_revocations([revocation])
-        if self._members:
-            if not self._unsent:  # a ban can end thousands of sessions in one turn
-                asyncio.get_running_loop().call_soon(self._send_revocations)
-            self._unsent.append(revocation)
-
-    def _send_revocations(self) -> None:
-        message, self._unsent = TurnRevocations(self._unsent), []
-        for member in self._members:
-            self._send(member, message)
+        revocation = self._credentials.revoke(room, identity, time.time(), self._live.media.turn_ttl_seconds)
+        for member in self._earlier_members:
+            self._send(member, TurnRevocations([revocation]))
 
     def add_revocations(self, revocations: Iterable[TurnRevocation]) -> None:
-        """End the allocations that these revocations cover, and refuse their credentials."""
-        if added := self._credentials.add_revocations(revocations, time.time()):
-            self._is_saved = False
-            if self.server is not None:
-                self.server.revoke(added)
+        """Record revocations of release 0.6, which ends the allocations that they cover and refuses their credentials."""
+        self._store.apply_replicated(map(entry_of, revocations))
+
+    def _on_revocation(self, entry: VersionedEntry) -> None:
+        if self.server is not None:
+            self.server.revoke([revocation_of(entry)])
 
     # --- cluster ---
 
@@ -243,11 +247,13 @@ class TurnService:
         self, members: Sequence[ClusterNode], engine: Sequence[str], public: Sequence[str], *, is_draining: bool
     ) -> None:
         """Apply the current settings and members. `engine` are this node's media addresses, and `public` its public IPs."""
-        previous, self._members = self._members, {member.incarnation: member for member in members}
-        newcomers = self._members.keys() - previous.keys()
+        self._members = {member.incarnation: member for member in members}
+        announced = (member for member in members if member.status.features)
+        earlier = {member.incarnation for member in announced if TURN_RECORDS not in member.status.features}
+        newcomers, self._earlier_members = earlier - self._earlier_members, earlier
         if newcomers and (revocations := self._credentials.list_revocations(time.time())):
             for member in newcomers:
-                self._send(member, TurnRevocations(revocations))
+                self._send(member, TurnRevocations(revocations[-MAX_SENT_REVOCATIONS:]))
         self.add_keys(member.status for member in members)
         if (server := self.server) is None:
             return
@@ -313,7 +319,7 @@ class TurnService:
     # --- life cycle ---
 
     def tick(self) -> None:
-        """Read the server's counters, and save changed state. An `update` must follow, in case the server has restarted."""
+        """Read the server's counters, and save a changed key. An `update` must follow, in case the server has restarted."""
         if self.server is not None and not self.server.sample():
             self.server.revoke(self._credentials.list_revocations(time.time()))
         if self._saving is None or self._saving.done():
@@ -343,7 +349,7 @@ class TurnService:
         if self._is_saved or self._file is None or self._credentials.key is None:
             return
         self._is_saved = True
-        state = _SavedState(self._credentials.key, self._credentials.list_revocations(time.time()))
+        state = _SavedState(self._credentials.key, self._saved_revocations)
         self._saving = asyncio.get_running_loop().run_in_executor(None, _write_state, self._file, state)
 
     def _load(self) -> _SavedState | None:
@@ -361,7 +367,7 @@ def _write_state(file: Path, state: _SavedState) -> None:
     try:
         write_private(file, msgspec.msgpack.encode(state), MAX_STATE_BYTES)
     except SettingsError as error:
-        log.warning("the key and the revocations of the TURN server will be lost at a restart: %s", error)
+        log.warning("the key of the TURN server will be lost at a restart: %s", error)
 
 
 def _fill_in(urls: Iterable[str], host: str) -> list[str]:

@@ -64,6 +64,7 @@ ALERTS = {
     "full": "PalaverFull",
     "certificate": "PalaverCertificateEnds",
     "state": "PalaverStateLost",
+    "records": "PalaverRecordsEvicted",
     "settings": "PalaverSettingsBroken",
     "keys": "PalaverKeySetMissing",
     "tokens": "PalaverRefusesTokens",

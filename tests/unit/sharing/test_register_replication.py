@@ -7,6 +7,7 @@ import pytest
 from harness.ledger import run_now
 from harness.nodes import Cluster
 from palaver.sharing import wire
+from palaver.signaling.record_kinds import KINDS
 from palaver.signaling.replicated_store import ReplicatedEntryStore
 
 NODES = "abcde"
@@ -43,7 +44,7 @@ def test_replicated_store_entry_reaches_all_nodes_and_survives_their_restart(clu
 def test_returning_node_catches_up_on_the_replicated_store_and_revives_no_deleted_entry(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("palaver.signaling.replicated_store.KEEP_ENDED_SECONDS", 60.0)  # a day takes a minute to play
+    monkeypatch.setitem(KINDS, "room", KINDS["room"]._replace(lifetime=10.0))  # a day takes a minute to play
     for id in ("changed", "dropped", "short"):
         run_now(register(cluster, "a").put("room", id, b"1"))
     cluster.advance(0.1)

@@ -14,7 +14,8 @@ from palaver.protocol import events
 from palaver.signaling.administration import OPERATOR
 from palaver.signaling.moves import FOLLOW_SECONDS
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.replicated_store import KEEP_ENDED_SECONDS, MAX_EXCESS_ENTRIES, SWEEP_SECONDS
+from palaver.signaling.record_kinds import DAY
+from palaver.signaling.replicated_store import MAX_EXCESS_ENTRIES, SWEEP_SECONDS
 
 MOVE = events.YouMoved("operator", "shed", 1, "token")
 PAST_GRACE_SECONDS = 60.0
@@ -112,7 +113,7 @@ def test_room_that_has_reached_its_maximum_duration_stays_closed_after_a_restart
     previous = away(stage, stage.connect())
     stage.advance(6.0)
     stage = Stage(ledger=stage.ledger)
-    stage.advance(KEEP_ENDED_SECONDS)
+    stage.advance(DAY)
     assert refusal(stage, stage.connect(), resume=previous)["closeCode"] == 4506
     stage.advance(6.0)
     assert refusal(stage, stage.connect(), resume=previous)["reason"] == "not_found"

@@ -15,7 +15,7 @@ from palaver.protocol.types import Role
 from palaver.rooms.rights import RANK
 from palaver.signaling.administration import OPERATOR
 from palaver.signaling.invitations import ALPHABET, ENCODER_SUFFIX, MAX_PER_ROOM, REJOIN_SECONDS
-from palaver.signaling.replicated_store import KEEP_ENDED_SECONDS
+from palaver.signaling.record_kinds import DAY
 
 
 def guest(stage: Stage, invitation: dict[str, Any], own: str, **params: Any) -> Client:
@@ -91,7 +91,7 @@ def test_used_expired_or_revoked_invitation_is_refused_with_the_reason(stage: St
     assert owner.call("revokeInvitation", id=wrong["id"]) == {"changed": False}
     assert why_not(stage, wrong, "ben") == ("invitation_over", "revoked")
     assert [each["id"] for each in owner.call("listInvitations")["invitations"]] == [single["id"]]
-    stage.advance(KEEP_ENDED_SECONDS + 120)
+    stage.advance(DAY + 120)
     stage.plane.register.sweep()
     assert why_not(stage, short, "ben") == ("token_invalid", None)
 
@@ -128,7 +128,7 @@ def test_invitation_used_as_an_encoders_stream_key_is_refused_once_it_expires(st
 def test_authenticated_guest_cannot_join_after_the_expired_invitation_is_deleted(stage: Stage) -> None:
     invitation = stage.enter("olga", role="owner").call("createInvitation", ttlS=60)
     anna = stage.connect(bearer=f"{invitation['code']}~abcdefgh")
-    stage.advance(KEEP_ENDED_SECONDS + 120)
+    stage.advance(DAY + 120)
     stage.plane.register.sweep()
     assert stage.plane.register.get("invitation", invitation["id"]) is None
     with pytest.raises(Refusal, match="invitation_over"):
@@ -221,7 +221,7 @@ def test_malformed_invitation_codes_are_refused_with_specific_messages(stage: St
 def test_guest_is_refused_if_the_invitation_use_cannot_be_stored(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     invitation = stage.enter("olga", role="owner").call("createInvitation", uses=1)
 
-    def fails(entries: object) -> None:
+    def fails(*arguments: object) -> None:
         raise OSError(28, "No space left on device")
 
     assert isinstance(stage.ledger, MemoryBanStorage)

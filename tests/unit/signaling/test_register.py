@@ -16,8 +16,8 @@ from palaver.errors import StartError
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import LiveSettings
+from palaver.signaling.record_kinds import DAY
 from palaver.signaling.replicated_store import (
-    KEEP_ENDED_SECONDS,
     MAX_EXCESS_ENTRIES,
     SWEEP_SECONDS,
     ReplicatedEntryStore,
@@ -86,7 +86,7 @@ def test_replicated_store_keeps_an_expired_entry_for_a_day_after_its_latest_expi
     register = register_of(ledger, clock)
     register.put("room", "a", b"", until=clock.now + 3600)
     register.put("room", "a", b"", until=clock.now)
-    clock.now += KEEP_ENDED_SECONDS + 3599
+    clock.now += DAY + 3599
     register.sweep()
     assert register.get("room", "a") is not None
     clock.now += SWEEP_SECONDS
@@ -105,7 +105,7 @@ def test_replicated_store_bounds_the_number_of_its_tombstones(clock: Clock) -> N
         assert len(list(register.records())) <= MAX_EXCESS_ENTRIES + 12
     clock.now += SWEEP_SECONDS
     register.sweep()
-    assert {each.id for each in ledger.entries.load()} == {str(MAX_EXCESS_ENTRIES + 90 + each) for each in range(10)}
+    assert {each.id for _, each in ledger.entries.load()} == {str(MAX_EXCESS_ENTRIES + 90 + each) for each in range(10)}
 
 
 def test_replicated_store_on_a_full_disk_refuses_local_writes_and_retries_those_of_other_nodes(
@@ -114,7 +114,7 @@ def test_replicated_store_on_a_full_disk_refuses_local_writes_and_retries_those_
     ledger = MemoryBanStorage()
     register = register_of(ledger, clock)
 
-    def fail(entries: object) -> None:
+    def fail(*arguments: object) -> None:
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(ledger.entries, "record", fail)
@@ -128,7 +128,7 @@ def test_replicated_store_on_a_full_disk_refuses_local_writes_and_retries_those_
     monkeypatch.undo()
     clock.now += SWEEP_SECONDS
     register.sweep()
-    assert ledger.entries.load() == [told]
+    assert ledger.entries.load() == [(1, told)]
 
 
 def test_room_cannot_be_prepared_if_the_storage_backend_does_not_support_it(clock: Clock) -> None:
@@ -148,7 +148,7 @@ def test_worker_processes_sharing_the_prepared_room_store_converge_on_the_later_
     second.catch_up()
     assert heard == [b"2"]
     assert second.put("room", "a", b"3").version > first.get("room", "a").version
-    ledgers[0].entries.record([first.get("room", "a")])  # it is late
+    ledgers[0].entries.record([first.get("room", "a")], 2)  # it is late
     first.catch_up()
     assert first.get("room", "a").body == b"3"
 

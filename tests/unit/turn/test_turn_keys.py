@@ -1,13 +1,21 @@
 """Keys and revocations of the built-in TURN servers."""
 
+from harness.settings import node_settings
+from palaver.ledger import MemoryBanStorage
+from palaver.settings import LiveSettings
 from palaver.sharing.wire import TurnKey
-from palaver.turn.credentials import MAX_KEYS, MAX_REVOCATIONS, TurnCredentials, key_id
+from palaver.signaling.replicated_store import ReplicatedEntryStore
+from palaver.turn.credentials import MAX_KEYS, TurnCredentials, key_id
 
 NOW, TTL = 1_800_000_000.0, 600.0
 
 
-def issuer():
-    credentials = TurnCredentials()
+def new_store():
+    return ReplicatedEntryStore(MemoryBanStorage().entries, LiveSettings(node_settings()), lambda: NOW)
+
+
+def issuer(store=None):
+    credentials = TurnCredentials(new_store() if store is None else store)
     credentials.add_key(TurnKey(5.0, b"first"))
     return credentials
 
@@ -30,19 +38,20 @@ def test_each_revocation_covers_earlier_credentials_and_spares_later_ones_within
     credentials = issuer()
     for identity in ("ann", None, "ann", "ann", None):
         before = expiry(credentials)
-        (revocation,) = credentials.add_revocations([credentials.make_revocation("garden", identity, NOW, TTL)], NOW)
+        revocation = credentials.revoke("garden", identity, NOW, TTL)
         assert before <= revocation.until < expiry(credentials)
 
 
 def test_revocation_covers_credentials_from_before_their_lifetime_was_shortened():
     credentials = issuer()
-    assert expiry(credentials, seconds=43_200) <= credentials.make_revocation("garden", "ann", NOW, TTL).until
+    assert expiry(credentials, seconds=43_200) <= credentials.revoke("garden", "ann", NOW, TTL).until
 
 
-def test_revocations_are_bounded_and_apply_once():
-    credentials = issuer()
-    many = [credentials.make_revocation("garden", str(number), NOW, TTL) for number in range(MAX_REVOCATIONS + 1)]
-    credentials.add_revocations(many, NOW)
-    assert credentials.list_revocations(NOW) == many[1:]
-    assert credentials.add_revocations(many[-1:], NOW) == []
-    assert credentials.list_revocations(NOW + 2 * TTL) == []
+def test_revocation_that_covers_more_wins_over_a_later_one_of_another_node():
+    here, there = new_store(), new_store()
+    longer = issuer(here).revoke("garden", "ann", NOW, 2 * TTL)
+    issuer(there).revoke("garden", "ann", NOW + 1, TTL)
+    here.apply_replicated(there.records())
+    there.apply_replicated(here.records())
+    assert issuer(here).list_revocations(NOW) == issuer(there).list_revocations(NOW) == [longer]
+    assert issuer(here).list_revocations(NOW + 3 * TTL) == []

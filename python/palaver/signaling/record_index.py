@@ -1,0 +1,154 @@
+"""Compact indexes of replicated records: by digest for the comparison with other nodes, and by key and age for entries.
+
+Rows are packed into byte arrays, because Python's objects and dictionaries would take ten times the memory.
+"""
+
+from __future__ import annotations
+
+import heapq
+import math
+import struct
+from array import array
+from collections.abc import Iterable, Iterator, Mapping
+from hashlib import blake2b
+from itertools import chain
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+BUCKETS: Final = 1024
+"""Number of hash buckets. With 100,000 records, two nodes exchange about a hundred digests to find one difference."""
+
+
+def digest_of(stamp: tuple[Any, ...]) -> int:
+    return int.from_bytes(blake2b(msgspec.msgpack.encode(stamp), digest_size=8).digest(), "little")
+
+
+class PackedTable:
+    """Hash table of rows of 64-bit numbers. `columns` has their `struct` codes. The first column is a hash, and the key."""
+
+    def __init__(self, columns: str) -> None:
+        self._row, self._key = struct.Struct(columns), struct.Struct(columns[0])
+        self._buckets: dict[int, bytearray] = {}
+
+    def add(self, row: tuple[Any, ...]) -> None:
+        """Add a row whose key is not in the table."""
+        self._buckets.setdefault(row[0] % BUCKETS, bytearray()).extend(self._row.pack(*row))
+
+    def get(self, key: int) -> tuple[Any, ...] | None:
+        offset = self._find(key)
+        return None if offset < 0 else self._row.unpack_from(self._buckets[key % BUCKETS], offset)
+
+    def remove(self, key: int) -> None:
+        if (offset := self._find(key)) >= 0:
+            del self._buckets[key % BUCKETS][offset : offset + self._row.size]
+
+    def column(self, index: int, buckets: Iterable[int] | None = None) -> Iterator[Any]:
+        """Return the values of one column in these buckets, by default in all. All columns have the same order."""
+        codes = self._row.format
+        packed = (self._buckets.get(number, b"") for number in (self._buckets if buckets is None else buckets))
+        return chain.from_iterable(array(codes[index], rows)[index :: len(codes)] for rows in packed)
+
+    def _find(self, key: int) -> int:
+        bucket, packed = self._buckets.get(key % BUCKETS, b""), self._key.pack(key)
+        offset = bucket.find(packed)
+        while offset > 0 and offset % self._row.size:
+            offset = bucket.find(packed, offset + 1)
+        return offset
+
+
+class RecordDigests:
+    """Hashes of all records in buckets, by which two nodes find the records that only one of them has."""
+
+    def __init__(self) -> None:
+        self._table = PackedTable("Qq")
+        self._sums: dict[int, int] = {}
+
+    def add(self, digest: int, key_hash: int) -> None:
+        self._table.add((digest, key_hash))
+        self._sums[digest % BUCKETS] = self._sums.get(digest % BUCKETS, 0) ^ digest
+
+    def remove(self, digest: int) -> None:
+        self._table.remove(digest)
+        self._sums[digest % BUCKETS] ^= digest
+
+    def sums(self) -> dict[int, int]:
+        """Return the checksum (XOR of the record digests) of each non-empty hash bucket, for comparison with other nodes."""
+        return {number: sum for number, sum in self._sums.items() if sum}
+
+    def differences(self, sums: Mapping[int, int]) -> dict[int, int]:
+        """Return the checksum of the records that only one of two nodes has, for each bucket with such records."""
+        buckets = sums.keys() | self._sums.keys()
+        return {bucket: sum for bucket in buckets if (sum := sums.get(bucket, 0) ^ self._sums.get(bucket, 0))}
+
+    def digests_in(self, buckets: Iterable[int]) -> dict[int, list[int]]:
+        return {bucket: list(self._table.column(0, [bucket])) for bucket in buckets}
+
+    def missing_from(self, digests: Mapping[int, Iterable[int]]) -> list[int]:
+        """Return the key hashes of the records that another node lacks, given that node's digests by bucket."""
+        theirs = set(chain.from_iterable(digests.values()))
+        ours = zip(self._table.column(0, digests), self._table.column(1, digests), strict=True)
+        return [key_hash for digest, key_hash in ours if digest not in theirs]
+
+
+class EntrySummary(NamedTuple):
+    """Part of an entry that always stays in memory. Times are in seconds since the Unix epoch."""
+
+    key_hash: int
+    digest: int
+    version: float
+    ended_at: float
+    """Time of the expiry or deletion; infinite while the entry is active."""
+    purge_at: float
+    row: int
+    """Number of the row that has the entry on disk; 0 until the entry has been written."""
+
+    @property
+    def is_active(self) -> bool:
+        return self.ended_at == math.inf
+
+
+class EntryIndex:
+    """Summaries of the entries of one kind."""
+
+    def __init__(self) -> None:
+        self._table = PackedTable("qQdddq")
+        self.active = self.ended = 0
+        self.oldest_kept: tuple[float, int] = (-math.inf, 0)
+        """End and digest of the oldest ended entry, if the latest `find_excess` has found the kind at its limit."""
+
+    def __iter__(self) -> Iterator[int]:
+        return self._table.column(0)
+
+    def get(self, key_hash: int) -> EntrySummary | None:
+        row = self._table.get(key_hash)
+        return None if row is None else EntrySummary._make(row)
+
+    def add(self, summary: EntrySummary) -> None:
+        self._table.add(summary)
+        self.active += summary.is_active
+        self.ended += not summary.is_active
+
+    def pop(self, key_hash: int) -> EntrySummary:
+        summary = self.get(key_hash)
+        assert summary is not None, "the caller has found the entry"
+        self._table.remove(key_hash)
+        self.active -= summary.is_active
+        self.ended -= not summary.is_active
+        return summary
+
+    def find_outlived(self, now: float) -> list[int]:
+        """Return the key hashes of the entries whose lifetime is over."""
+        return [key_hash for key_hash, purge_at in self._select("key_hash", "purge_at") if purge_at <= now]
+
+    def find_excess(self, limit: int) -> list[int]:
+        """Return the key hashes of the oldest ended entries beyond `limit`. All nodes choose the same entries."""
+        self.oldest_kept = -math.inf, 0
+        if self.ended < limit:
+            return []
+        *excess, kept = heapq.nsmallest(self.ended - limit + 1, self._select("ended_at", "digest", "key_hash"))
+        self.oldest_kept = kept[0], kept[1]
+        return [key_hash for _, _, key_hash in excess]
+
+    def _select(self, *fields: str) -> Iterator[tuple[Any, ...]]:
+        return zip(*(self._table.column(EntrySummary._fields.index(field)) for field in fields), strict=True)

@@ -1,0 +1,65 @@
+"""Table of the kinds of replicated records, with the limit and the lifetime of those that have ended.
+
+A record *ends* when it expires or is deleted. Ends of sessions and revocations of TURN are written as deleted records, which
+earlier releases store and pass on without counting them. No kind displaces another one, and no limit evicts an active record.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from palaver.settings import LiveSettings
+
+SAVED_ROOM_KIND: Final = "saved room"
+LOCK_KIND: Final = "lock"
+SESSION_ENDS_KIND: Final = "session ends"
+TURN_REVOCATION_KIND: Final = "turn revocation"
+LIFTED_BAN_KIND: Final = "lifted ban"
+
+HOUR: Final = 3600.0
+DAY: Final = 24 * HOUR
+MAX_TURN_REVOCATIONS: Final = 65_536
+"""Number of revocations that a TURN server can hold (rust/turn/src/credentials.rs)."""
+
+
+class RecordKind(NamedTuple):
+    """Retention of the ended records of one kind."""
+
+    lifetime: float
+    """Time for which a record matters after its end, in seconds. The record stays longer, up to the limit, while a node that was
+    offline could restore an older version that is still valid."""
+    risk: str
+    """Consequence of an eviction within the lifetime, for the operator."""
+    limit: Callable[[LiveSettings], int] = lambda settings: settings.limits.prepared
+    """Maximum number of ended records. Beyond the limit, the records that have ended first are evicted."""
+    remedy: str = "raise limits.prepared at all nodes"
+    is_prepared: bool = False
+    """Whether the active records count towards `limits.prepared`."""
+
+
+KINDS: Final = {
+    "room": RecordKind(DAY, "an expired or deleted room may open again", is_prepared=True),
+    "invitation": RecordKind(DAY, "guests may be unable to rejoin, or a revocation may be undone", is_prepared=True),
+    "ingress": RecordKind(DAY, "a node that was offline may restore a deleted ingress", is_prepared=True),
+    LOCK_KIND: RecordKind(DAY, "a node that was offline may restore a lifted lock"),
+    SAVED_ROOM_KIND: RecordKind(HOUR, "a room may reopen with outdated rules"),
+    SESSION_ENDS_KIND: RecordKind(DAY, "a removed client may return by itself"),
+    TURN_REVOCATION_KIND: RecordKind(
+        0.0,  # a revocation ends when its credentials expire
+        "revoked TURN credentials may work again",
+        lambda settings: MAX_TURN_REVOCATIONS,
+        "lower media.turn_ttl_seconds",
+    ),
+    LIFTED_BAN_KIND: RecordKind(
+        DAY,
+        "a node that was offline may restore a lifted ban",
+        lambda settings: settings.limits.rulings,
+        "raise limits.rulings at all nodes",
+    ),
+}
+_OF_NEWER_RELEASE: Final = RecordKind(DAY, "nodes of a newer release may miss them")
+
+
+def kind_named(name: str) -> RecordKind:
+    return KINDS.get(name, _OF_NEWER_RELEASE)
