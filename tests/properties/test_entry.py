@@ -247,10 +247,12 @@ class Meeting:
         person.remove()
 
     def ban(self, name: str, person: Person) -> None:
+        if person.is_banned:  # the same request again would count as a repetition
+            return
         seconds = self.rng.choice([1, 1, RETURN_SECONDS])
         self.host.call("kickUser", identity=name, ban={"ttlS": seconds, "scope": self.rng.choice(["room", "all"])})
         person.remove()
-        person.is_banned |= seconds > 1
+        person.is_banned = seconds > 1
 
     def set_role(self, name: str, person: Person) -> None:
         role = self.rng.randrange(len(ROLES))

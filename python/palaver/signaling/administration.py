@@ -471,12 +471,16 @@ class ModerationService:
         self.catch_up()
         return self.ban_store.bans_after(id, self.wall())
 
+    def find_ban(self, id: str) -> BanRecord | None:
+        """Return a ban that is in force, or None."""
+        self.catch_up()
+        ban = self.ban_store.get(id)
+        return None if ban is None or ban.kind != "ban" or ban.lifted or ban.has_expired(self.wall()) else ban
+
     @durable
     def lift_ban(self, id: str, actor: Principal = OPERATOR) -> Change[None]:
         """Lift a ban. Raise ProtocolError not_found or unavailable."""
-        self.catch_up()
-        ban = self.ban_store.get(id)
-        if ban is None or ban.kind != "ban" or ban.lifted or ban.has_expired(self.wall()):
+        if (ban := self.find_ban(id)) is None:
             raise ProtocolError("not_found", "there is no such ban")
         yield from self.ban_store.lift(id, self.wall())
         self._observe_record("ban_lifted", ban, actor, self.sessions.rooms.get(ban.room))

@@ -96,3 +96,12 @@ def test_repeating_a_pause_resume_lock_or_close_request_reports_no_change_and_em
         bob.take()
         assert client.call(method, **params)["changed"] is False, method
         assert owner.take() == bob.take() == []
+
+
+def test_repeated_ban_is_a_new_ban_after_the_first_has_expired(stage: Stage) -> None:
+    host = stage.enter("host", role="owner")
+    host.call("kickUser", identity="eve", ban={"ttlS": 10})
+    stage.advance(11)
+    host.call("kickUser", identity="eve", ban={"ttlS": 10})
+    with pytest.raises(Refusal, match="banned"):
+        stage.enter("eve")

@@ -51,7 +51,9 @@ class RoomAdminHandler:
         key, cached = request_key(params), cache.replies(KickUserResult)
         target = params.peer or room.peer_of.get(params.identity or "")
         if key in cached and target not in room.participants:
-            return cached[key]
+            ban_id = cached[key].ban_id
+            if not ban_id or self._administration.find_ban(ban_id):  # after its end, the request is a new ban
+                return cached[key]
         result = yield from self._administration.kick_as_change(room, params, actor)
         cache.add(key, result)
         return result
