@@ -12,13 +12,13 @@ from palaver.protocol import events
 from palaver.protocol.methods.lease import MAX_HOLD_MS
 from palaver.protocol.methods.table import METHODS
 from palaver.rooms.event_ids import SLOTS
-from palaver.rooms.room import MAX_DECISIONS
+from palaver.rooms.rules.room_rules import KEPT_DELETED_KEYS
 from palaver.rooms.session_manager import MAX_GRACE_EXTENSION_SECONDS
 from palaver.rooms.standings import RETURN_SECONDS
 from palaver.settings import AgentSettings, LimitSettings
 from palaver.sharing.local_rooms import REPLICATION_DELAY_SECONDS
 from palaver.sharing.roster import SETTLE_TIMEOUT_SECONDS
-from palaver.signaling.room_locks import OUTAGE_SECONDS
+from palaver.signaling.rule_store import OUTAGE_SECONDS
 
 PAGE = " ".join((Path(__file__).parent.parent / "docs/guarantees.md").read_text("utf-8").split())
 
@@ -44,7 +44,7 @@ def test_all_droppable_events_are_listed() -> None:
         ("within the last five minutes", 300, RETURN_SECONDS),
         ("cannot renew it for 6 s", 6000, MAX_HOLD_MS),
         ("up to [256 processes]", 256, SLOTS),
-        ("its last 900 decisions", 900, MAX_DECISIONS * 9 // 10),
+        ("its last 900 removals", 900, KEPT_DELETED_KEYS),
         ("For an hour after any crash", 3600, OUTAGE_SECONDS),
         ("within 0.25 s of the takeover", 0.25, REPLICATION_DELAY_SECONDS),
         ("up to 5 s for their answers", 5, SETTLE_TIMEOUT_SECONDS),

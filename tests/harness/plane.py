@@ -177,6 +177,12 @@ class Client:
         self.events.append(event)
 
 
+def save_rooms(plane: SignalingPlane) -> None:
+    """Store the rules of all rooms, as a node does whose rooms close with it."""
+    for room in plane.sessions.rooms.values():
+        plane.rule_store.save(room, is_closing=True)
+
+
 def make_plane(stage: Stage, **others: Any) -> SignalingPlane:
     """Create a plane with the clock, settings and randomness of a stage. `others` override its parts."""
     parts: dict[str, Any] = {

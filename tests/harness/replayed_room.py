@@ -56,15 +56,17 @@ class ReplayedRoom:
         for source in (SOURCES_BY_WORD[each] for each in mute["sources"]):
             match kind:
                 case "room_muted":
-                    self.mutes.mute_all(source, mute.get("allExcept", []))
+                    self.mutes.for_all[source] = frozenset(mute.get("allExcept", []))
                 case "room_unmuted":
                     self.mutes.for_all.pop(source)
                 case "participant_muted":
                     for identity in mute["identities"]:
-                        self.mutes.mute(identity, source)
+                        self.mutes.assign(identity, source, True)
                 case "participant_unmuted":
                     for identity in mute["identities"]:
-                        self.mutes.unmute(identity, source)
+                        self.mutes.assign(identity, source, False)
+                        if source in self.mutes.for_all:
+                            self.mutes.for_all[source] |= {identity}
 
     def check(self, room: Room, *identities: str) -> None:
         """Assert that the state equals the room, including which identities are muted."""

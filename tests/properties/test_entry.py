@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from harness.nodes import Cluster, ClusterClient, WaitingClient
-from harness.plane import Refusal
+from harness.plane import Refusal, save_rooms
 from harness.settings import KEY_ID, SECRET
 from palaver.signaling.tokens import mint
 
@@ -124,9 +124,12 @@ class EntryCluster(Cluster):
         """Stop all nodes at once, and start them again."""
         if is_planned:
             plane = self.nodes[self.owner()].plane
-            plane.saved_rooms.save(plane.sessions.rooms.values())
+            save_rooms(plane)
         self.advance(0.1 if is_planned else 1.0)
-        for name in self.nodes:
+        for name, node in self.nodes.items():
+            if is_planned:
+                node.plane.rulings.write_pending()
+                node.plane.register.write_pending()
             self.kill(name)
         for name in self.nodes:
             self.start(name)

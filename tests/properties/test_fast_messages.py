@@ -264,7 +264,8 @@ def test_both_paths_apply_the_general_rights_for_every_role_grant_and_chat_mode(
     room, sender = scenario.room, scenario.room.participants[scenario.peers[1]]
     usual = sender.grants
     changes = [{name: not value} for name, value in msgspec.structs.asdict(usual).items() if isinstance(value, bool)]
-    for sender.role, room.chat_rules.mode, change in product(get_args(Role), get_args(ChatMode), [{}, *changes]):
+    for sender.role, mode, change in product(get_args(Role), get_args(ChatMode), [{}, *changes]):
+        room.rules.decide({("option", "", "chat"): mode}, "", by=None)
         sender.grants = msgspec.structs.replace(usual, **change)
         assert outcome(lambda: conversation._check_sender(room, sender)) == outcome(general_rights)
 

@@ -87,7 +87,7 @@ BUGS = {
         fault="blackout",
     ),
     "decisions are not merged": Bug(
-        target="palaver.rooms.decision_kinds.DecisionMerger.merge",
+        target="palaver.rooms.rules.room_rules.RoomRules.merge",
         replacement=do_nothing,
         violation="lost decision",
         fault="split_brain",
@@ -99,7 +99,7 @@ BUGS = {
         fault="split_brain",
     ),
     "locks have no records": Bug(
-        target="palaver.signaling.room_locks.RoomLocks._write",
+        target="palaver.signaling.rule_store.RuleStore._put",
         replacement=do_nothing,
         violation="stranger",
         fault="blackout",

@@ -9,8 +9,8 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from palaver.rooms.decisions import MAX_TERMS, Decision, Table, encode_value, merge_tables, next_stamp, resolve, trim
-from palaver.rooms.room import LOCK, RoomLock, merge_locks
+from palaver.rooms.decisions import MAX_TERMS, Decision, Table, encode_value, merge_tables, next_stamp, resolve
+from palaver.rooms.rules.values import LOCK, RoomLock, merge_locks
 
 PEOPLE = ("alice", "bob", "carol")
 KEYS = (LOCK, ("attribute", "", "topic"))
@@ -63,14 +63,6 @@ def test_of_rival_decisions_the_stricter_of_each_authors_last_wins_and_an_inheri
     tables = [decide({}, value, author, term, term) for term, (author, value) in enumerate(rivals)]
     register = reduce(merge_tables, tables)[LOCK]
     assert [resolve(register, msgspec.msgpack.decode, stricter) for stricter in (min, None)] == [3, 5]
-
-
-def test_a_full_table_drops_its_oldest_keys_but_never_the_lock() -> None:
-    table = decide({}, None, "alice", 0, 0)
-    for now in range(1, 100):
-        table = trim(decide(table, now, "alice", 0, now, ("attribute", "", str(now))), 10)
-        assert len(table) <= 10
-    assert {LOCK, *(("attribute", "", str(now)) for now in range(92, 100))} <= table.keys()
 
 
 def admits(lock: RoomLock | None, who: str) -> bool:

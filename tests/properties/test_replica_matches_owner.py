@@ -20,7 +20,8 @@ from palaver.protocol.methods.media_control import MuteTarget
 from palaver.protocol.methods.room_admin import KickUser, LockRoom, SetRole
 from palaver.rooms.participant import EARLY_CANDIDATE_SECONDS
 from palaver.rooms.replica import Snapshot, take_snapshot
-from palaver.rooms.room import Room, new_lock
+from palaver.rooms.room import Room
+from palaver.rooms.rules.values import new_lock
 from palaver.signaling.administration import OPERATOR, mute_as, unmute_as
 
 STEPS = 400

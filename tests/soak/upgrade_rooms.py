@@ -9,6 +9,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections import Counter
 from contextlib import AsyncExitStack, suppress
 from itertools import count
@@ -17,9 +18,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from harness.cluster import ClusterNode, ProcessCluster, process_cluster
-from harness.earlier_release import chosen_release, earlier_python, is_refused
+from harness.cluster import ClusterNode, ProcessCluster, kill_together, process_cluster
+from harness.earlier_release import RELEASE_0_6, chosen_release, earlier_python, is_older, is_refused
 from harness.media import LOOPBACK, Sink
+from harness.raw_client import connected_client, joined_client
 from harness.spanning_rooms import FPS, exchange_video, media_nodes, wait_for_video
 from harness.video_measurements import NATIVE, without_ice_timeout
 from harness.waiting import poll_until, wait_until
@@ -157,6 +159,31 @@ class Calls:
     async def check_received(self, count: int) -> None:
         await wait_until(lambda: all(len(numbers) >= count for numbers in self._received), "all messages arrive", 90)
         assert self._received == [[*range(count)]] * len(self._received)
+
+
+@pytest.mark.parametrize(("owner", "successor"), ["ab", "ba"])
+async def test_rules_and_the_record_of_a_lock_pass_between_releases(tmp_path: Path, owner: str, successor: str) -> None:
+    pythons = {"a": sys.executable, "b": earlier_python(RELEASE)}
+    with process_cluster(tmp_path) as cluster:
+        for name, python in pythons.items():
+            cluster.start(name, python=python)
+        room, node = open_room(cluster, owner, successor), cluster.nodes[successor].running
+        token = node.token("mona", role="moderator")
+        async with joined_client(node, "otto", room, role="owner") as otto, connected_client(node.url) as mona:
+            joined = await mona.call("join", room=room, token=token)
+            await otto.call("lockRoom")
+            await otto.call("setRole", peer=joined["you"]["peer"], role="participant")
+            await otto.call("updateRoom", attributes={"title": "Plenum"})
+            await asyncio.to_thread(cluster.nodes[owner].running.stop)
+        async with connected_client(node.url) as mona:
+            joined = await mona.call("join", room=room, token=token)
+            assert (joined["you"]["role"], joined["room"]["attributes"]) == ("participant", {"title": "Plenum"})
+            if not is_older(RELEASE, RELEASE_0_6):
+                kill_together([node])
+                node = cluster.start(successor, python=pythons[successor], forms=False).running
+        async with connected_client(node.url) as eve:
+            reply = await eve.ask("join", room=room, token=node.token("eve"))
+            assert reply["error"]["data"]["reason"] == "room_locked"
 
 
 def start_located(cluster: ProcessCluster, locations: dict[str, str], earlier: str) -> None:

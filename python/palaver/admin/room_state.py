@@ -19,7 +19,7 @@ from palaver.rooms.room import Room
 from palaver.signaling.administration import OPERATOR, ModerationService
 
 MAX_STATE_BYTES: Final = 64 << 10
-"""Maximum size of the names and JSON values of a room's state, in bytes. Every change replicates the whole state."""
+"""Maximum size of the names and JSON values of a room's state, in bytes. Every block reads the whole state."""
 TURN_SECONDS: Final = 2.0
 """Time after which the next block starts although the current one has not ended, in seconds. Its node may have died."""
 
@@ -36,7 +36,7 @@ class StateBlock(Params, omit_defaults=False):
 
 
 def read_state(room: Room) -> dict[str, str]:
-    registers = ((name, register) for (kind, _, name), register in room.decisions.items() if kind == "state")
+    registers = ((name, register) for (kind, _, name), register in room.rules.table.items() if kind == "state")
     return {name: value for name, register in registers if (value := resolve(register, msgspec.msgpack.decode, None))}
 
 
@@ -48,13 +48,14 @@ def write_state(room: Room, block: StateBlock) -> None:
         rule = f"the state of a room can have at most {MAX_STATE_BYTES} bytes as JSON, not {after}"
         raise ProtocolError("too_large", rule, limit=ExceededLimit("stateBytes", MAX_STATE_BYTES))
     for name, value in block.data.items():
-        room.decide(("state", "", name), value, "" if name in block.defaults else OPERATOR.identity)
+        author = "" if name in block.defaults else OPERATOR.identity
+        room.rules.decide({("state", "", name): value}, author, OPERATOR.peer)
 
 
 def _version(room: Room) -> str:
     """Return a text that differs after every change or merge of the state, and for every ownership of the room."""
-    times = [entry.stamp.at for key, register in room.decisions.items() if key[0] == "state" for entry in register]
-    return f"{room.term}/{times}"
+    times = [entry.stamp.at for key, register in room.rules.table.items() if key[0] == "state" for entry in register]
+    return f"{room.rules.term}/{times}"
 
 
 class RoomStateApi:

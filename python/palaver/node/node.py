@@ -413,7 +413,8 @@ class SignalingNode:
         sessions, continued = self.plane.sessions, self._continued_rooms
         names = [name for name in sessions.rooms | sessions.turns.operations if name not in continued]
         rooms = [room for name in names if (room := sessions.find_room(name)) is not None]
-        self.plane.saved_rooms.save(rooms)
+        for room in rooms:
+            self.plane.rule_store.save(room, is_closing=True)
         if self.webhooks is not None:
             self.webhooks.is_shutting_down = True
             for room in rooms:

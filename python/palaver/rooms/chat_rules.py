@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import math
 from collections import OrderedDict
+from operator import attrgetter
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from palaver.protocol.events import Deletion, Message
 from palaver.protocol.types import ChatMode
@@ -25,7 +27,7 @@ MAX_SENDERS: Final = 1000
 """Maximum number of senders whose usage a budget remembers. The budget admits so many messages in five half-lives."""
 
 
-class ChatRules(Struct):
+class ChatRules(Struct, frozen=True):
     """Replicated decisions of a room's moderators about its chat."""
 
     mode: ChatMode = "participants"
@@ -39,11 +41,15 @@ class ChatRules(Struct):
         """Chat mode, or None for the default, which results omit."""
         return None if self.mode == "participants" else self.mode
 
-    def add_deletion(self, deletion: Deletion) -> None:
-        self.deletions = [*self.deletions, deletion][-MAX_DELETIONS:]
+    def with_deletion(self, deletion: Deletion) -> ChatRules:
+        deletions = self.deletions if deletion in self.deletions else [*self.deletions, deletion]
+        return replace(self, deletions=sorted(deletions, key=attrgetter("until"))[-MAX_DELETIONS:])
 
     def is_deleted(self, message: Message) -> bool:
         return any(deletion.covers(message) for deletion in self.deletions)
+
+
+OPEN_CHAT: Final = ChatRules()
 
 
 class ChatBudget:

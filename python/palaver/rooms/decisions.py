@@ -16,6 +16,8 @@ from msgspec import Struct
 
 MAX_TERMS: Final = 8
 """Maximum number of a room's owners that one key remembers, in the history of a decision and as rival decisions."""
+UNKNOWN_AUTHOR: Final = "\0"
+"""Prefix of the author of a value from release 0.5 or earlier. No identity begins with it."""
 
 
 class Stamp(Struct, frozen=True, array_like=True):
@@ -52,13 +54,15 @@ Table = dict[Key, Register]
 encode_value: Final = msgspec.msgpack.Encoder(order="deterministic").encode
 
 
-def trim(table: Table, limit: int) -> Table:
-    """Drop the oldest keys of a table beyond `limit`, and return the table. Keys of the whole room, and its state, stay."""
-    if len(table) > limit:
-        by_age = sorted(table, key=lambda key: (key[0] == "state" or key[1:] == ("", ""), table[key][-1].stamp.at))
-        for key in by_age[: len(table) - limit * 9 // 10]:  # a tenth more, so that few decisions need this sort
-            del table[key]
-    return table
+def initial_table(values: dict[Key, Any], epoch: int) -> Table:
+    """Return a table of values with which a room has opened. They count as later than those of a younger room."""
+    stamp = Stamp(0, -epoch, "")
+    return {key: (Decision(stamp, encode_value(value)),) for key, value in values.items()}
+
+
+def is_decided(*registers: Register) -> bool:
+    """Return whether some registers have anything but initial values."""
+    return any(decision.stamp.at or decision.stamp.author for register in registers for decision in register)
 
 
 def next_stamp(register: Register, author: str, term: int, now: int) -> Stamp:

@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from palaver.protocol.types import Role
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import RANK, ClaimOverrides, Claims, RoleDemotions, is_moderator
-from palaver.rooms.room import Room, RoomLock
+from palaver.rooms.room import Room
+from palaver.rooms.rules.values import RoomLock
 from palaver.rooms.standings import Standings
 
 KNOCK_LOCK: Final = RoomLock("knock")

@@ -405,7 +405,6 @@ class RoomChat:
     def delete(self, deletion: Deletion, by: str) -> None:
         """Remove messages from the history, and tell all clients to remove them."""
         room = self._room
-        room.chat_rules.add_deletion(deletion)
         room.dispatcher.work += len(self.retained.messages)
         self._mark_changed(self.retained.delete(deletion))
         for job in room.jobs.values():

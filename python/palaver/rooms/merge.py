@@ -18,8 +18,6 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.events import Message
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.types import Role
-from palaver.rooms.decision_kinds import DecisionMerger, assume_decided
-from palaver.rooms.decisions import Key
 from palaver.rooms.observer import EXTERNAL_ACTOR
 from palaver.rooms.participant import Consumer, Participant, Producer
 from palaver.rooms.replica import (
@@ -32,8 +30,10 @@ from palaver.rooms.replica import (
     fields,
     messages_after,
 )
-from palaver.rooms.rights import OWNER_ENABLED_SOURCES, RANK
-from palaver.rooms.room import RECORDING, LeaseTable, Room
+from palaver.rooms.rights import OWNER_ENABLED_SOURCES, RANK, RoleAssignment
+from palaver.rooms.room import LeaseTable, Room
+from palaver.rooms.rules.earlier_releases import complete_table
+from palaver.rooms.rules.values import RECORDING
 from palaver.rooms.session import REJOINED
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.standings import RETURN_SECONDS, Standings
@@ -84,7 +84,7 @@ def merge_rooms(
     incarnation = remote.room.incarnation
     if incarnation is not None and incarnation.sid == room.incarnation.sid and incarnation.seq > room.incarnation.seq:
         room.incarnation.seq = manager.event_ids.skip(room.log.epoch, incarnation.seq)
-    decisions, absent = DecisionMerger(room, manager, remote), room.departed.decisions
+    absent = room.departed.decisions
     merger.merge_recording(remote)
     merger.merge_jobs(remote)
     adopted: list[tuple[Participant, ParticipantRecord]] = []
@@ -102,7 +102,9 @@ def merge_rooms(
             else:
                 lose_media(participant)
         if (merged := room.participants.get(record.peer)) is not None:
-            decisions.merge_participant(merged, absent.pop(record.peer, None) if local is None else record.decisions)
+            profile = absent.pop(record.peer, None) if local is None else record.decisions
+            if profile and profile != merged.decisions:
+                room.rules.merge(profile, remote, merged)
 
     def check_tracks(participant: Participant) -> None:
         if participant.session.room is room and not _tracks_of(participant) <= known_tracks[participant]:
@@ -129,26 +131,15 @@ def merge_rooms(
 
 def merge_decisions(room: Room, remote: Snapshot, manager: SessionManager) -> None:
     """Give a room the decisions of another copy, with the promotions and admissions that belong to them."""
-    merger, now = DecisionMerger(room, manager, remote), manager.wall()
-
-    def merge_standings(outdated_here: set[Key], outdated_there: set[Key]) -> None:
-        theirs = Standings({**remote.room.standings.by_identity})
-        for record in remote.participants:  # a standing does not expire while its identity is in the room
-            if (standing := theirs.by_identity.get(record.identity)) is not None:
-                theirs.by_identity[record.identity] = replace(standing, until=now + RETURN_SECONDS)
-        for standings, outdated in (room.standings, outdated_here), (theirs, outdated_there):
-            standings.forget(identity for kind, identity, _ in outdated if kind == "role")
-        room.standings.merge(theirs, remote.departed if remote.decisions is None else {})
-        room.standings.trim(room.peer_of, now)
-        manager.index.note_standings(room)
-
-    if remote.decisions is None:
-        merger.merge(assume_decided(remote.room), merge_standings)
-        return
-    merger.merge(remote.decisions.table, merge_standings)
-    for peer, table in remote.decisions.of_absent.items():
+    table, theirs = complete_table(remote), Standings({**remote.room.standings.by_identity})
+    for record in remote.participants:  # a standing does not expire while its identity is in the room
+        if (standing := theirs.by_identity.get(record.identity)) is not None:
+            theirs.by_identity[record.identity] = replace(standing, until=manager.wall() + RETURN_SECONDS)
+    room.rules.merge_standings(theirs, table, {} if remote.decisions else remote.departed)
+    room.rules.merge(table, remote)
+    for peer, profile in remote.decisions.of_absent.items() if remote.decisions else ():
         if peer in room.participants:
-            merger.merge_participant(room.participants[peer], table)
+            room.rules.merge(profile, remote, room.participants[peer])
 
 
 def _has_same_connections(local: Participant, remote: ParticipantRecord) -> bool:
@@ -187,7 +178,7 @@ class _RoomMerger(Struct, frozen=True):
             room.recording.merge_parts(room.recording.status, status.parts)
         elif self.is_without_history and recorder is not None and remote.departed.get(recorder.peer) == "kicked":
             room.recording.request("")
-            room.decide(RECORDING, None, "")
+            room.rules.decide({RECORDING: None}, "", by=None)
 
     def merge_jobs(self, remote: Snapshot) -> None:
         """Adopt the agent jobs of the remote copy, except for jobs that have ended in the local room."""
@@ -205,15 +196,16 @@ class _RoomMerger(Struct, frozen=True):
         """Adopt a participant of the remote copy. Return None if the identity's local session takes precedence."""
         room = self.room
         existing = room.find_participant(record.identity)
-        if ("kick", record.peer, "") in room.decisions:
+        if ("kick", record.peer, "") in room.rules.table:
             return None
         if existing is None:
             return None if record.peer in room.departed.reasons else self._add_participant(record, record.role)
         if existing.identity in room.jobs and existing.session.sink is not None:
             return None  # Both sides may have had an agent for the same job.
         role = min(existing.role, record.role, key=RANK.__getitem__) if self.is_without_history else None
-        if role not in (None, existing.role):
-            room.decisions.pop(("role", record.identity, ""), None)
+        if role is not None and role != existing.role:  # the merge must not repeat a local promotion
+            _, demoted_at = room.role_revocations.roles.get(record.identity, (role, None))
+            room.rules.decide({("role", record.identity, ""): RoleAssignment(role, "", demoted_at)}, "", by=None)
         remote, local = record.session, existing.session
         remote_connected_at = remote.connected_at + self.restorer.clock_offset
         is_newer = local.connected_at >= remote_connected_at

@@ -9,6 +9,7 @@ from typing import Any, Final, Literal, TypeVar
 from zlib import crc32
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from palaver.protocol.codec import JSON, MSGPACK
 from palaver.protocol.events import Event, Message
@@ -39,15 +40,10 @@ from palaver.rooms.participant import (
 )
 from palaver.rooms.peer_to_peer import FilteredSdp, Key, PeerConnection, ReopeningPhase
 from palaver.rooms.rights import ClaimOverrides, Claims, Grants, ModeratorMutes, RoleDemotions
-from palaver.rooms.room import (
-    KnockThrottle,
-    LeaseTable,
-    LeaveReason,
-    PreparedRoomSettings,
-    Room,
-    RoomLock,
-    RoomTimer,
-)
+from palaver.rooms.room import KnockThrottle, LeaseTable, LeaveReason, Room, RoomTimer
+from palaver.rooms.rules.earlier_releases import complete_table, record_fields
+from palaver.rooms.rules.room_rules import RuleViews
+from palaver.rooms.rules.values import PreparedRoomSettings, RoomLock
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession, State
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.speakers import SpeakerTracker
@@ -234,7 +230,10 @@ class EventRecord(Record, frozen=True):
 
 
 class RoomRecord(Record, frozen=True):
-    """Replicated properties of a room, without its participants and events."""
+    """Replicated properties of a room, without its participants and events.
+
+    The fields of RULE_FIELDS repeat the room's rules for earlier releases. A successor of this release gets them empty.
+    """
 
     id: str
     epoch: int
@@ -270,8 +269,27 @@ class RoomRecord(Record, frozen=True):
     standings: Standings = field(default_factory=Standings)
 
 
+RULE_FIELDS: Final = record_fields(RuleViews(is_ordered=False))
+
+
+class RulesRecord(Record, frozen=True):
+    """Attributes of `RoomRules` beside the table, for a successor that gets the table key by key."""
+
+    clock_base: float
+    is_ordered: bool
+    standings: Standings
+    returning: dict[str, float]
+
+    def complete(self, room: RoomRecord, table: Table) -> tuple[RoomRecord, DecisionsRecord]:
+        """Return the records of a snapshot, which any release can read."""
+        rules = RuleViews(self.is_ordered)
+        rules.standings, rules.returning = self.standings, self.returning
+        rules.load(table)
+        return replace(room, **record_fields(rules)), DecisionsRecord(self.clock_base, table)
+
+
 class DecisionsRecord(Record, frozen=True):
-    """History of a room's decisions. It is replicated only when it changes, unlike the RoomRecord."""
+    """Complete table of a room's decisions."""
 
     clock_base: float
     table: Table
@@ -333,11 +351,11 @@ def take_snapshot(room: Room) -> Snapshot:
         event_records(room, len(log)),
         room.departed.reasons,
         room.messages.retained.messages,
-        decisions=DecisionsRecord(room.clock_base, room.decisions, room.departed.decisions),
+        decisions=DecisionsRecord(room.rules.clock_base, room.rules.table, room.departed.decisions),
     )
 
 
-def room_record(room: Room) -> RoomRecord:
+def room_record(room: Room, *, with_rules: bool = True) -> RoomRecord:
     deadlines = {kind: timer.when for kind, timer in room.timers.items()}
     return record_of(
         RoomRecord,
@@ -351,6 +369,7 @@ def room_record(room: Room) -> RoomRecord:
         recording_store=room.recording.store,
         recording_problem=room.recording.problem,
         media_at=room.media.media_at,
+        **({} if with_rules else RULE_FIELDS),
     )
 
 
@@ -426,24 +445,12 @@ def restore_in_steps(
     record, events = snapshot.room, known_events(snapshot.events)
     room = manager.create_room(record.id, record.epoch, snapshot.seq - len(events))
     restorer = RoomRestorer(room, manager, clock_offset, fell_silent=fell_silent)
-    restored_below = (
-        "id",
-        "epoch",
-        "knocks",
-        "speakers",
-        "closed",
-        "timer_deadlines",
-        "incarnation",
-        "leases",
-        "recording",
-        "mix",
-        "recording_status",
-        "recording_store",
-        "recording_problem",
-        "media_at",
-    )
-    for name, value in fields(record, *restored_below).items():
-        setattr(room, name, value)
+    room.version, room.call, room.jobs = record.version, record.call, record.jobs
+    room.last_leave_reason, room.term_history = record.last_leave_reason, record.term_history
+    if snapshot.decisions is not None:
+        room.rules.clock_base = snapshot.decisions.clock_base - clock_offset
+    room.rules.standings, room.rules.returning = record.standings, record.returning
+    room.rules.load(complete_table(snapshot, room.rules.time))
     room.media.producers = ProducerRegistry(record.closed)
     room.log.old = max(snapshot.old, room.log.seq)
     for event in events:
@@ -458,9 +465,7 @@ def restore_in_steps(
         manager.index.staffed[room.id] = room
     room.incarnation = record.incarnation or room.incarnation
     room.term_history = add_takeover(record.term_history, manager.new_id("n"), snapshot.seq)
-    room.term = crc32(next(reversed(room.term_history)).encode())
-    if snapshot.decisions is not None:
-        room.decisions, room.clock_base = {**snapshot.decisions.table}, snapshot.decisions.clock_base - clock_offset
+    room.rules.term = crc32(next(reversed(room.term_history)).encode())
     room.undelivered_events.events.update(snapshot.undelivered_events)
     room.observe("moved_here")
     room.knocks = KnockThrottle(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from hashlib import blake2b
 from typing import Annotated, Any, Final, Literal, get_args
 
@@ -46,42 +46,19 @@ class ModeratorMutes(Struct):
             return []
         return [source for source in SOURCES if self.covers(identity, source)]
 
-    def mute(self, identity: str, source: Source) -> bool:
-        """Mute a track source, such as the microphone, for an identity. Return False if it was muted already."""
-        changed = not self.covers(identity, source)
-        self.single[identity] = self.single.get(identity, frozenset()) | {source}
-        if len(self.single) > MAX_MUTES:
-            del self.single[next(iter(self.single))]
-        return changed
-
-    def unmute(self, identity: str, source: Source) -> None:
-        self._lift(identity, source)
-        if source in self.for_all:
-            self.for_all[source] |= {identity}
-
-    def mute_all(self, source: Source | None, excepted: Iterable[str]) -> None:
-        """Mute a track source (None: all sources) for all present and future participants except those in `excepted`."""
-        for covered in sources_of(source):
-            self.for_all[covered] = frozenset(excepted)
-
-    def unmute_all(self, source: Source | None, excepted: Iterable[str]) -> None:
-        """Lift all mutes of a track source (None: of all sources), except for the identities in `excepted`."""
-        for covered in sources_of(source):
-            muted = [identity for identity in excepted if self.covers(identity, covered)]
-            self.for_all.pop(covered, None)
-            for identity in list(self.single):
-                self._lift(identity, covered)
-            for identity in muted:
-                self.mute(identity, covered)
-
     def assign(self, identity: str, source: Source, value: bool | frozenset[str] | None) -> None:
-        """Set one merged value: whether an identity is muted, or who is exempt from the mute of the whole room."""
+        """Set whether an identity is muted, or who is exempt from the mute of the whole room. None ends that mute."""
+        sources = self.single.get(identity, frozenset())
         if isinstance(value, frozenset):
             self.for_all[source] = value
         elif value is None:
             self.for_all.pop(source, None)
+        elif sources := sources | {source} if value else sources - {source}:
+            self.single[identity] = sources
         else:
-            (self.mute if value else self._lift)(identity, source)
+            self.single.pop(identity, None)
+        if len(self.single) > MAX_MUTES:
+            del self.single[next(iter(self.single))]
 
     def copy(self) -> ModeratorMutes:
         return ModeratorMutes({**self.for_all}, {**self.single})
@@ -113,13 +90,6 @@ class ModeratorMutes(Struct):
             yield "room_muted", WebhookMute(sources, all_except=sorted(exempt))
         yield from _group_by_sources("participant_unmuted", unmuted)
         yield from _group_by_sources("participant_muted", muted)
-
-    def _lift(self, identity: str, source: Source) -> None:
-        remaining = self.single.get(identity, frozenset()) - {source}
-        if remaining:
-            self.single[identity] = remaining
-        else:
-            self.single.pop(identity, None)
 
 
 def _group_by_sources(
@@ -484,13 +454,6 @@ class RoleDemotions(Struct):
     grants: dict[str, tuple[JoinGrants, float]] = {}
     """Changed grants and time of the last change (seconds since the Unix epoch), by identity."""
 
-    def record_grants(self, token: Claims, changes: JoinGrants, now: float) -> None:
-        """Record changes of a participant's grants, in addition to the earlier ones that apply to its token."""
-        earlier = self.overrides_of(token)
-        self.grants.pop(token.identity, None)
-        self.grants[token.identity] = combine_grants(None if earlier is None else earlier.grants, changes), now
-        self._drop_oldest()
-
     def overrides_of(self, token: Claims) -> ClaimOverrides | None:
         """Return the changes of grants that apply to a token, or None."""
         if token.identity not in self.grants:
@@ -506,7 +469,7 @@ class RoleDemotions(Struct):
         self._drop_oldest()
 
     def change_grant(self, identity: str, name: str, change: GrantChange) -> None:
-        """Set one merged grant, by its name in tokens."""
+        """Set one grant, by its name in tokens."""
         grants, made_at = self.grants.pop(identity, (None, 0.0))
         changed = msgspec.convert(given_grants(grants) | {name: change.value}, JoinGrants)
         self.grants[identity] = changed, max(made_at, change.made_at)

@@ -1,33 +1,30 @@
-"""State of a room, with its lock, waiting room, leases, recording and history of takeovers."""
+"""State of a room, with its participants, waiting room, leases, recording and history of takeovers."""
 
 from __future__ import annotations
 
 import re
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from operator import attrgetter
-from typing import Final, Literal, Self
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from msgspec import UNSET, Struct
 from msgspec.structs import asdict, replace
 
 from palaver.protocol import events
-from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.lease import Lease
-from palaver.protocol.methods.room_admin import MAX_ADMITTED, LockRoom
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
 from palaver.protocol.mixes import Mix, RecordingPart
 from palaver.protocol.object_store import S3Store
-from palaver.protocol.types import CallKind, ChatMode, MediaLoss, Role, Source
-from palaver.protocol.webhooks import WebhookActor, WebhookLock, WebhookQuality, WebhookState
+from palaver.protocol.types import CallKind, ChatMode, MediaLoss, Role
+from palaver.protocol.webhooks import WebhookActor, WebhookQuality, WebhookState
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.chat_rules import ChatRules
-from palaver.rooms.decisions import Decision, Key, Register, Table, encode_value, next_stamp, trim
+from palaver.rooms.decisions import Key, Table
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomChat
 from palaver.rooms.event_ids import fencing_floor
 from palaver.rooms.fault_injection import FaultInjector
@@ -52,18 +49,20 @@ from palaver.rooms.rights import (
     Claims,
     Grants,
     ModeratorMutes,
-    RoleAssignment,
     RoleDemotions,
     combine_grants,
     is_moderator,
-    sources_of,
 )
 from palaver.rooms.room_media import RoomMedia
+from palaver.rooms.rules.values import DEFAULT_OPTIONS, PreparedRoomSettings, RoomLock, RoomOptions
 from palaver.rooms.session import RoomLog
 from palaver.rooms.speakers import SpeakerTracker
 from palaver.rooms.standings import Standings
 from palaver.rooms.term_history import TermHistory
 from palaver.rooms.timers import RoomUpdateTokenBucket, Timer
+
+if TYPE_CHECKING:
+    from palaver.rooms.rules.room_rules import RoomRules
 
 
 def make_recording_id(room: str, now: float, random_hex: str) -> str:
@@ -189,22 +188,21 @@ SEQUENCE_DELAY_SECONDS: Final = 0.1
 """Delay with which the sequence numbers of senders are replicated, in seconds, so that not every packet causes a replication."""
 
 
-class DirtyRecords:
+class DirtyRecords(Struct):
     """Parts of a room that have changed since the last replication."""
 
-    def __init__(self) -> None:
-        self.participants: dict[str, None] = {}
-        """Peer ids of participants that changed or left, in the order of their first change."""
-        self.connections: list[PeerConnection] = []
-        """Peer-to-peer connections that changed or closed. May contain duplicates."""
-        self.messages: dict[int, None] = {}
-        """Serial numbers of the retained chat messages that were added or dropped."""
-        self.replies: list[tuple[str, str, int]] = []
-        """New entries of the reply cache for `sendMessage`: peer id, message id, time in ms since the Unix epoch."""
-        self.senders: dict[str, None] = {}
-        """Peer ids of the data clients whose sequence number has changed within SEQUENCE_DELAY_SECONDS."""
-        self.has_decisions = False
-        """Whether the room's table of decisions has changed."""
+    participants: dict[str, None] = {}
+    """Peer ids of participants that changed or left, in the order of their first change."""
+    connections: list[PeerConnection] = []
+    """Peer-to-peer connections that changed or closed. May contain duplicates."""
+    messages: dict[int, None] = {}
+    """Serial numbers of the retained chat messages that were added or dropped."""
+    replies: list[tuple[str, str, int]] = []
+    """New entries of the reply cache for `sendMessage`: peer id, message id, time in ms since the Unix epoch."""
+    senders: dict[str, None] = {}
+    """Peer ids of the data clients whose sequence number has changed within SEQUENCE_DELAY_SECONDS."""
+    rules: dict[Key, None] | None = None
+    """Keys of the rules that were changed or dropped."""
 
     def take(self) -> tuple[list[str], list[PeerConnection], list[int], list[tuple[str, str, int]]]:
         """Return the changed peers, connections and message numbers, and the new replies, since the previous call."""
@@ -308,93 +306,15 @@ class LeaseTable(Struct, omit_defaults=True):
         return replace(self, ends={name: ends + offset for name, ends in self.ends.items()})
 
 
-class RoomLock(Struct, frozen=True):
-    mode: Literal["closed", "knock"]
-    message: str = ""
-    admit: frozenset[str] = frozenset()
-    """Identities that may join although the room is locked."""
-
-    def as_webhook(self) -> WebhookLock:
-        return WebhookLock(self.mode, self.message, sorted(self.admit))
-
-
-def new_lock(request: LockRoom, before: RoomLock | None) -> RoomLock:
-    admitted = before.admit if before is not None and request.keep_admitted else frozenset[str]()
-    admitted |= frozenset(request.admit)
-    if len(admitted) > MAX_ADMITTED:
-        raise ProtocolError(
-            "invalid_params",
-            f"a locked room can have at most {MAX_ADMITTED} exceptions",
-            path="$.admit",
-            limit=ExceededLimit("lockExceptions", MAX_ADMITTED),
-        )
-    return RoomLock(request.mode, request.message, admitted)
-
-
-def merge_locks(one: RoomLock | None, other: RoomLock | None) -> RoomLock | None:
-    """Merge the locks from both sides of a partition. An identity that either lock excludes remains excluded."""
-    if one is None or other is None:
-        return one or other
-    stricter = other if other.mode == "closed" else one
-    return replace(stricter, admit=one.admit & other.admit)
-
-
-class RoomOptions(Struct, frozen=True, kw_only=True):
-    """Options of a room that moderators can change. None means the default.
-
-    Events, views and `Room` have each option as an attribute of the same name. A request may lack some.
-    """
-
-    max_peers: int | None = None
-    listed_peers: int | None = None
-    chat: ChatMode | None = None
-
-    @classmethod
-    def read(cls, source: object) -> RoomOptions:
-        return cls().apply(source)
-
-    def apply(self, request: object) -> Self:
-        """Return a copy with the changes of a request, in which None keeps an option and 0 resets the option."""
-        values = {name: getattr(request, name, None) for name in RoomOptions.__struct_fields__}
-        return replace(self, **{name: value or None for name, value in values.items() if value is not None})
-
-    def follow(self, before: PreparedRoomSettings, plan: PreparedRoomSettings) -> RoomOptions:
-        """Return a copy with the options that the operator has changed between two plans."""
-        return replace(self, **{name: getattr(plan, name) for name in plan.differences(before)})
-
-    def differences(self, other: RoomOptions) -> list[str]:
-        return [name for name in RoomOptions.__struct_fields__ if getattr(self, name) != getattr(other, name)]
-
-
-_option_values: Final = attrgetter(*RoomOptions.__struct_fields__)
-OPTION_KEYS: Final = {"maxPeers": "max_peers", "listedPeers": "listed_peers", "chat": "chat"}
-"""Fields of RoomOptions, by their names in the protocol."""
-LOCK: Final[Key] = "lock", "", ""
-RECORDING: Final[Key] = "recording", "", ""
-MAX_DECISIONS: Final = 1000
-"""Maximum number of keys in a room's table of decisions, which is replicated after each decision."""
-MAX_PARTICIPANT_DECISIONS: Final = 80
-"""Maximum number of keys in a participant's table: the name, 64 attributes, and some removed ones."""
-
-
-class PreparedRoomSettings(RoomOptions, frozen=True, omit_defaults=True):
-    """Settings of a room, configured before its first join. Times are seconds since the Unix epoch; None means the default."""
-
-    attributes: dict[str, str] = {}
-    lock: RoomLock | None = None
-    call: CallKind | None = None
-    opens_at: float | None = None
-    ends_at: float | None = None
-    empty_seconds: float | None = None
-    """Time that the room stays open after the last participant has left, in seconds."""
-    wait_seconds: float | None = None
-    """Time for which a room that was opened in advance has waited for its first participant at most, in seconds."""
-
-
 LeaveReason = Literal["left", "timeout", "kicked", "replaced", "closed"]
 RoomTimer = Literal["empty", "end", "log", "speakers", "leases"]
 """Timers of a room: "empty" closes the room after the last participant has left, "end" at its maximum duration. "log" drops old
 events, "speakers" expires active speakers, and "leases" expires leases."""
+
+
+def _rule(name: str) -> Any:
+    """Return a read-only property for an attribute of `Room.rules`. A getter in Python would slow down every join."""
+    return property(attrgetter(f"rules.{name}"))
 
 
 class Room:
@@ -409,12 +329,7 @@ class Room:
         "_context",
         "_listed_info",
         "_observer",
-        "attributes",
         "call",
-        "chat_rules",
-        "clock_base",
-        "decision_count",
-        "decisions",
         "deliver",
         "departed",
         "dirty_records",
@@ -426,26 +341,18 @@ class Room:
         "knocks",
         "last_leave_reason",
         "leases",
-        "listed_peers",
-        "lock",
         "log",
-        "max_peers",
         "media",
         "messages",
-        "mutes",
         "negotiation",
         "notify",
         "opened_at",
         "participants",
         "peer_of",
-        "plan",
         "recorders",
         "recording",
-        "returning",
-        "role_revocations",
+        "rules",
         "speakers",
-        "standings",
-        "term",
         "term_history",
         "throttle",
         "timers",
@@ -454,11 +361,25 @@ class Room:
         "version",
     )
 
+    attributes: dict[str, str] = _rule("attributes")
+    options: RoomOptions = _rule("options")
+    max_peers: int | None = _rule("options.max_peers")
+    listed_peers: int | None = _rule("options.listed_peers")
+    chat: ChatMode | None = _rule("options.chat")
+    chat_rules: ChatRules = _rule("chat_rules")
+    plan: PreparedRoomSettings | None = _rule("plan")
+    lock: RoomLock | None = _rule("lock")
+    mutes: ModeratorMutes = _rule("mutes")
+    role_revocations: RoleDemotions = _rule("role_revocations")
+    standings: Standings = _rule("standings")
+    returning: dict[str, float] = _rule("returning")
+
     def __init__(
         self,
         *,
         id: str,
         log: RoomLog,
+        rules: RoomRules,
         faults: FaultInjector,
         context: DeliveryContext,
         on_change: Callable[[EventDispatcher], None],
@@ -470,6 +391,7 @@ class Room:
         self.has_moved = False
         """Whether the room was handed over to another node, so that this object is no longer in use."""
         self.log = log
+        self.rules = rules
         # Parts refer to their room weakly. In a reference cycle, a closed room would wait for a full garbage collection.
         room: Room = weakref.proxy(self)
         self.media = RoomMedia(room, timers)
@@ -487,42 +409,14 @@ class Room:
         # Public attributes.
         self.version = 1
         """Version of the room's public state, incremented by every change, for conditional requests (`ifVersion`)."""
-        self.attributes: dict[str, str] = {}
-        self.max_peers: int | None = None
-        """Maximum number of participants, if lower than the node's limit."""
-        self.listed_peers: int | None = None
-        """Number of listed participants from which newcomers join the audience. None: the node's setting."""
         self._listed_info: tuple[int, list[PeerInfo]] | None = None
         """Listed participants as a join result shows them, with the version of the room that the list belongs to."""
         self.call: CallKind = "node"
-        self.plan: PreparedRoomSettings | None = None
-        """Settings that were configured for the room before its first join, if any."""
         self.speakers = SpeakerTracker()
-
-        # Permissions.
-        self.lock: RoomLock | None = None
-        self.returning: dict[str, float] = {}
-        """Identities that have lost their session to a shutdown or failure, each with the time until which it may pass the lock
-        once, in seconds since the Unix epoch."""
         self.knocks = KnockThrottle()
-        self.mutes = ModeratorMutes()
-        """Mutes that moderators have imposed. Change them only inside `with muting(…)`, which reports the changes."""
-        self.role_revocations = RoleDemotions()
-        self.standings = Standings()
-        self.chat_rules = ChatRules()
         self.leases = LeaseTable()
         self.trace_subscribers: dict[str, Participant] = {}
         """Participants who subscribed to traces, by peer id."""
-
-        # History of the decisions, for merges.
-        self.decisions: Table = {}
-        self.decision_count = 0
-        """Number of decisions at this node, by which a handler can tell whether its request has made one."""
-        self.term = 0
-        """Id of this node's ownership of the room, for the stamps of decisions."""
-        self.clock_base = 0.0
-        """Difference between the room's clock and this node's monotonic clock, in seconds. The room's clock starts at the Unix
-        time and moves with the room, so that its copies order their decisions alike even if the nodes' clocks differ."""
 
         # Lifetime and replication.
         self.timers: dict[RoomTimer, Timer] = {}
@@ -570,24 +464,6 @@ class Room:
             self.chat or UNSET,
         )
 
-    @property
-    def chat(self) -> ChatMode | None:
-        """Chat mode of the room, or None for the default, which results omit."""
-        return self.chat_rules.option
-
-    @chat.setter
-    def chat(self, mode: ChatMode | None) -> None:
-        self.chat_rules.mode = mode or "participants"
-
-    @property
-    def options(self) -> RoomOptions:
-        return RoomOptions.read(self)
-
-    @options.setter
-    def options(self, options: RoomOptions) -> None:
-        for name, value in asdict(options).items():
-            setattr(self, name, value)
-
     def role_in_chat(self, participant: Participant) -> Role:
         """Return the role whose right to send messages a participant has. The participant's grants still apply."""
         is_admitted = participant.role == "observer" and self.chat_rules.mode == "everybody"
@@ -611,6 +487,12 @@ class Room:
             self.dirty_records.participants[peer] = None
             self.log.stir()
 
+    def mark_rules_changed(self, keys: Iterable[Key]) -> None:
+        if (dirty := self.dirty_records) is not None:
+            dirty.rules = dirty.rules or {}
+            dirty.rules.update(dict.fromkeys(keys))
+            self.mark_changed("")
+
     def update_job(self, job: Job, **changes: object) -> None:
         """Set and replicate fields of one of the room's jobs. Raise AttributeError for an unknown field."""
         for name, value in changes.items():
@@ -623,50 +505,6 @@ class Room:
         if self.dirty_records is not None:
             self.dirty_records.replies.append((participant.peer, reply.id, reply.at))
             self.log.stir()
-
-    # --- decisions ---
-
-    @property
-    def time(self) -> int:
-        """Time on the room's clock, in microseconds since the Unix epoch."""
-        return int((self._context.clock() + self.clock_base) * 1e6)
-
-    def decide(self, key: Key, value: object, author: str, participant: Participant | None = None) -> None:
-        """Record a decision of a kind in `decision_kinds.KINDS`. The caller changes the room.
-
-        `author` is an identity, or empty for an inherited value. `participant` is given for a name or an attribute.
-        """
-        table = self.decisions if participant is None else participant.decisions or {}
-        table[key] = (Decision(next_stamp(table.get(key, ()), author, self.term, self.time), encode_value(value)),)
-        self.decision_count += 1
-        if participant is None:
-            self.set_decisions(trim(table, MAX_DECISIONS))
-        else:
-            participant.decisions = trim(table, MAX_PARTICIPANT_DECISIONS)
-            self.mark_changed(participant.peer)
-
-    def set_decisions(self, table: Table) -> None:
-        self.decisions = table
-        self.mark_changed("")
-        if self.dirty_records is not None:
-            self.dirty_records.has_decisions = True
-
-    @property
-    def lock_decisions(self) -> Register:
-        return self.decisions.get(LOCK, ())
-
-    @lock_decisions.setter
-    def lock_decisions(self, register: Register) -> None:
-        if register:
-            self.set_decisions(self.decisions | {LOCK: register})
-
-    def decide_settings(self, attributes: Iterable[str], options: Sequence[str], author: str) -> None:
-        """Record the present values of some attributes, and of some fields of RoomOptions, as decisions."""
-        for name in attributes:
-            self.decide(("attribute", "", name), self.attributes.get(name), author)
-        for name, field in OPTION_KEYS.items():
-            if field in options:
-                self.decide(("option", "", name), getattr(self, field), author)
 
     # --- webhook events ---
 
@@ -741,25 +579,6 @@ class Room:
         """Increment the room's version after a change to a participant, unless the others do not see the participant."""
         if participant.is_listed:
             self.version += 1
-
-    def update_settings(self, attributes: dict[str, str], options: RoomOptions, by: str, now: float) -> bool:
-        """Set attributes and options, and return whether any has changed. `now` is in seconds since the Unix epoch."""
-        before, self.options = self.options, options
-        if (attributes, self.options) == (self.attributes, before):
-            return False
-        if self.chat != before.chat:
-            self.chat_rules.mode_changed_at = now
-        self.attributes = attributes
-        self.announce_settings(by)
-        return True
-
-    def start_with(self, plan: PreparedRoomSettings) -> None:
-        """Give a room that is opening the attributes and options of a plan."""
-        self.plan, self.attributes, self.options = plan, plan.attributes, RoomOptions.read(plan)
-
-    def set_plan(self, plan: PreparedRoomSettings) -> None:
-        self.plan = plan
-        self.mark_changed("")
 
     def set_call(self, call: CallKind) -> None:
         self.call = call
@@ -851,18 +670,12 @@ class Room:
 
     # --- administration ---
 
-    def set_lock(self, lock: RoomLock | None, by: str) -> bool:
-        """Lock or unlock the room. Participants stay in the room. Return whether anything has changed."""
-        if lock == self.lock:
-            return False
-        self.lock, self.knocks = lock, KnockThrottle()
-        if lock is None:
-            self.standings.end_admissions()
+    def announce_lock(self, by: str) -> None:
+        self.knocks = KnockThrottle()
         self.version += 1
         self.mark_changed(by)
         self.notify(self.lock_event(self.dispatcher.visible_actor(by)), but=by)
         self._observe_lock(by)
-        return True
 
     def lock_event(self, by: str) -> events.Event:
         lock = self.lock
@@ -877,46 +690,16 @@ class Room:
     def report_start(self) -> None:
         """Report the webhook events of a new room: its start, and any attributes and lock that were prepared for it."""
         self.observe("room_started")
-        if self.attributes or any(_option_values(self)):
+        if self.attributes or self.options != DEFAULT_OPTIONS:
             self.observe("room_updated", by=OPERATOR, details=self.head)
         if self.lock is not None:
             self._observe_lock(OPERATOR)
 
-    @contextmanager
-    def muting(self, by: str) -> Iterator[None]:
-        """Wrap changes to `mutes`. At the end of the `with` block, they are reported to webhooks and peer-to-peer partners."""
-        before = None if self._observer is None else self.mutes.copy()
+    def announce_mutes(self, before: ModeratorMutes, by: str) -> None:
         self._listed_info = None
-        self.mark_changed(by)  # A mute must be replicated even if it affects no producer yet.
-        with self.negotiation.muting(by):
-            yield
-        if before is None:
-            return
-        for event, mute in self.mutes.changes_since(before):
+        for event, mute in () if self._observer is None else self.mutes.changes_since(before):
             target = self.find_participant(mute.identities[0]) if len(mute.identities) == 1 else None
             self.observe(event, target, by=by, details=mute)
-
-    def set_muted(self, identity: str, source: Source, author: str, *, is_muted: bool) -> bool:
-        """Mute or unmute a track source of an identity, inside `muting`. Return whether that has changed anything."""
-        was_muted, exempt = self.mutes.covers(identity, source), self.mutes.for_all.get(source)
-        (self.mutes.mute if is_muted else self.mutes.unmute)(identity, source)
-        if identity != author or was_muted != is_muted:  # moderators often unmute themselves
-            self.decide(("mute", identity, source), is_muted, author)
-        if self.mutes.for_all.get(source) != exempt:
-            self.decide(("room_mute", "", source), self.mutes.for_all[source], author)
-        return was_muted != is_muted
-
-    def set_all_muted(self, source: Source | None, exempt: set[str], author: str, *, is_muted: bool) -> None:
-        """Mute or unmute a track source (None: all sources) for everybody except `exempt`, inside `muting`."""
-        before = {**self.mutes.single}
-        (self.mutes.mute_all if is_muted else self.mutes.unmute_all)(source, exempt)
-        for covered in sources_of(source):
-            self.decide(("room_mute", "", covered), self.mutes.for_all.get(covered), author)
-            for identity in before | self.mutes.single:
-                if (is_single := covered in self.mutes.single.get(identity, ())) != (
-                    covered in before.get(identity, ())
-                ):
-                    self.decide(("mute", identity, covered), is_single, author)
 
     def set_role(self, participant: Participant, role: Role, by: str, *, lists: bool = True) -> bool:
         """Change a role, and close producers that the new role forbids. Return whether the role has changed.
@@ -943,19 +726,6 @@ class Room:
         self.negotiation.apply_rights(participant)
         return True
 
-    def remember_role(self, participant: Participant, claims: Claims, author: str, now: float) -> None:
-        """Record a moderator's choice of a role for later joins. `now` is in seconds since the Unix epoch."""
-        assigned = RoleAssignment(
-            participant.role, participant.peer, now if participant.rank < RANK[claims.role] else None
-        )
-        self.assign_role(claims.identity, assigned, author)
-        self.standings.record_role(participant, claims, now)
-        self._trim_standings(now)
-
-    def assign_role(self, identity: str, assigned: RoleAssignment, author: str) -> None:
-        self.role_revocations.assign(identity, assigned)
-        self.decide(("role", identity, ""), assigned, author)
-
     def remember_standing(self, participant: Participant, reason: LeaveReason, now: float) -> None:
         """Let a participant who is about to leave return with the same role and past the lock, unless kicked or moved."""
         lock, claims = self.lock, participant.session.claims
@@ -967,14 +737,14 @@ class Room:
                 lock is None or claims.identity in lock.admit or is_moderator(self.role_revocations.role_of(claims))
             )
             self.standings.record_leave(participant, self.role_revocations, now, needs_pass=not is_exempt)
-            self._trim_standings(now)
+            self.trim_standings(now)
 
     def withdraw_standing(self, identity: str, now: float) -> None:
         self.returning.pop(identity, None)
         self.standings.withdraw(identity, now)
-        self._trim_standings(now)
+        self.trim_standings(now)
 
-    def _trim_standings(self, now: float) -> None:
+    def trim_standings(self, now: float) -> None:
         self.standings.trim(self.peer_of, now)
         self.mark_changed("")
 

@@ -29,8 +29,10 @@ from palaver.rooms.jobs import REGISTRY, keep_messages
 from palaver.rooms.observer import Observer, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ClaimOverrides, Claims, RoomConfigClaim, is_moderator
-from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, PreparedRoomSettings, Room
+from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
+from palaver.rooms.rules.room_rules import RoomRules
+from palaver.rooms.rules.values import PreparedRoomSettings, Values
 from palaver.rooms.session import REJOINED, IdentityIndex, MessageSink, RoomLog, SignalingSession
 from palaver.rooms.term_history import is_unreplicated
 from palaver.rooms.timers import Timer, TimerQueue
@@ -351,6 +353,7 @@ class SessionManager:
         self.record_end: Callable[[SignalingSession, int, str], None] = lambda session, code, text: None
         """Called with close code and close reason before a decision ends a session."""
         self.record_closed: Callable[[Room, str], None] = lambda room, text: None
+        self.on_rules_changed: Callable[[Room, Values], None] = lambda room, values: None
         self.epoch = 0
         """Highest epoch (incarnation number) used or seen. All rooms share it, so closed rooms need not be remembered."""
         self.event_ids = EventIdAllocator(self.wall)
@@ -415,7 +418,7 @@ class SessionManager:
     def entry_at(self, room: str, claims: Claims, *, needs_approval: bool = False) -> Entry:
         """Return the result of `decide_entry` for a room of this node, which need not be open."""
         open_room = self.rooms.get(room)
-        present = open_room and open_room.find_participant(claims.identity)
+        present = None if open_room is None else open_room.find_participant(claims.identity)
         rules = open_room or self._closed_rules(room)
         return decide_entry(claims, rules, present, self.wall(), needs_approval=needs_approval)
 
@@ -713,11 +716,11 @@ class SessionManager:
         # Must exceed the version of any earlier room of this name. After a restart, the epoch ensures that.
         room.version = max(epoch, self._version + 1)
         room.term_history = {str(epoch): 0}
-        room.term, room.call = crc32(f"{node}/{epoch}".encode()), call
+        room.rules.term, room.call = crc32(f"{node}/{epoch}".encode()), call
         self._apply_plan(room)
         self.index.note_standings(room)
         if plan is not None and room.plan is None:
-            room.start_with(plan)
+            room.rules.start_with(plan, epoch)
         room.report_start()
         if self.settings.rooms.max_seconds:
             self.room_timers.set(room, "end", self.now() + self.settings.rooms.max_seconds)
@@ -734,17 +737,18 @@ class SessionManager:
     def create_room(self, id: str, epoch: int, seq: int = 0) -> Room:
         """Create an empty room whose first event gets the number `seq + 1`. The room is not open until `add_room`."""
         log = RoomLog(epoch, self.settings.limits.log_events, self.settings.limits.log_bytes, seq)
+        now = self.now()
         room = Room(
             id=id,
             log=log,
+            rules=RoomRules(id, self, self.wall() - now),
             faults=self.faults,
             context=self.delivery,
             on_change=self.undelivered.append,
             observer=self._observer,
             message_listeners=self.message_listeners,
         )
-        room.opened_at = self.now()
-        room.clock_base = self.wall() - room.opened_at
+        room.opened_at = now
         return room
 
     def add_room(self, room: Room) -> None:

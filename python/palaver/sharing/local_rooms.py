@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from palaver.links.port import CallSoon, NodeIncarnation
 from palaver.rooms.replica import Snapshot, take_snapshot
+from palaver.rooms.turns import Steps
 from palaver.sharing import placement, wire
 from palaver.sharing.clients.remote_clients import RemoteClients
 from palaver.sharing.media.media_nodes import MediaNodes
@@ -62,6 +63,8 @@ class LocalRooms:
         self.takeovers = TakeoverLog(ownership.later)
         self.replicates_to_siblings = True
         """Whether workers of the same supervisor may be successors. Applies from the next change of members or weights."""
+        self.awaited_saves: set[NodeIncarnation] = set()
+        """Members, including this node, that have not answered `request_saves` yet."""
         self._capacity = self.plane.sessions.capacity
         self._asked: dict[str, tuple[NodeIncarnation, int]] = {}
         """Member and number of places of each unanswered `PlacesRequest`, by room."""
@@ -218,6 +221,35 @@ class LocalRooms:
         self.media.release_room(room)
         self.plane.sessions.hand_over(room)
 
+    # --- planned stops ---
+
+    def request_saves(self) -> None:
+        """Ask for the rules of all rooms, so that this stopping node has them on its disk. Siblings share that disk."""
+        if self.roster.has_member_without(wire.RULES):  # such a node would not end the record when a room closes
+            return
+        for member in sorted(self.roster.members):
+            if member == self.links.me:
+                self.awaited_saves.add(member)
+                self._save_rooms(partial(self.awaited_saves.discard, member))
+            elif self.roster.supports(member, wire.RULES) and not self.is_sibling(member):
+                self.awaited_saves.add(member)
+                wire.send(self.links, member, wire.SaveRoomsRequest())
+
+    def handle_save_request(self, member: NodeIncarnation, request: wire.SaveRoomsRequest) -> None:
+        self._save_rooms(partial(wire.send, self.links, member, wire.RoomsSaved()))
+
+    def _save_rooms(self, on_saved: Callable[[], object]) -> None:
+        sessions = self.plane.sessions
+
+        def steps() -> Steps:
+            for name in [*self.open_rooms]:
+                if (room := sessions.find_room(name)) is not None:
+                    self.plane.rule_store.save(room)
+                yield
+            on_saved()
+
+        sessions.turns.run("", steps())  # in a queue that delays neither a room nor the timers
+
     # --- rooms that outgrow their node ---
 
     def find_space(self, room: str) -> NodeIncarnation | None:
@@ -290,6 +322,7 @@ class LocalRooms:
 
     def link_lost(self, member: NodeIncarnation) -> None:
         """Release the places that are reserved for a lost member, and ask another member for those that it has not answered."""
+        self.awaited_saves.discard(member)
         for room in [room for room, owner in self._reserved_for.items() if owner == member]:
             self.handle_places_request(member, wire.PlacesRequest(room, None))
         for room in [room for room, (target, _) in self._asked.items() if target == member]:

@@ -465,6 +465,8 @@ class RoomRouter:
             wire.ReplicaTransferEnd: lambda member, message: ownership.replica_received(member, message.room),
             wire.Handover: lambda member, message: ownership.accept_handover(message.room, member),
             wire.PlacesRequest: self.rooms.handle_places_request,
+            wire.SaveRoomsRequest: self.rooms.handle_save_request,
+            wire.RoomsSaved: lambda member, _: self.rooms.awaited_saves.discard(member),
             wire.PlacesReply: self.rooms.handle_places_reply,
             wire.MergeOffer: self.rooms.partition_merger.receive,
             wire.MergeDone: self.rooms.partition_merger.confirmed,
@@ -633,6 +635,10 @@ class DeferredRoomRouter:
             router.majority.is_minority or bool(router.roster.missing)
         )
         return is_cut_off_since_start or any(lost_at >= since for lost_at in router.roster.lost_at.values())
+
+    def may_have_cut_off_clients(self, since: float) -> bool:
+        router = self.router
+        return router is not None and (router.majority.is_minority or router.roster.disconnects_until >= since)
 
     @property
     def clock_lag(self) -> float:

@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
+from palaver.rooms.decisions import is_decided
 from palaver.rooms.replica import DecisionsRecord, Snapshot, room_record, take_snapshot
 from palaver.rooms.room import Room
 from palaver.sharing import wire
@@ -200,7 +201,7 @@ class PartitionMerger:
                 self._deliver(Offer(snapshot, replica.clock_offset, replica.release))
                 return
             absent = {record.peer: record.decisions for record in snapshot.participants if record.decisions}
-            if snapshot.decisions is None or not (snapshot.decisions.table or absent):
+            if snapshot.decisions is None or not (absent or is_decided(*snapshot.decisions.table.values())):
                 replica.release()
                 return
             decisions = replace(snapshot.decisions, of_absent=absent)
@@ -219,8 +220,9 @@ class PartitionMerger:
 
     def room_closed(self, room: Room) -> None:
         """Keep the decisions of a room that closes during a partition, because the other side may continue the room."""
-        if (room.decisions or room.departed.decisions) and self._may_be_split:
-            decisions = DecisionsRecord(room.clock_base, room.decisions, room.departed.decisions)
+        table = room.rules.table
+        if (room.departed.decisions or (table and is_decided(*table.values()))) and self._may_be_split:
+            decisions = DecisionsRecord(room.rules.clock_base, table, room.departed.decisions)
             epoch = max(room.log.epoch, int(self.ownership.sessions.wall() * 1e6) - 1)
             self._parked.append(
                 Offer(Snapshot(room_record(room), [], [], 0, 0, [], decisions=decisions, last_epoch=epoch))

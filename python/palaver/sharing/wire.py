@@ -31,7 +31,9 @@ CONSENSUS: Final = "consensus"
 """Feature of a node that asks a leader about leases. It replaces "votes", without which nodes of 0.6 vote unanimously."""
 TURN_RECORDS: Final = "turn-records"
 """Feature of a node that reads revocations of TURN from its records, and so needs no `TurnRevocations`."""
-FEATURES: Final = REQUIRED_FEATURES | {TURN_RECORDS, CENSUS, DECISIONS, CONSENSUS}
+RULES: Final = "rules"
+"""Feature of a node that understands `ReplicatedRoom.rules` and `SaveRoomsRequest`."""
+FEATURES: Final = REQUIRED_FEATURES | {TURN_RECORDS, CENSUS, DECISIONS, CONSENSUS, RULES}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"
@@ -561,7 +563,9 @@ class ReplicatedRoom(Message, frozen=True, tag="RoomCopy"):
     follows_slices: bool = False
     """Whether the new replica starts with the participants of the preceding `ReplicaSlice` messages."""
     decisions: bytes = b""
-    """Encoded DecisionsRecord. Empty if it is unchanged, or if the sender is of release 0.5 or earlier."""
+    """Encoded RulesRecord, or DecisionsRecord without `rules`. Empty if unchanged, or from release 0.5 or earlier."""
+    rules: dict[tuple[str, str, str], bytes | None] | None = None
+    """Encoded registers of the changed rules, and None for a dropped key. None if the other records have all rules."""
 
 
 class ReplicatedParticipant(Message, frozen=True, tag="SeatCopy"):
@@ -652,6 +656,18 @@ class PlacesReply(Message, frozen=True):
     route = "member", "owner"
     room: str
     is_reserved: bool
+
+
+class SaveRoomsRequest(Message, frozen=True):
+    """Request of a stopping node for the rules of the receiver's rooms, because the sender may be the first to start again."""
+
+    route = "member", "owner"
+
+
+class RoomsSaved(Message, frozen=True):
+    """Answer to a `SaveRoomsRequest`, sent after the records."""
+
+    route = "owner", "member"
 
 
 class ReplicaOutdated(Message, frozen=True):

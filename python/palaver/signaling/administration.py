@@ -57,12 +57,15 @@ from palaver.rooms.rights import (
     RANK,
     SOURCES,
     GrantChange,
+    RoleAssignment,
     WorkerClaim,
     check_kind_unchanged,
     given_grants,
     sources_of,
 )
-from palaver.rooms.room import LOCK, OPTION_KEYS, RECORDING, Room, RoomLock, make_recording_id, new_lock
+from palaver.rooms.room import Room, make_recording_id
+from palaver.rooms.rules.kinds import deletion_values, mute_values, room_mute_values
+from palaver.rooms.rules.values import LOCK, RECORDING, RoomLock, Values, new_lock, setting_values
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
@@ -144,8 +147,6 @@ class ModerationService:
     """Prepared rooms, which the caller must assign before the first use. PreparedRooms needs this service, too."""
     send_token: Callable[[SignalingSession], None] = field(init=False, default=lambda session: None)
     """Function that sends a participant a token with its changed grants, if this node can sign one."""
-    on_lock_decided: Callable[[Room, RoomLock | None], None] = field(init=False, default=lambda room, before: None)
-    """Function that records a room's lock at all nodes. Its second argument is the previous lock."""
 
     @property
     def writes(self) -> WriteQueue:
@@ -166,10 +167,8 @@ class ModerationService:
         """Lock a room, or unlock it (None). Participants stay. Raise ProtocolError conflict if `if_version` is outdated."""
         _check_may_change(room, actor)
         _check_version(room, if_version)
-        room.decide(LOCK, lock, actor.identity)
-        before, has_changed = room.lock, room.set_lock(lock, by=actor.peer)
-        self.on_lock_decided(room, before)
-        self.sessions.index.note_standings(room)
+        has_changed = lock != room.lock
+        room.rules.decide({LOCK: lock}, actor.identity, actor.peer)
         return RoomVersionResult(room.version, has_changed)
 
     @durable
@@ -194,11 +193,10 @@ class ModerationService:
         """Change a room's attributes, size limits and chat mode. Participants stay. Raise ProtocolError conflict or too_large."""
         _check_may_change(room, actor)
         _check_version(room, params.if_version)
-        attributes = changed_attributes(room.attributes, params.attributes)
-        has_changed = room.update_settings(attributes, room.options.apply(params), actor.peer, self.wall())
-        options = [name for name in OPTION_KEYS.values() if getattr(params, name, None) is not None]
-        room.decide_settings(params.attributes, options, actor.identity)
-        return RoomVersionResult(room.version, has_changed)
+        changed_attributes(room.attributes, params.attributes)  # checks the limits
+        version = room.version
+        room.rules.decide(setting_values(params.attributes, params), actor.identity, actor.peer)
+        return RoomVersionResult(room.version, room.version != version)
 
     def update_peer(self, room: Room, target: Participant, params: UpdatePeer, actor: Principal) -> UpdatePeerResult:
         """Change the name and attributes of a participant. Raise ProtocolError forbidden, too_large or limit."""
@@ -215,12 +213,9 @@ class ModerationService:
                 self.sessions.capacity.check_listing(room, target)
             elif actor.peer not in room.participants and not target.hidden and self.sessions.capacity.can_list(room):
                 room.list_participant(target)  # applications raise a viewer's hand through their server
-            room.update_participant(target, name, attributes, actor.peer)
-            self.sessions.updates.report(room, target, actor.peer)
-        if params.name is not None:
-            room.decide(("participant_name", target.identity, ""), name, actor.identity, target)
-        for key, value in params.attributes.items():
-            room.decide(("participant_attribute", target.identity, key), value, actor.identity, target)
+        values: Values = {} if params.name is None else {("participant_name", target.identity, ""): name}
+        values |= {("participant_attribute", target.identity, key): value for key, value in params.attributes.items()}
+        room.rules.decide(values, actor.identity, actor.peer, target)
         return UpdatePeerResult(room.version, name, attributes)
 
     def set_grants(self, room: Room, target: Participant, grants: JoinGrants, actor: Principal = OPERATOR) -> None:
@@ -234,9 +229,9 @@ class ModerationService:
         now, demotions = self.wall(), room.role_revocations
         is_void = demotions.overrides_of(token) is None and token.identity in demotions.grants
         ended = dict.fromkeys(given_grants(demotions.grants[token.identity][0]) if is_void else ())
-        for name, value in (ended | given_grants(grants)).items():
-            room.decide(("grant", token.identity, name), GrantChange(value, now), actor.identity)
-        demotions.record_grants(token, grants, now)
+        changes = (ended | given_grants(grants)).items()
+        values = {("grant", token.identity, name): GrantChange(value, now) for name, value in changes}
+        room.rules.decide(values, actor.identity, by=None)  # the change also applies to a token whose time is ahead
         by, could_publish = room.dispatcher.visible_actor(actor.peer), target.may_publish_media
         room.override_grants(target, grants, now, by)
         if not could_publish and target.may_publish_media and self.sessions.capacity.can_list(room, by_moderator=True):
@@ -269,7 +264,8 @@ class ModerationService:
     def _delete_messages(self, room: Room, params: DeleteMessages, actor: Principal) -> None:
         # A previous owner of the room, whose clock may be ahead, has set the time of some messages.
         until = max([int(self.wall() * 1000), *(message.at for message in room.messages.retained.messages.values())])
-        room.messages.delete(events.Deletion(params.identity, until, params.id or ""), actor.peer)
+        deletion = events.Deletion(params.identity, until, params.id or "")
+        room.rules.decide(deletion_values([deletion]), actor.identity, actor.peer)
 
     def set_role(self, room: Room, params: SetRole, actor: Principal) -> SetRoleResult:
         """Assign a role to a participant. In a large room, an observer goes back to the audience.
@@ -293,11 +289,9 @@ class ModerationService:
         if RANK[params.role] > target.rank:
             self.sessions.capacity.check_listing(room, target, by_moderator=True)
         if may_change:  # otherwise the participant already has this role: a repeated request
-            room.set_role(target, params.role, by=actor.peer)
-            if params.role == "observer":
-                room.return_to_audience(target)
-            if target.session.claims is not None:
-                room.remember_role(target, target.session.claims, actor.identity, self.wall())
+            demoted_at = self.wall() if RANK[params.role] < _rank_by_token(target) else None
+            assigned = RoleAssignment(params.role, target.peer, demoted_at)
+            room.rules.decide({("role", target.identity, ""): assigned}, actor.identity, actor.peer)
         return SetRoleResult(target.role, target.effective_grants, room.version)
 
     def kick(self, room: Room, params: KickUser, actor: Principal) -> Deferred[KickUserResult]:
@@ -349,7 +343,7 @@ class ModerationService:
             if params.delete_messages:
                 self._delete_messages(room, DeleteMessages(identity), _as_seen_in(room, actor))
             if target is not None and target.session.room is room:
-                room.decide(("kick", target.peer, ""), True, actor.identity)
+                room.rules.decide({("kick", target.peer, ""): True}, actor.identity, by=None)
                 self._end_sessions([target.session], actor, params.reason, ban_id)
         removed_elsewhere = self._remove_identity(identity, records, actor, params.reason, ban_id)
         removed_elsewhere += self._remove_agents_of_workers(in_force)
@@ -457,8 +451,7 @@ class ModerationService:
             if room is not None and identity not in room.peer_of:
                 if identity in room.standings.by_identity or identity in room.returning:
                     room.withdraw_standing(identity, self.wall())
-                    if room.lock is not None:
-                        self.on_lock_decided(room, room.lock)  # the lock's record names those who may return
+                    self.prepared.rule_store.update_members(room)
                 self._end_admission(room, identity, actor)
 
     def _end_admission(self, room: Room, identity: str, actor: Principal) -> None:
@@ -734,7 +727,7 @@ class RecordingController:
         if reason := self.check_capacity():
             raise ProtocolError("unavailable", f"{reason}: try again later", after_ms=RECORDING_RETRY_MS)
         self.sessions.index.record(room, id, status, store)
-        room.decide(RECORDING, id, actor.identity)
+        room.rules.decide({RECORDING: id}, actor.identity, by=None)
         self.on_mix_requested(status)
         return True
 
@@ -742,7 +735,7 @@ class RecordingController:
         """Remove all recorders from the room, which finalizes their files. Return False if nobody records the room."""
         has_changed = bool(room.recording.requested_id or room.recorders)
         room.recording.request("")
-        room.decide(RECORDING, None, actor.identity)
+        room.rules.decide({RECORDING: None}, actor.identity, by=None)
         for peer in sorted(room.recorders):
             self.administration.kick(room, KickUser(peer, reason="stopped"), actor)
         return has_changed
@@ -785,49 +778,45 @@ def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, 
     """
     affected = 0
     pause = partial(room.media.set_paused, by=actor.peer)
-    with room.muting(by=actor.peer):
-        for scope in _resolve_targets(room, actor, target, muting=True, is_lasting=is_lasting):
-            owner = scope.owner
-            if owner.peer == actor.peer:
-                paused = [producer for producer in scope.producers if pause(producer, self_bit=True)]
-            else:
-                new_mutes: list[Source] = []
-                if is_lasting:
-                    new_mutes = [
-                        source
-                        for source in scope.sources
-                        if room.set_muted(owner.identity, source, actor.identity, is_muted=True)
-                    ]
-                    unmuted = [producer for producer in scope.producers if not producer.paused_by_moderator]
-                    paused = [producer for producer in unmuted if pause(producer, moderator_bit=True)]
-                else:
-                    unmuted = paused = [producer for producer in scope.producers if pause(producer, self_bit=True)]
-                if new_mutes or unmuted:
-                    ids = [producer.id for producer in unmuted]
-                    room.notify(events.YouMuted(room.dispatcher.visible_actor(actor.peer), ids), to=owner.peer)
-            affected += len(paused)
-            _announce_mutes(room, actor, owner, paused, events.MediaMuted)
+    scopes, values = _resolve_targets(room, actor, target, muting=True)
+    for scope in scopes:
+        owner, is_own = scope.owner, scope.owner.peer == actor.peer
+        if is_lasting and not is_own:
+            values |= mute_values(room.mutes, owner.identity, scope.sources, is_muted=True)
+            unmuted = [producer for producer in scope.producers if not producer.paused_by_moderator]
+            paused = [producer for producer in unmuted if pause(producer, moderator_bit=True)]
+        else:
+            unmuted = paused = [producer for producer in scope.producers if pause(producer, self_bit=True)]
+        has_new_mute = is_lasting and not all(room.mutes.covers(owner.identity, source) for source in scope.sources)
+        if (has_new_mute or unmuted) and not is_own:
+            ids = [producer.id for producer in unmuted]
+            room.notify(events.YouMuted(room.dispatcher.visible_actor(actor.peer), ids), to=owner.peer)
+        affected += len(paused)
+        _announce_mutes(room, actor, owner, paused, events.MediaMuted)
+    if is_lasting:
+        room.rules.decide(values, actor.identity, actor.peer)
     return MuteResult(affected, 0)
 
 
 def unmute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget) -> MuteResult:
     """Unmute participants for a moderator or the operator. Raise ProtocolError invalid_params, not_found or forbidden."""
     affected = requests_sent = 0
-    with room.muting(by=actor.peer):
-        for scope in _resolve_targets(room, actor, target, muting=False):
-            owner = scope.owner
-            is_own = owner.peer == actor.peer
-            if actor.is_moderator:
-                for source in scope.sources:
-                    room.set_muted(owner.identity, source, actor.identity, is_muted=False)
-            resumed = [producer for producer in scope.producers if _clear_pause_flags(room, actor, producer, is_own)]
-            affected += len(resumed)
-            _announce_mutes(room, actor, owner, resumed, events.MediaUnmuted)
-            self_paused = [producer.id for producer in scope.producers if producer.paused_by_self]
-            if self_paused and not is_own:
-                by = room.dispatcher.visible_actor(actor.peer)
-                room.notify(events.YouUnmuteRequested(by, self_paused), to=owner.peer)
-                requests_sent += 1
+    scopes, values = _resolve_targets(room, actor, target, muting=False)
+    for scope in scopes:
+        owner, is_own = scope.owner, scope.owner.peer == actor.peer
+        if actor.is_moderator:  # moderators often unmute themselves, which is no decision
+            sources = [source for source in scope.sources if not is_own or room.mutes.covers(owner.identity, source)]
+            values |= mute_values(room.mutes, owner.identity, sources, is_muted=False)
+        resumed = [producer for producer in scope.producers if _clear_pause_flags(room, actor, producer, is_own)]
+        affected += len(resumed)
+        _announce_mutes(room, actor, owner, resumed, events.MediaUnmuted)
+        self_paused = [producer.id for producer in scope.producers if producer.paused_by_self]
+        if self_paused and not is_own:
+            room.notify(
+                events.YouUnmuteRequested(room.dispatcher.visible_actor(actor.peer), self_paused), to=owner.peer
+            )
+            requests_sent += 1
+    room.rules.decide(values, actor.identity, actor.peer)
     return MuteResult(affected, requests_sent)
 
 
@@ -858,15 +847,12 @@ def _announce_mutes(
 
 
 def _resolve_targets(
-    room: Room, actor: Principal, target: str | MuteTarget, muting: bool, is_lasting: bool = True
-) -> list[_MuteScope]:
-    """Return the participants and producers that a mute or unmute request affects.
-
-    A lasting mute of everybody is also stored in the room, for later participants.
-    """
+    room: Room, actor: Principal, target: str | MuteTarget, muting: bool
+) -> tuple[list[_MuteScope], Values]:
+    """Return the participants and producers that a mute or unmute request affects, and the values for a mute of everybody."""
     if isinstance(target, str):
         own = room.participants[actor.peer]
-        return [_MuteScope(own, list(own.producers.values()), SOURCES)]
+        return [_MuteScope(own, list(own.producers.values()), SOURCES)], {}
     named = [target.peer is not None, target.producer is not None, target.all_except is not None]
     if sum(named) != 1:
         raise ProtocolError(
@@ -877,25 +863,21 @@ def _resolve_targets(
         if producer is None:
             raise ProtocolError("not_found", "there is no such producer", path="$.target.producer")
         _require_control(actor, producer.peer)
-        return [_MuteScope(room.participants[producer.peer], [producer], (producer.source,))]
+        return [_MuteScope(room.participants[producer.peer], [producer], (producer.source,))], {}
     if target.peer is not None:
         owner = room.participants.get(target.peer)
         if owner is None:
             raise ProtocolError("not_found", "there is no such peer", path="$.target.peer")
         _require_control(actor, owner.peer)
-        return [_MuteScope(owner, _producers_of_source(owner, target.source), sources_of(target.source))]
+        return [_MuteScope(owner, _producers_of_source(owner, target.source), sources_of(target.source))], {}
     _require_control(actor, None)
     peers = set(target.all_except or ())
     excepted = {room.participants[peer].identity for peer in peers if peer in room.participants} | peers
     if actor.peer in room.participants:
         excepted.add(actor.identity)
-    if is_lasting:
-        room.set_all_muted(target.source, excepted, actor.identity, is_muted=muting)
-    return [
-        _MuteScope(owner, _producers_of_source(owner, target.source))
-        for owner in room.dispatcher.outside_audience()
-        if owner.identity not in excepted
-    ]
+    owners = (owner for owner in room.dispatcher.outside_audience() if owner.identity not in excepted)
+    scopes = [_MuteScope(owner, _producers_of_source(owner, target.source)) for owner in owners]
+    return scopes, room_mute_values(room.mutes, excepted, sources_of(target.source), is_muted=muting)
 
 
 def _producers_of_source(owner: Participant, source: Source | None) -> list[Producer]:

@@ -10,14 +10,12 @@ from msgspec import Struct
 
 from palaver.observe.connection_outcomes import ConnectionOutcomes
 from palaver.protocol.errors import ProtocolError
-from palaver.rooms.decision_kinds import assume_decided
-from palaver.rooms.decisions import trim
 from palaver.rooms.merge import merge_decisions, merge_rooms
 from palaver.rooms.observer import Observer
 from palaver.rooms.participant import Participant
 from palaver.rooms.replica import ParticipantRecord, Snapshot, restore_in_steps
 from palaver.rooms.reservations import LeaseReservations
-from palaver.rooms.room import MAX_DECISIONS, Room
+from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.turns import Steps, TurnScheduler, in_steps
 from palaver.settings import LiveSettings, Settings
@@ -62,9 +60,8 @@ from palaver.signaling.ports import (
 )
 from palaver.signaling.prepared_rooms import PreparedRooms
 from palaver.signaling.replicated_store import ReplicatedEntryStore
-from palaver.signaling.room_locks import RoomLocks
 from palaver.signaling.router import RoomQueryHandler, SignalingRouter
-from palaver.signaling.saved_rooms import SavedRooms
+from palaver.signaling.rule_store import RuleStore
 from palaver.signaling.session_ends import SessionEnds
 from palaver.signaling.tokens import TokenVerifier
 from palaver.signaling.write_queue import DiskWriter, ResultFuture, WriteQueue
@@ -149,8 +146,8 @@ class SignalingPlane:
             observer=observer,
             closed=directory.closed,
             has_successor=(lambda room: False) if forwarding is None else forwarding.has_successor,
-            apply_plan=self._set_up_room,
-            closed_rules=lambda room: self.saved_rooms.entry_rules(room),
+            apply_plan=lambda room: self.prepared.apply_to_new_room(room),
+            closed_rules=lambda room: self.prepared.entry_rules(room),
             failure_detection_seconds=lambda: SILENT_PINGS * live.gateway.ping_ms / 1000,
             turns=turns,
             wall=wall,
@@ -169,11 +166,11 @@ class SignalingPlane:
         self.sessions.record_end, self.sessions.record_closed = self.ends.record, self.ends.record_closed
         self.invitations = Invitations(self.register, node, wall, entropy, live)
         self.administration = ModerationService(self.sessions, self.rulings, wall, self.invitations)
-        self.prepared = PreparedRooms(self.register, self.sessions, self.streams, self.administration, wall)
+        self.rule_store = RuleStore(self.register, self.sessions, forwarding, wall)
+        self.prepared: PreparedRooms = PreparedRooms(
+            self.register, self.sessions, self.streams, self.administration, self.rule_store, wall
+        )
         self.administration.prepared = self.prepared
-        self.locks = RoomLocks(self.register, self.sessions, forwarding, wall)
-        self.administration.on_lock_decided = self.locks.decided
-        self.saved_rooms: SavedRooms = SavedRooms(self.register, self.sessions, self.prepared, self.locks, wall)
         self.recordings = RecordingController(self.administration, live, wall, self.sessions)
 
         self.room_queries = RoomQueryHandler(lambda: self.router, self.sessions, self.admission, directory)
@@ -299,11 +296,6 @@ class SignalingPlane:
         }
         self.admission.update_pressure(now, measured, is_saturated=pressure.is_saturated)
 
-    def _set_up_room(self, room: Room) -> None:
-        self.prepared.apply_to_new_room(room)
-        self.saved_rooms.restore(room)
-        self.locks.opened(room)
-
     def record_gateway_refusal(self, address: str, reason: str, message: str) -> None:
         """Record a client that the gateway has refused before its first request."""
         self.refused_joins.record(address, reason, message)
@@ -360,9 +352,7 @@ class SignalingPlane:
 
         def steps() -> Steps:
             room = yield from restore_in_steps(snapshot, records, self.sessions, clock_offset, fell_silent=fell_silent)
-            if snapshot.decisions is None:
-                room.decisions = trim(assume_decided(snapshot.room, room.time), MAX_DECISIONS)
-            self.locks.restored(room)
+            self.rule_store.follow(room)
             on_open()
             yield from self._resume_room(room)
 
@@ -408,7 +398,7 @@ class SignalingPlane:
                     yield
             elif room.log.epoch <= remote.last_epoch:
                 merge_decisions(room, remote, self.sessions)
-            self.locks.restored(room)
+            self.rule_store.follow(room)
             self.sessions.deliver_all()
 
         self.sessions.turns.begin_operation(room.id, steps())

@@ -453,6 +453,9 @@ class ClientForwarder(Protocol):
     def has_lost_node(self, since: float) -> bool:
         """Return whether a node that may still run has been unreachable from some monotonic time after `since` until now."""
 
+    def may_have_cut_off_clients(self, since: float) -> bool:
+        """Return whether a member has failed or drained after the monotonic time `since`, or this node lacks a majority."""
+
     @property
     def clock_lag(self) -> float:
         """Time by which the furthest clock of a member is ahead of this node's, in seconds. 0.0 for small differences."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
@@ -21,14 +20,18 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import RoomVersionResult
+from palaver.rooms.entry import NO_RULES, ClosedRoom
 from palaver.rooms.jobs import REGISTRY, check_not_reserved
-from palaver.rooms.room import LOCK, PreparedRoomSettings, Room, RoomOptions, new_lock
+from palaver.rooms.room import Room
+from palaver.rooms.rules.room_rules import RoomRules
+from palaver.rooms.rules.values import PreparedRoomSettings, RoomOptions, StoredRules, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR, ModerationService, Principal, check_not_moved
 from palaver.signaling.admission import changed_attributes, check_attributes
 from palaver.signaling.media import StreamRouter
-from palaver.signaling.replicated_store import LOCK_KIND, SAVED_ROOM_KIND, ReplicatedEntryStore, VersionedEntry
+from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
+from palaver.signaling.rule_store import NO_RECORD, RuleStore
 from palaver.signaling.write_queue import Change, durable
 
 ENTRY_KIND: Final = "room"
@@ -54,6 +57,7 @@ class PreparedRooms:
     sessions: SessionManager
     streams: StreamRouter
     administration: ModerationService
+    rule_store: RuleStore
     wall: Callable[[], float]
 
     def __post_init__(self) -> None:
@@ -109,7 +113,7 @@ class PreparedRooms:
             check_not_moved(room)
             room = self.sessions.find_room(id)
         if room is None and request.lock is not UNSET:
-            yield from self.store.drop(LOCK_KIND, id)
+            yield from self.rule_store.drop(id, only_lock=True)
             room = self.sessions.find_room(id)
         if room is None:
             return RoomVersionResult(prepared.version, has_changed)
@@ -128,12 +132,11 @@ class PreparedRooms:
         """
         self.store.catch_up()
         room, entry = self.sessions.find_room(id), self.store.get(ENTRY_KIND, id)
-        remains = [self.store.get(SAVED_ROOM_KIND, id), self.store.get(LOCK_KIND, id) if room is None else None]
-        kinds = [rules.kind for rules in remains if rules is not None and rules.is_active(self.wall())]
-        if not kinds and (entry is None or entry.gone):
+        record = self.rule_store.find(id)
+        if room is None and (record.lock or record.saved):
+            yield from self.rule_store.drop(id)
+        elif entry is None or entry.gone:
             room = self.administration.find_room(id)
-        for kind in kinds:
-            yield from self.store.drop(kind, id)
         yield from self.store.drop(ENTRY_KIND, id)
         check_not_moved(room)
         room = self.sessions.find_room(id)
@@ -168,16 +171,13 @@ class PreparedRooms:
 
     # --- interface for joins ---
 
-    def check_opening_hours(self, id: str) -> PreparedRoomSettings | None:
-        """Check the opening hours of a room for a join. Return the room's prepared settings, or None if it has none.
-
-        Raise ProtocolError room_not_open or room_over.
-        """
+    def check_opening_hours(self, id: str) -> None:
+        """Raise ProtocolError room_not_open or room_over outside of the opening hours of a prepared room."""
         if id not in self.sessions.rooms:  # the changes of an open room are made by its owner
             self.store.catch_up()
         entry = self.store.get(ENTRY_KIND, id)
         if entry is None or entry.gone or id.startswith(REGISTRY):
-            return None
+            return
         now, plan = self.wall(), _decode_plan(entry)
         if not entry.is_active(now):
             raise ProtocolError("room_over", endedAt=entry.until)
@@ -186,46 +186,54 @@ class PreparedRooms:
             opens = f"{datetime.fromtimestamp(plan.opens_at, UTC):%Y-%m-%d %H:%M} UTC"
             message = f"the room is not open yet: it opens at {opens}"
             raise ProtocolError("room_not_open", message, after_ms=after, opensAt=plan.opens_at)
-        return plan
+
+    def entry_rules(self, id: str) -> ClosedRoom:
+        """Return the rules of entry with which a room would open."""
+        self.store.catch_up()
+        plan, record = self._plan_for(id), self.rule_store.find(id)
+        if record is NO_RECORD:
+            return NO_RULES if plan is None else ClosedRoom(plan.lock)
+        rules = self._load_rules(id, record, plan, 0)
+        return ClosedRoom(rules.lock, rules.returning, rules.role_revocations, rules.standings)
 
     def apply_to_new_room(self, room: Room) -> None:
-        """Apply the settings that were prepared for a room, if any, when the room opens.
+        """Give a room that is opening its stored rules and prepared settings, if any.
 
         `check_opening_hours` must have run before, which loads the settings that other workers have stored.
         """
-        prepared = self._prepared_for(room)
-        if prepared is not None:
-            room.start_with(plan := prepared.plan)
-            room.lock = plan.lock
-            room.call = self.streams.kind_of_call(plan.call or room.call)
-            self._schedule_end(room)
+        plan, record = self._plan_for(room.id), self.rule_store.find(room.id)
+        if record is not NO_RECORD:
+            rules = self._load_rules(room.id, record, plan, room.log.epoch)
+            rules.term, room.rules = room.rules.term, rules
+        elif plan is not None:
+            room.rules.start_with(plan, room.log.epoch)
+        else:
+            return
+        call = room.call if record.saved is None else record.saved.call
+        room.call = self.streams.kind_of_call((plan and plan.call) or call)
+        self._schedule_end(room)
+        if record is not NO_RECORD:
+            self.rule_store.follow(room)
+
+    def _load_rules(self, id: str, record: StoredRules, plan: PreparedRoomSettings | None, epoch: int) -> RoomRules:
+        rules = self.rule_store.load(id, record, has_prepared_lock=plan is not None and plan.lock is not None)
+        if plan is not None and record.saved is not None:
+            _follow_plan(rules, plan)
+        if plan is not None or record.saved is not None:  # without a plan, a token's `roomConfig` would apply
+            rules.start_with(plan or PreparedRoomSettings(), epoch)
+        return rules
 
     # --- open rooms ---
 
     def apply_to_open_room(self, room: Room) -> None:
-        """Apply changes of a room's prepared settings while the room is open. Unrelated changes by moderators remain."""
-        prepared = self._prepared_for(room)
-        before, plan = room.plan or PreparedRoomSettings(), None if prepared is None else prepared.plan
-        if plan is not None and plan != room.plan:
-            # Each copy of the room applies the change when it learns of it, so the values count as inherited.
-            room.set_plan(plan)
-            room.decide(("plan", "", ""), plan, "")
-            changes: dict[str, str | None] = dict.fromkeys(before.attributes.keys() - plan.attributes.keys())
-            changes.update(plan.attributes.items() - before.attributes.items())
-            with suppress(ProtocolError):  # Attributes set by moderators may leave no space for the new ones.
-                attributes = changed_attributes(room.attributes, changes)
-                room.update_settings(attributes, room.options.follow(before, plan), OPERATOR.peer, self.wall())
-                room.decide_settings(changes, plan.differences(before), "")
-            if plan.lock != before.lock:
-                room.decide(LOCK, plan.lock, "")
-                previous = room.lock
-                room.set_lock(plan.lock, by=OPERATOR.peer)
-                self.administration.on_lock_decided(room, previous)
+        if (plan := self._plan_for(room.id)) is not None:
+            _follow_plan(room.rules, plan)
         self._schedule_end(room)
 
-    def _prepared_for(self, room: Room) -> PreparedRoom | None:
+    def _plan_for(self, id: str) -> PreparedRoomSettings | None:
         """Return the prepared settings of a room. Those that an earlier release has stored for a registry never apply."""
-        return None if room.id.startswith(REGISTRY) else self._get_loaded(room.id)
+        prepared = None if id.startswith(REGISTRY) else self._get_loaded(id)
+        return None if prepared is None else prepared.plan
 
     def _on_entry_changed(self, entry: VersionedEntry) -> None:
         if (room := self.sessions.rooms.get(entry.id)) is not None:
@@ -247,6 +255,18 @@ class PreparedRooms:
                 self.sessions.close_room(room, ROOM_EXPIRED)
             else:  # the system clock was changed
                 self._schedule_end(room)
+
+
+def _follow_plan(rules: RoomRules, plan: PreparedRoomSettings) -> None:
+    """Apply the settings that the operator has changed since a room's previous plan. Unrelated changes by moderators remain."""
+    before, after = rules.plan.as_values() if rules.plan else {}, plan.as_values()
+    changes = {key: after.get(key) for key in before | after if before.get(key) != after.get(key)}
+    try:
+        changed_attributes(rules.attributes, {key[2]: value for key, value in changes.items() if key[0] == "attribute"})
+    except ProtocolError:  # Attributes set by moderators may leave no space for the new ones.
+        changes = {key: value for key, value in changes.items() if key[0] != "attribute"}
+    # Each copy of the room applies the change when it learns of it, so the values have no author.
+    rules.decide(changes, "", OPERATOR.peer)
 
 
 def _decode_plan(entry: VersionedEntry) -> PreparedRoomSettings:

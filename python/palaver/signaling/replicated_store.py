@@ -20,8 +20,6 @@ from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
 from palaver.signaling.ports import RoomSetupStore
 from palaver.signaling.record_index import EntryIndex, EntrySummary, RecordDigests, digest_of
-from palaver.signaling.record_kinds import LOCK_KIND as LOCK_KIND
-from palaver.signaling.record_kinds import SAVED_ROOM_KIND as SAVED_ROOM_KIND
 from palaver.signaling.record_kinds import kind_named
 from palaver.signaling.write_queue import Change, Write, WriteQueue
 

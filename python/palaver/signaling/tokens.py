@@ -841,11 +841,13 @@ class TokenExpiryManager:
         if token.role != previous.role:
             # A merge must not repeat an earlier `setRole` for this session. A demotion stays for the older tokens.
             assigned, demoted_at = demotions.roles.get(identity, (role, None))
-            room.assign_role(identity, RoleAssignment(assigned, "", demoted_at), identity)
+            room.rules.decide({("role", identity, ""): RoleAssignment(assigned, "", demoted_at)}, identity, by=None)
             room.standings.record_join(participant, claims)
         elif RANK[demoted := demotions.role_of(previous)] < RANK[demotions.role_of(token)]:
             # The client joins with this token after a restart, so the demotion must cover the token.
-            room.assign_role(identity, RoleAssignment(demoted, participant.peer, token.decided_at), identity)
+            room.rules.decide(
+                {("role", identity, ""): RoleAssignment(demoted, participant.peer, token.decided_at)}, identity, by=None
+            )
 
     def send_changed_token(self, session: SignalingSession) -> None:
         """Send `youToken` with a token that has the participant's changed grants and the same expiry.

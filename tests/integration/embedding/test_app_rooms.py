@@ -89,7 +89,7 @@ async def test_concurrent_changes_at_two_nodes_are_all_kept_stay_private_and_out
 async def test_a_block_ends_only_when_the_successor_has_its_change():
     async with two_nodes() as (owner, other, _, _):
         await raise_hand(owner, "first-hand")
-        assert b"first-hand" in other._node.rooms.router.replicas["room"].decisions
+        assert b"first-hand" in b"".join(other._node.rooms.router.replicas["room"].rules.values())
 
 
 @pytest.mark.parametrize("newer", [[], ["newer"]])

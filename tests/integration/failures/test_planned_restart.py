@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from livekit import api
 
+from harness.cluster import process_cluster
 from harness.formation import wait_until_formed
 from harness.livekit.balancer import balancer
 from harness.livekit.client import python_client
@@ -116,6 +117,32 @@ async def test_sigterm_ends_each_room_once_and_any_number_of_workers_reopens_it(
         assert closing_events(receiver.taken) == {"participant_left": 12, "track_unpublished": 4, "room_finished": 8}
 
 
+@pytest.mark.parametrize("stops", [("abc",), *for_release(("a", "b", "c"), ("bc", "a"))], ids="-".join)
+async def test_first_node_of_a_restarted_cluster_has_the_rules_of_all_rooms(
+    tmp_path: Path, stops: tuple[str, ...]
+) -> None:
+    rooms = [f"room{number}" for number in range(9)]
+    flags = "--set", "gateway.drain_seconds=0.2", "--set", "media.embedded=false"
+    with process_cluster(tmp_path, "abc", *flags) as cluster:
+        token = cluster.nodes["a"].running.token("mona", role="moderator")
+        async with AsyncExitStack() as stack:
+            for room, name in zip(rooms, "abc" * 3, strict=True):
+                node = cluster.nodes[name].running
+                otto = await stack.enter_async_context(joined_client(node, "otto", room, role="owner"))
+                mona = await stack.enter_async_context(connected_client(node.url))
+                joined = await mona.call("join", room=room, token=token)
+                await otto.call("setRole", peer=joined["you"]["peer"], role="participant")
+                await otto.call("updateRoom", attributes={"title": room}, maxPeers=2)
+            for names in stops:
+                await asyncio.gather(*(asyncio.to_thread(cluster.nodes[name].running.stop) for name in names))
+        first = cluster.start("a", forms=False).running
+        for room in rooms:
+            async with connected_client(first.url) as mona:
+                joined = await mona.call("join", room=room, token=token)
+                rules = joined["you"]["role"], joined["room"]["attributes"], joined["room"].get("maxPeers")
+                assert rules == ("participant", {"title": room}, 2)
+
+
 async def test_room_that_is_handed_to_a_stopping_node_keeps_its_lock(tmp_path: Path) -> None:
     async with member(tmp_path / "a") as one, member(tmp_path / "b", one.node.cluster.address) as two:
         await wait_until_formed(one.node, two.node)
@@ -133,7 +160,7 @@ async def test_room_that_is_handed_to_a_stopping_node_keeps_its_lock(tmp_path: P
             router.received(*batch)
         await stopping
     async with member(tmp_path / other.node.name) as again:
-        assert again.node.plane.saved_rooms.find("room").lock is not None
+        assert again.node.plane.rule_store.find("room").saved is not None
 
 
 async def test_node_stops_although_its_receiver_hangs(monkeypatch: pytest.MonkeyPatch) -> None:

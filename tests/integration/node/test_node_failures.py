@@ -43,13 +43,13 @@ async def node_with_unsaved_room(settings: Settings) -> AsyncIterator[SignalingN
         async with connected_client(running.url) as ann:
             await ann.ask("join", room="room", token=running.token("ann", role="moderator"))
             await ann.ask("updateRoom", attributes=RULES)
-        assert running.node.plane.saved_rooms.find("room") is None
+        assert running.node.plane.rule_store.find("room").saved is None
         yield running.node
     lock = StateLock(Path(settings.node.state_dir))
     lock.acquire()
     lock.release(None)
     async with running_node(settings) as successor:
-        assert successor.node.plane.saved_rooms.find("room").attributes == RULES
+        assert successor.node.plane.sessions.open_room("room", "p2p", None, 60).attributes == RULES
 
 
 async def test_sessions_expire_despite_lasting_errors_of_other_timers_which_are_logged_once(
@@ -85,7 +85,7 @@ async def test_errors_in_all_steps_of_closing_prevent_neither_the_last_write_nor
         "gateway.close": "gateway",
         "doors.close": "doors",
         "app_calls.close": "application's handlers",
-        "plane.saved_rooms.save": "rooms",
+        "plane.rule_store.save": "rooms",
         "side_port.close": "side port",
         "webhooks.flush": "last events",
         "webhooks.stop_deliveries": "event delivery",

@@ -23,7 +23,7 @@ from palaver.doors.requests import VideoGrantsClaim
 from palaver.protocol.mixes import Mix, Mp4Options
 from palaver.protocol.types import LIVEKIT_INGRESS
 from palaver.rooms.rights import AgentDispatchClaim, RoomConfigClaim
-from palaver.rooms.room import PreparedRoomSettings, RoomOptions
+from palaver.rooms.rules.values import PreparedRoomSettings, RoomOptions, setting_values
 from palaver.server import make_token
 from palaver.signaling.administration import OPERATOR
 from palaver.signaling.tokens import BaseJwtPayload, VideoGrants
@@ -121,7 +121,7 @@ def collect_webhooks() -> list[webhook.WebhookEvent]:
     cluster.enter_at("a", "recorder", recorder=True)
     opened = plane.sessions.rooms["room"]
     opened.plan = PreparedRoomSettings(empty_seconds=7, wait_seconds=70)
-    opened.update_settings({"lk.metadata": "roses"}, RoomOptions(max_peers=9), "", 0.0)
+    opened.rules.decide(setting_values({"lk.metadata": "roses"}, RoomOptions(max_peers=9)), "", "")
     client = cluster.connect_at("a")
     claims = {"iat": 1_700_000_000, "nbf": 0, "exp": 1_700_003_600, "attributes": {LIVEKIT_INGRESS: "IN_1"}}
     token = make_token(KEY_ID, SECRET, "stage", "room", kind="ingress", metadata="{}", **claims)

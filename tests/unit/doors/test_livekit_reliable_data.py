@@ -51,7 +51,7 @@ async def test_new_livekit_client_gets_buffered_reliable_data_when_its_data_chan
 
 
 def test_new_livekit_client_in_the_unlisted_audience_gets_buffered_broadcast_data(packets: Packets) -> None:
-    packets.room.listed_peers = 3
+    packets.room.rules.decide({("option", "", "listedPeers"): 3}, "", by=None)
     nora = packets.join("nora")
     assert packets.room.participants[nora.peer].is_unlisted
     say(packets, packets.alice, 1)

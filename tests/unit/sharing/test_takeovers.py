@@ -11,7 +11,7 @@ from harness.plane import SDP, Refusal
 from harness.relay_scenario import count_native_messages
 from harness.takeover import FAULTS, KNOWN, Takeover, drain
 from palaver.protocol.methods.media_control import MuteTarget
-from palaver.rooms.room import RoomLock
+from palaver.rooms.rules.values import LOCK, RoomLock
 from palaver.signaling.administration import OPERATOR, mute_as
 
 TRACK = {"transport": "t", "kind": "audio", "source": "microphone"}
@@ -211,7 +211,7 @@ def test_moderation_request_racing_a_room_takeover_succeeds_and_is_announced_onc
     takeover = Takeover(fault, DelayedCluster("a", "b", "c", "d"))
     moderator, guest, witness = takeover.away
     takeover.promote(moderator)
-    takeover.room.set_lock(RoomLock("closed"), by="")
+    takeover.room.rules.decide({LOCK: RoomLock("closed")}, "", by="")
     takeover.cluster.advance(0.1)
     witness.take()
     if method == "kickUser":

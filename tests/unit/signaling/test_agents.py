@@ -11,7 +11,7 @@ from harness.plane import Client, Refusal, Stage
 from harness.settings import KEY_ID, SECRET, node_settings
 from palaver.node.agents import AgentDispatcher
 from palaver.rooms.jobs import MAX_MESSAGE_BYTES, PARTICIPANT_AGENT, PUBLISHER_AGENT, ROOM_AGENT, Job
-from palaver.rooms.room import PreparedRoomSettings
+from palaver.rooms.rules.values import PreparedRoomSettings
 from palaver.server import make_token
 from palaver.settings import LiveSettings, Settings
 
@@ -316,7 +316,7 @@ def test_agent_job_ends_when_only_avatars_and_hidden_participants_remain_in_the_
 def test_caller_returning_within_the_grace_period_keeps_the_same_agent(source: str) -> None:
     office = Office(node_settings(agents={"departure_seconds": 5.0 if source == "setting" else 0.0}))
     if source == "room":
-        office.room.plan = PreparedRoomSettings(empty_seconds=5.0)
+        office.room.rules.start_with(PreparedRoomSettings(empty_seconds=5.0), 0)
     office.request()
     _, agent = start_agent(office, office.worker("ann"))
     office.caller.call("leave")

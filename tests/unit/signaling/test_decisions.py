@@ -18,10 +18,11 @@ from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.conversation import UpdatePeer, UpdateRoom
 from palaver.protocol.methods.media_control import MuteTarget
 from palaver.protocol.methods.room_admin import KickUser, SetRole
-from palaver.rooms.decision_kinds import KINDS
 from palaver.rooms.observer import RoomChangeEvent
-from palaver.rooms.replica import ParticipantRecord, RoomRecord, Snapshot, room_record
-from palaver.rooms.room import MAX_DECISIONS, MAX_PARTICIPANT_DECISIONS, PreparedRoomSettings, RoomLock
+from palaver.rooms.replica import RULE_FIELDS, ParticipantRecord, RoomRecord, Snapshot, room_record
+from palaver.rooms.rules.kinds import KINDS
+from palaver.rooms.rules.room_rules import KEPT_DELETED_KEYS, KEPT_DELETED_PARTICIPANT_KEYS
+from palaver.rooms.rules.values import PreparedRoomSettings, RoomLock
 from palaver.signaling.administration import OPERATOR, Principal, mute_as, unmute_as
 from unit.signaling.test_standings import copy_of
 
@@ -111,12 +112,13 @@ CASES: dict[str, tuple[Callable[[Side, Any, Principal], object], Callable[[Side]
 def test_every_field_of_a_room_and_a_participant_has_a_kind_of_decision_or_is_no_decision() -> None:
     others = """
         id epoch version knocks closed timer_deadlines last_leave_reason speakers incarnation term_history call leases media_at
-        jobs recording_problem returning
+        jobs recording_problem
         peer identity subscribe closed_ids lost_producers quality session transports producers consumers sent_messages kicks
         changed unreported_changes encodings is_unlisted joined_at traits data_client media_session is_listed_for_chat decisions
     """
     fields = {*RoomRecord.__struct_fields__, *ParticipantRecord.__struct_fields__}
-    assert fields - {*others.split()} == {field for kind in KINDS.values() for field in kind.fields}
+    effects = {"name", "role", "grants", "recording", "recording_status", "recording_store", "mix"}
+    assert fields - {*others.split()} == RULE_FIELDS.keys() | effects
     assert KINDS.keys() - CASES.keys() == {"kick", "deletion", "plan", "state"}
 
 
@@ -141,7 +143,7 @@ def test_a_conflict_ends_alike_on_both_sides_and_is_reported_once(kind: str, par
     decide(early, strict, ADA)
     late.stage.advance(1.0)
     decide(late, lax, second)  # for most kinds, this changes nothing on its side
-    is_stricter_kept = (partition, second) == ("serve", EVE) and KINDS[kind].stricter is not None
+    is_stricter_kept = (partition, second) == ("serve", EVE) and KINDS[kind].is_right
     copy_of_early = early.fork()
     for winner, others in (early, (idle, late, late)), (late, (copy_of_early, idle, copy_of_early)):
         assert [author for author, _, _ in winner.merge(*others)] == ["eve" if is_stricter_kept else "ada"]
@@ -191,17 +193,25 @@ def test_a_state_that_a_merge_has_made_too_large_can_only_shrink() -> None:
     assert read_state(one.room) == {"ours": large[1:], "theirs": large}
 
 
-def test_the_state_outlasts_any_number_of_later_decisions() -> None:
+def test_rules_in_force_outlast_any_number_of_deleted_keys() -> None:
     write(side := Side(), quiz="1")
+    stale = side.fork()
+    for decide, _, strict, _ in CASES.values():
+        decide(side, strict, ADA)
+    in_force = {*side.room.rules.table}
     side.stage.advance(1.0)
-    side.room.decide_settings(map(str, range(MAX_DECISIONS + 1)), (), "ada")
-    assert len(side.room.decisions) <= MAX_DECISIONS and read_state(side.fork().room) == {"quiz": "1"}
+    for number in range(KEPT_DELETED_KEYS):
+        side.admin.update_room(side.room, UpdateRoom({str(number): None}), ADA)
+        side.room.rules.decide({("state", "", str(number)): ""}, "ada", "")
+    assert in_force <= side.room.rules.table.keys()
+    assert KEPT_DELETED_KEYS <= len(side.room.rules.table) - len(in_force) <= 1.2 * KEPT_DELETED_KEYS
+    assert stale.merge(side.fork()) == []
+    assert [kind for kind, (_, read, strict, _) in CASES.items() if read(stale) != strict] == []
 
 
 def test_inherited_settings_yield_to_decisions() -> None:
     original, anew = Side(), Side()
-    anew.room.start_with(PreparedRoomSettings({"topic": "planned", "agenda": "planned"}, max_peers=9))
-    anew.room.lock = LOCKED
+    anew.room.rules.start_with(PreparedRoomSettings({"topic": "planned", "agenda": "planned"}, LOCKED, max_peers=9), 1)
     original.admin.set_lock(original.room, None, ADA)
     original.admin.update_room(original.room, UpdateRoom({"topic": None}, max_peers=3), ADA)
     assert anew.merge(original) == []
@@ -258,11 +268,11 @@ def test_a_decision_about_a_participant_outlasts_a_timeout_on_the_deciding_side(
 def test_own_attributes_stay_out_of_the_rooms_records_and_their_history_is_bounded() -> None:
     side = Side()
     size = len(msgspec.msgpack.encode(room_record(side.room)))
-    for number in range(2 * MAX_PARTICIPANT_DECISIONS):
+    for number in range(2 * KEPT_DELETED_PARTICIPANT_KEYS):
         side.stage.advance(1.0)
         side.client.call("updatePeer", attributes={f"key{number}": "x", f"key{number - 1}": None})
-    assert 0 < len(side.ben.decisions) <= MAX_PARTICIPANT_DECISIONS
-    assert side.room.decisions == {}
+    assert len(side.ben.decisions) == KEPT_DELETED_PARTICIPANT_KEYS + 1
+    assert side.room.rules.table == {}
     assert len(msgspec.msgpack.encode(room_record(side.room))) < size + 10
 
 

@@ -13,8 +13,8 @@ from palaver.ledger import MemoryBanStorage
 from palaver.rooms.standings import RETURN_SECONDS
 from palaver.sharing import wire
 from palaver.sharing.roster import SETTLE_TIMEOUT_SECONDS
-from palaver.signaling.replicated_store import LOCK_KIND
-from palaver.signaling.room_locks import CHECK_SECONDS, OUTAGE_SECONDS, RENEW_SECONDS
+from palaver.signaling.record_kinds import LOCK_KIND
+from palaver.signaling.rule_store import CHECK_SECONDS, OUTAGE_SECONDS, RENEW_SECONDS
 from unit.signaling.test_prepared_rooms import change, prepare
 from unit.signaling.test_saved_rooms import assert_locked_out, lock_with
 from unit.signaling.test_slow_disk import SlowStage
@@ -208,7 +208,7 @@ def test_room_that_ends_normally_ends_its_lock_at_all_nodes() -> None:
     cluster.alice.call("leave")
     cluster.mona.call("leave")
     cluster.start_all(absent)
-    assert not [name for name, node in cluster.nodes.items() if node.plane.locks.find("room")]
+    assert not [name for name, node in cluster.nodes.items() if node.plane.rule_store.find("room").lock]
 
 
 def test_room_that_empties_on_one_side_stays_locked_on_both_until_it_has_ended_everywhere() -> None:
@@ -227,17 +227,27 @@ def test_room_that_empties_on_one_side_stays_locked_on_both_until_it_has_ended_e
     cluster.enter_at(others[0], "eve")
 
 
-def test_lock_of_a_room_that_has_closed_while_a_machine_was_lost_expires_soon_after_its_return() -> None:
+@pytest.mark.parametrize("end", ["leave", "timeout"])
+@pytest.mark.parametrize("lost", ["successor", "other"])
+def test_lost_machine_keeps_no_unrelated_room_locked(lost: str, end: str) -> None:
     cluster = LockedRoom("abc")
-    cluster.kill(lost := cluster.rest[0], with_machine=True)
-    cluster.advance(3)
-    cluster.alice.call("leave")
+    cluster.kill(cluster.copies[1] if lost == "successor" else cluster.rest[0], with_machine=True)
+    cluster.advance(45)
+    for client in cluster.alice, cluster.mona:
+        client.call("leave") if end == "leave" else client.lose()
+    cluster.advance(6)
+    for name in cluster.others():
+        assert not cluster.enter_at(name, "eve").call("roomInfo")["room"]["locked"]
+
+
+def test_room_that_has_lost_a_participant_with_a_machine_stays_locked_until_soon_after_its_return() -> None:
+    cluster = LockedRoom("abc")
+    cluster.enter_at(lost := cluster.rest[0], "alice")
+    cluster.kill(lost, with_machine=True)
     cluster.mona.call("leave")
+    cluster.advance(50)
+    assert not cluster.nodes[cluster.first].plane.sessions.rooms
     cluster.assert_locked_at(cluster.first)
-    later = cluster.enter_at(cluster.first, "mona", room="later", role="moderator")
-    later.call("lockRoom")
-    later.call("leave")
-    cluster.enter_at(cluster.first, "eve", room="later")
     cluster.start_all(lost)
     cluster.advance(CHECK_SECONDS)
     assert not cluster.plane.register.get(LOCK_KIND, "room").is_active(cluster.plane.wall() + RETURN_SECONDS)
@@ -299,4 +309,4 @@ def test_lock_does_not_expire_at_a_node_whose_clock_is_ahead() -> None:
     ahead = cluster.rest[0]
     cluster.skews[ahead] = 3 * OUTAGE_SECONDS
     cluster.advance(CHECK_SECONDS + 30)
-    assert cluster.nodes[ahead].plane.locks.find("room").lock is not None
+    assert cluster.nodes[ahead].plane.rule_store.find("room").lock is not None

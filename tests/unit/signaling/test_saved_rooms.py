@@ -5,16 +5,16 @@ from __future__ import annotations
 import pytest
 
 from harness.nodes import Cluster
-from harness.plane import Refusal, Stage, make_plane
+from harness.plane import Refusal, Stage, make_plane, save_rooms
 from harness.settings import node_settings
-from palaver.rooms.room import PreparedRoomSettings
-from palaver.signaling.saved_rooms import RETURN_SECONDS
+from palaver.rooms.rules.values import PreparedRoomSettings
+from palaver.rooms.standings import RETURN_SECONDS
 from unit.signaling.test_changed_grants import set_grants
 from unit.signaling.test_prepared_rooms import change, prepare
 
 
 def restart(stage: Stage) -> None:
-    stage.plane.saved_rooms.save(stage.plane.sessions.rooms.values())
+    save_rooms(stage.plane)
     stage.plane = make_plane(stage)
 
 
@@ -126,6 +126,15 @@ def test_changes_to_a_prepared_room_apply_on_top_of_its_saved_rules(stage: Stage
     assert (room["locked"], room["maxPeers"]) == (True, 9)
 
 
+def test_operator_lifts_the_lock_of_a_saved_room_and_keeps_its_other_rules(stage: Stage) -> None:
+    prepare(stage.plane, attributes={"planned": "yes"})
+    lock_with(stage, "alice")
+    stage.enter("otto", role="owner").call("updateRoom", attributes={"title": "Plenum", "planned": None})
+    restart(stage)
+    change(stage.plane, lock=None)
+    assert stage.enter("eve").call("roomInfo")["room"]["attributes"] == {"title": "Plenum"}
+
+
 def test_room_that_waits_for_its_first_participant_keeps_its_attributes_and_takes_new_ones(stage: Stage) -> None:
     stage.plane.prepared.open("room", PreparedRoomSettings({"a": "1"}), 60)
     restart(stage)
@@ -142,7 +151,7 @@ def test_saved_rooms_do_not_count_towards_the_limit_of_prepared_rooms() -> None:
 def test_other_nodes_reopen_a_saved_room_and_admit_its_participants_after_a_takeover() -> None:
     cluster = Cluster("a")
     lock_with(cluster, "alice", "bob")
-    cluster.plane.saved_rooms.save(cluster.plane.sessions.rooms.values())
+    save_rooms(cluster.plane)
     cluster.kill("a")
     for name in "abc":
         cluster.start(name)

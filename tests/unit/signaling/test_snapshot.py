@@ -81,8 +81,7 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
     room = stage.plane.sessions.rooms["room"]
     parts = {"dispatcher", "media", "negotiation", "messages", "recording"}
     whole = {
-        "decisions",
-        "clock_base",
+        "rules",
         "participants",
         "retained",
         "connections",
@@ -113,8 +112,6 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
         "departed",
         "has_moved",
         "opened_at",
-        "decision_count",
-        "term",
         "reports",
         "router",
         "notify",

@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from palaver.links.port import MAX_MESSAGE_BYTES, CallLater, CallSoon, Links, NodeIncarnation
 from palaver.native import RelayReplicationQueue
 from palaver.rooms import replica
+from palaver.rooms.decisions import Key
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import placement, wire
@@ -136,6 +137,8 @@ class _ReplicationState(Struct):
     """Previous successors of the room, which keep their replicas until the new successor has a complete one."""
     room: bytes = b""
     """Encoded RoomRecord that was sent last, for detecting changes."""
+    rules: bytes = b""
+    """Encoded RulesRecord that was sent last. Empty for a successor of an earlier release, which needs whole tables."""
     is_accepted: bool = True
     """Whether the successor accepts the replica. After a partition, it may prefer another owner's replica."""
 
@@ -597,15 +600,7 @@ class ReplicaSender:
             message_numbers = list(retained)
         messages: list[wire.ReplicaUpdate] = []
         if peers or is_new:
-            record = wire.encode(replica.room_record(room))
-            decisions = b""
-            if is_new or room.dirty_records.has_decisions:
-                room.dirty_records.has_decisions = False
-                decisions = wire.encode(replica.DecisionsRecord(room.clock_base, room.decisions))
-            if decisions or record != state.room:
-                state.room = record
-                term, now = self._term_of(room.id), self._clock()
-                messages.append(wire.ReplicatedRoom(room.id, term, now, is_new, record, follows_slices, decisions))
+            messages += self._room_updates(room, state, is_new, follows_slices)
         for peer in filter(None, peers):
             messages.append(wire.ReplicatedParticipant(room.id, peer, _encode_participant(room, peer)))
         for connection in connections:
@@ -635,6 +630,30 @@ class ReplicaSender:
                 self._links.send(member, wire.encode(wire.ReplicaOutdated(room.id)))
                 self._unflushed.add(member)
             self.confirmations.wait(room.id, partial(self._drop_previous, room.id, state.former_successors))
+
+    def _room_updates(
+        self, room: Room, state: _ReplicationState, is_new: bool, follows_slices: bool
+    ) -> list[wire.ReplicatedRoom]:
+        """Return a message with the room's properties and changed rules, unless nothing of them has changed."""
+        assert room.dirty_records is not None, "changes are tracked since `begin`"
+        rules, table = room.rules, room.rules.table
+        keys, room.dirty_records.rules = table if is_new else room.dirty_records.rules or {}, None
+        registers: dict[Key, bytes | None] | None = None
+        decisions = b""
+        if state.rules or (is_new and self._supports(state.successor, wire.RULES)):
+            registers = {key: wire.encode(table[key]) if key in table else None for key in keys} if keys else {}
+            rest = wire.encode(
+                replica.RulesRecord(rules.clock_base, rules.is_ordered, rules.standings, rules.returning)
+            )
+            if is_new or rest != state.rules:
+                decisions = state.rules = rest
+        elif is_new or keys:
+            decisions = wire.encode(replica.DecisionsRecord(rules.clock_base, table))
+        record = wire.encode(replica.room_record(room, with_rules=registers is None))
+        if not (decisions or registers or record != state.room):
+            return []
+        state.room, term, now = record, self._term_of(room.id), self._clock()
+        return [wire.ReplicatedRoom(room.id, term, now, is_new, record, follows_slices, decisions, registers)]
 
     def _send_lazily(self, successor: NodeIncarnation, relays: RelayReplicationQueue, change: wire.Message) -> None:
         """Queue a change that need not wake a successor on this machine. `flush` writes it."""

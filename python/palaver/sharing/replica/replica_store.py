@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from palaver.links.port import Links, NodeIncarnation
 from palaver.native import EventLogTail
 from palaver.protocol.events import Message
+from palaver.rooms.decisions import Register
 from palaver.rooms.event_ids import EventIdAllocator, fencing_floor
 from palaver.rooms.participant import MAX_REPLIES
 from palaver.rooms.peer_to_peer import Key
@@ -21,6 +22,7 @@ from palaver.rooms.replica import (
     ParticipantRecord,
     PeerConnectionRecord,
     RoomRecord,
+    RulesRecord,
     Snapshot,
     relayed_event,
 )
@@ -56,6 +58,8 @@ class Replica:
         """Function that deletes the successors' replicas of a suspended room, once the room is safe elsewhere."""
         self.room = b""
         self.decisions = b""
+        self.rules: dict[tuple[str, str, str], bytes] | None = None
+        """Encoded registers by key, and None if `decisions` has the whole table; see `wire.ReplicatedRoom`."""
         self.participants: dict[str, bytes] = {}
         self.messages: dict[int, bytes] = {}
         self.peer_connections: dict[Key, bytes] = {}
@@ -104,6 +108,13 @@ class Replica:
         if len(replies) > MAX_REPLIES:
             del replies[next(iter(replies))]
 
+    def put_room(self, message: wire.ReplicatedRoom) -> None:
+        self.term, self.room, self.decisions = message.term, message.record, message.decisions or self.decisions
+        if message.rules is not None:
+            self.rules = self.rules or {}
+            for key, register in message.rules.items():
+                _put(self.rules, key, register)
+
     def put_participant(self, peer: str, record: bytes | None) -> None:
         self.replies.pop(peer, None)
         _put(self.participants, peer, record)
@@ -149,8 +160,9 @@ class Replica:
 
         `now` is this node's monotonic time.
         """
+        record, decisions = (b"" if part is None else wire.encode(part) for part in self._room_records())
         yield wire.ReplicatedRoom(
-            room, self.term, now - self.clock_offset, True, self.room, bool(self.participants), self.decisions
+            room, self.term, now - self.clock_offset, True, record, bool(self.participants), decisions
         )
         for peer in filter(self.participants.__contains__, self.replies):
             yield wire.ReplicatedParticipant(room, peer, wire.encode(self._participant(peer)))
@@ -167,8 +179,9 @@ class Replica:
         return map(self._participant, self.participants)
 
     def snapshot(self, *, with_participants: bool = True) -> Snapshot:
+        room, decisions = self._room_records()
         return Snapshot(
-            msgspec.msgpack.decode(self.room, type=RoomRecord),
+            room,
             [*self.participant_records()] if with_participants else [],
             [*self._peer_connections()],
             self.seq,
@@ -178,8 +191,15 @@ class Replica:
                 number: msgspec.msgpack.decode(message, type=Message) for number, message in self.messages.items()
             },
             undelivered_events=self.undelivered_events,
-            decisions=msgspec.msgpack.decode(self.decisions, type=DecisionsRecord) if self.decisions else None,
+            decisions=decisions,
         )
+
+    def _room_records(self) -> tuple[RoomRecord, DecisionsRecord | None]:
+        room = msgspec.msgpack.decode(self.room, type=RoomRecord)
+        if self.rules is None:
+            return room, msgspec.msgpack.decode(self.decisions, type=DecisionsRecord) if self.decisions else None
+        table = {key: msgspec.msgpack.decode(register, type=Register) for key, register in self.rules.items()}
+        return msgspec.msgpack.decode(self.decisions, type=RulesRecord).complete(room, table)
 
     def _participant(self, peer: str) -> ParticipantRecord:
         participant = msgspec.msgpack.decode(self.participants[peer], type=ParticipantRecord)
@@ -278,8 +298,7 @@ class ReplicaStore(dict[str, Replica]):
             return
         match message:
             case wire.ReplicatedRoom():
-                replica.term, replica.room = message.term, message.record
-                replica.decisions = message.decisions or replica.decisions
+                replica.put_room(message)
                 replica.clock_offset = min(replica.clock_offset, self._clock() - message.now)
             case wire.ReplicatedParticipant():
                 replica.put_participant(message.peer, message.record)

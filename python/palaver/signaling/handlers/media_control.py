@@ -218,7 +218,7 @@ def _change_mutes(change: Callable[..., MuteResult], message: Message, params: M
     actor = participant_as_principal(participant)
     if isinstance(params.target, MuteTarget) and params.target.all_except is not None and actor.is_moderator:
         message.work = room.dispatcher.count_outside_audience + len(room.media.producers)
-    count = room.decision_count
+    count = room.rules.revision
     result = change(room, actor, params.target)
-    message.is_decision = room.decision_count != count
+    message.is_decision = room.rules.revision != count
     return result

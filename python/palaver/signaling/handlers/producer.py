@@ -21,6 +21,7 @@ from palaver.protocol.methods.producer import (
 )
 from palaver.rooms.participant import Participant, Producer, request_key
 from palaver.rooms.room import Room
+from palaver.rooms.rules.kinds import mute_values
 from palaver.signaling.media import ProducerManager, check_source
 from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
@@ -120,8 +121,8 @@ class ProducerHandler:
             room.media.set_paused(producer, by=participant.peer, self_bit=paused)
         elif participant.is_moderator:
             message.is_decision = True
-            with room.muting(by=participant.peer):
-                room.set_muted(producer.identity, producer.source, participant.identity, is_muted=paused)
+            values = mute_values(room.mutes, producer.identity, [producer.source], is_muted=paused)
+            room.rules.decide(values, participant.identity, participant.peer)
             room.media.set_paused(producer, by=participant.peer, moderator_bit=paused)
         else:
             raise ProtocolError("forbidden", "only its owner or a moderator can pause a producer", need="roomAdmin")

@@ -1,0 +1,118 @@
+"""A cluster keeps the rules of its rooms through a planned stop, in whatever order its nodes stop and start."""
+
+from __future__ import annotations
+
+from itertools import permutations
+from typing import Any
+
+import pytest
+
+from harness.nodes import Cluster, ClusterClient
+from harness.plane import Refusal, save_rooms
+from harness.suites import for_release
+from palaver.ledger import MemoryBanStorage
+
+ORDERS = ["".join(order) for order in permutations("abc")]
+
+
+class Meeting(Cluster):
+    """Cluster with a room in which Mona is demoted and Paul is promoted. Everybody is connected to the node c."""
+
+    tick = 0.25
+
+    def __init__(self, *, is_locked: bool = False) -> None:
+        super().__init__(*"abc")
+        self.tokens = {"mona": self.token("mona", role="moderator"), "paul": self.token("paul")}
+        self.otto = self.enter_at("c", "otto", role="owner")
+        self.mona, self.paul = self.enter_at("c", "mona", role="moderator"), self.enter_at("c", "paul")
+        self.otto.call("setRole", peer=self.mona.peer, role="participant")
+        self.otto.call("setRole", peer=self.paul.peer, role="presenter")
+        self.otto.call("updateRoom", attributes={"title": "Plenum"}, maxPeers=5)
+        if is_locked:
+            self.otto.call("lockRoom")
+
+    def shut_down(self, *groups: str) -> None:
+        """Stop the nodes of each group together, with the steps of `SignalingNode`."""
+        for names in groups:
+            routers = [self.nodes[name].router for name in names]
+            for router in routers:
+                router.roster.set_status(weight=0)
+                router.rooms.hand_over("room")
+            for name, router in zip(names, routers, strict=True):
+                self.advance(0.1)
+                router.rooms.request_saves()
+                self.advance(0.1)
+                assert not router.rooms.awaited_saves
+                self.kill(name)
+                save_rooms(self.nodes[name].plane)
+                self.nodes[name].plane.register.write_pending()
+
+    def boot(self, names: str) -> None:
+        for name in names:
+            self.start(name)
+            self.advance(7)
+
+    def rejoin(self, name: str, identity: str) -> tuple[ClusterClient, dict[str, Any]]:
+        client = self.connect_at(name)
+        return client, client.join(token=self.tokens[identity])
+
+    def rules_at(self, name: str) -> tuple[str, str, dict[str, str], int | None]:
+        (_, mona), (_, paul) = self.rejoin(name, "mona"), self.rejoin(name, "paul")
+        return mona["you"]["role"], paul["you"]["role"], paul["room"]["attributes"], paul["room"].get("maxPeers")
+
+
+@pytest.mark.parametrize("is_locked", [False, *for_release(True)])
+@pytest.mark.parametrize("is_together", [False, True])
+@pytest.mark.parametrize("starts", ORDERS)
+@pytest.mark.parametrize("stops", [ORDERS[0], *for_release(*ORDERS[1:])])
+def test_rules_hold_from_the_first_node_on(stops: str, starts: str, is_together: bool, is_locked: bool) -> None:
+    cluster = Meeting(is_locked=is_locked)
+    cluster.shut_down(*([stops] if is_together else stops))
+    for name in starts:
+        cluster.boot(name)
+        assert cluster.rules_at(name) == ("participant", "presenter", {"title": "Plenum"}, 5)
+
+
+@pytest.mark.parametrize("has_lost_its_disk", [False, True])
+@pytest.mark.parametrize("locks", [False, True])
+def test_rules_that_the_first_node_lacks_merge_into_its_room(has_lost_its_disk: bool, locks: bool) -> None:
+    cluster = Meeting()
+    cluster.shut_down("a", "b")
+    cluster.otto.call("setRole", peer=cluster.mona.peer, role="observer")
+    cluster.otto.call("updateRoom", attributes={"title": None, "late": "yes"})
+    cluster.shut_down("c")
+    if has_lost_its_disk:
+        cluster.ledgers["a"] = MemoryBanStorage()
+    cluster.boot("a")
+    mona, _ = cluster.rejoin("a", "mona")
+    otto = cluster.enter_at("a", "otto", role="owner")
+    otto.call("updateRoom", maxPeers=7)
+    if locks:
+        otto.call("lockRoom", admit=["paul"])
+    cluster.boot("bc")
+    with pytest.raises(Refusal, match="forbidden"):
+        mona.call("lockRoom")
+    assert cluster.rules_at("c") == ("observer", "presenter", {"late": "yes"}, 7)
+    assert otto.call("roomInfo")["room"]["locked"] == locks
+
+
+@pytest.mark.parametrize("is_locked", [False, True])
+def test_meeting_that_ends_while_a_node_is_stopped_leaves_nothing_to_the_next(is_locked: bool) -> None:
+    cluster = Meeting(is_locked=is_locked)
+    cluster.shut_down("a")
+    for client in cluster.mona, cluster.paul, cluster.otto:
+        client.call("leave")
+    cluster.enter_at("b", "eve")
+    cluster.boot("a")
+    assert cluster.rules_at("a") == ("moderator", "participant", {}, None)
+
+
+def test_crash_after_the_stop_of_another_node_brings_back_no_withdrawn_right() -> None:
+    cluster = Meeting()
+    cluster.shut_down("a")
+    cluster.otto.call("setRole", peer=cluster.paul.peer, role="participant")
+    cluster.advance(1)
+    for name in "bc":
+        cluster.kill(name, with_machine=True)
+    cluster.boot("b")
+    assert cluster.rules_at("b")[:2] == ("participant", "participant")
