@@ -220,7 +220,11 @@ class PythonDriver:
             async for event in client.events():
                 if event.name == "reconnecting":
                     self._report(f"reconnecting {event['reason']}")
-                elif event.name in ("resumed", "rejoined", "message", "youToken"):
+                elif event.name == "message":
+                    self._report(
+                        f"message {event['identity']} {event['data'][:20]}{' late' * event.get('late', False)}"
+                    )
+                elif event.name in ("resumed", "rejoined", "youToken"):
                     self._report(event.name)
         except ClientError as error:
             self._report(f"closed {getattr(error, 'reason', '')}: {error}")

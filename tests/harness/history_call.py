@@ -207,8 +207,8 @@ class Call:
             self._repeat(self._hold_lease, identity, 0.7)
         for identity in ("host", "cohost"):
             self._repeat(self._claim_without_ttl, identity, 2.5)
-        for identity in ("host", "cohost", "ada"):
-            self._repeat(self._send_message, identity, 2.5)
+        for identity, mean_seconds in ("host", 2.5), ("cohost", 0.6), ("ada", 2.5):
+            self._repeat(self._send_message, identity, mean_seconds)
         self._repeat(self._visit, "stranger", 1.2)
 
     def _repeat(self, act: Callable[[str], Awaitable[None]], identity: str, mean_seconds: float) -> None:
@@ -286,8 +286,9 @@ class Call:
         await self._send_message_from(self._sessions[identity])
 
     async def _send_message_from(self, session: Session) -> None:
-        id = f"m{next(self._numbers)}"
-        reply = session.call("sendMessage", topic="chat", data=id, id=id)
+        number = next(self._numbers)
+        id = f"m{number}"
+        reply = session.call("sendMessage", topic="chat", data=id, id=id, keep=number % 3 == 0)
         await self._record(self.history.messages, session, id, None, reply)
 
     async def _visit(self, prefix: str) -> None:

@@ -38,6 +38,7 @@ class Excuse(Enum):
     RECENT_CHANGE = "Other recent changes can be lost, so clients resume with a snapshot."
     BETWEEN_SESSIONS = "A client that joins again gets only those missed messages that have `keep`."
     COPY_AFTER_SNAPSHOT = "After a partition, stall or power loss, a message may arrive again behind a snapshot."
+    LATE_AFTER_REJOIN = "The sender or the receiver has lost its session, and joined again."
 
 
 def describe_excuses(counts: Counter[Excuse]) -> str:
@@ -87,6 +88,12 @@ def excuse_lost_message(history: History, message: Request, client: str) -> Excu
         if _was_answered_alone(history, message, crash) or (is_early and crash.is_last and message.home in crash.side):
             return Excuse.UNREPLICATED_MESSAGE
     return None
+
+
+def excuse_late_message(history: History, message: Request, arrival: Seen) -> Excuse | None:
+    """Excuse a message that has arrived after a newer one of its sender, and is marked as late."""
+    losses = [*history.session_losses(message.client), *history.session_losses(arrival.client)]
+    return Excuse.LATE_AFTER_REJOIN if any(message.sent <= loss.at <= arrival.at for loss in losses) else None
 
 
 def excuse_copy_after_snapshot(history: History, copy: Seen) -> Excuse | None:

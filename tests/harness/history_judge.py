@@ -13,6 +13,7 @@ from harness.history_excuses import (
     Excuse,
     excuse_by_crashes,
     excuse_copy_after_snapshot,
+    excuse_late_message,
     excuse_lost_message,
     excuse_lost_session,
     was_overruled,
@@ -44,8 +45,10 @@ def judge(*histories: History) -> Verdict:
         _two_holders,
         _falling_numbers,
         _ambiguous_event_ids,
+        _repeated_event_ids,
         _lost_messages,
         _repeated_messages,
+        _reordered_messages,
     )
     findings = [finding for history in histories for check in checks for finding in check(history)]
     return Verdict(
@@ -197,9 +200,17 @@ def _ambiguous_event_ids(history: History) -> Iterator[Violation]:
         # A participant gets `youRole` or `youMuted` under the number of the event that the others get.
         if seen.id is not None and not seen.name.startswith("you"):
             other = first.setdefault(seen.id, seen)
-            if (other.name, other.params) != (seen.name, seen.params):
+            # Each client decides for itself whether a message is late.
+            if (other.name, other.params | {"late": None}) != (seen.name, seen.params | {"late": None}):
                 detail = f"{seen.id} is {other.name} {other.params} and {seen.name} {seen.params}"
                 yield Violation("ambiguous event id", detail)
+
+
+def _repeated_event_ids(history: History) -> Iterator[Violation]:
+    uses = Counter((seen.client, seen.id) for seen in history.seen if seen.id is not None)
+    for (client, id), count in uses.items():
+        if count > 1:
+            yield Violation("repeated event id", f"{client} got {count} events with the id {id}")
 
 
 def _lost_messages(history: History) -> Iterator[Violation | Excuse]:
@@ -223,3 +234,27 @@ def _repeated_messages(history: History) -> Iterator[Violation | Excuse]:
                     yield excuse or Violation("repeated message", f"{client} got {id} again at {seen.at:.2f}")
                 received.add(id)
                 since_snapshot.add(id)
+
+
+def _reordered_messages(history: History) -> Iterator[Violation | Excuse]:
+    """Check that a message is marked as late exactly if a newer one of its sender has arrived, and that a fault explains this."""
+    for client in history.listeners:
+        awaited = {message.key: message for message in history.messages if message.client != client}
+        newest: dict[str, Request] = {}
+        unordered: set[str] = set()
+        """Senders of a message without a reply, which may have taken effect after any later one."""
+        for seen in (seen for seen in history.seen if (seen.client, seen.name) == (client, "message")):
+            if (message := awaited.pop(seen.params["id"], None)) is None:
+                continue
+            newer, is_marked = newest.get(message.client, message), seen.params.get("late", False)
+            if message.error is not None:
+                unordered.add(message.client)
+            got = f"{client} got {message.key} at {seen.at:.2f}"
+            if newer.sent <= message.sent:
+                newest[message.client] = message
+                if is_marked and message.client not in unordered:
+                    yield Violation("wrong late mark", f"{got}, and nothing newer before")
+            elif message.error is None:
+                excuse = excuse_late_message(history, message, seen) if is_marked else None
+                kind = "needlessly late message" if is_marked else "reordered message"
+                yield excuse or Violation(kind, f"{got}, after {newer.key}")

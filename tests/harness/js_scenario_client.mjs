@@ -16,7 +16,7 @@ const COMMANDS = {
       else if (error) report(`${state} ${describe(error)}`);
       hasJoined ||= state === "joined";
     });
-    client.on("message", () => report("message"));
+    client.on("message", ({ identity, data, late }) => report(`message ${identity} ${data.slice(0, 20)}${late ? " late" : ""}`));
     client.on("youToken", () => report("youToken"));
     const fetchToken = () => fetch(tokenUrl).then((answer) => (answer.status === 204 ? undefined : answer.text()));
     client.join({ room, token: token ?? fetchToken, wait }).catch(() => {}); // the state `closed` has the error

@@ -60,8 +60,6 @@ class Clients:
         self.histories: list[History] = []
         self.outdated_since: dict[str, float] = {}
         """Time after which a disk has missed locks and bans, by name. A new node has no entry, and must enforce all."""
-        self.records_events = True
-        """Whether the histories have the events of holders and moderators, whose ids the judge compares."""
         self._cluster = cluster
         self._rng = rng
         self._numbers = count(1)
@@ -119,7 +117,7 @@ class Clients:
             await client.leave()
 
     async def _listen(self, session: ClientSession, identity: str, history: History) -> None:
-        await session.record_events(identity, history.seen if self.records_events else [])
+        await session.record_events(identity, history.seen)
 
     # --- leases ---
 

@@ -55,8 +55,7 @@ def sequence_of(seed: int) -> OperationSequence:
     turn, cell = divmod(seed, len(LAYOUTS))
     rng, half = random.Random(f"{turn // 2} {cell}"), turn % 2
     operations = tuple(rng.sample(OPERATIONS, len(OPERATIONS))[half::2])
-    # With `serve`, both sides of closed links use the same event ids (docs/guarantees.md).
-    partition = "refuse" if "close_links" in operations else "serve"
+    partition = rng.choice(["serve", "refuse"])
     return OperationSequence(seed, LAYOUTS[cell]._replace(partition=partition), operations)
 
 

@@ -8,8 +8,8 @@ import signal
 import subprocess
 import time
 import uuid
-from collections.abc import Awaitable, Callable, Collection, Coroutine
-from contextlib import ExitStack, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine
+from contextlib import ExitStack, asynccontextmanager, suppress
 from itertools import permutations
 from pathlib import Path
 from typing import Any, Final
@@ -52,6 +52,13 @@ def real_scenario_of(seed: int) -> Scenario:
 
 async def run_on_hosts(directory: Path, scenario: Scenario) -> list[History]:
     """Start a cluster, run a scenario, and return the history of each room."""
+    async with host_testbed(directory, scenario) as testbed:
+        return await record_histories(testbed, scenario)
+
+
+@asynccontextmanager
+async def host_testbed(directory: Path, scenario: Scenario) -> AsyncIterator[HostTestbed]:
+    """Start the cluster of a scenario. The block runs on the host of the clients."""
     with ExitStack() as stack:
         network = HostNetwork()
         stack.callback(network.close)
@@ -61,7 +68,7 @@ async def run_on_hosts(directory: Path, scenario: Scenario) -> list[History]:
             testbed = HostTestbed(HostCluster(directory, network, stack), stack, scenario, application)
             try:
                 await testbed.start()
-                return await record_histories(testbed, scenario)
+                yield testbed
             finally:
                 await testbed.close()
 
@@ -118,11 +125,15 @@ class HostTestbed:
     def spawn(self, work: Coroutine[Any, Any, None]) -> None:
         self._tasks.append(asyncio.create_task(work))
 
+    def url(self, machine: str) -> str:
+        return f"ws://{self._network.address(int(machine))}:{GATEWAY_PORT}/v1"
+
+    def token(self, identity: str, role: Any = "participant") -> str:
+        return self._cluster.nodes[1].running.token(identity, role)
+
     async def join(self, machine: str, room: str, identity: str, role: Any, seen: list[Seen] | None) -> ClientSession:
-        url = f"ws://{self._network.address(int(machine))}:{GATEWAY_PORT}/v1"
-        token = self._cluster.nodes[1].running.token(identity, role)
         options = {"reconnect": False, "timeout": VISIT_SECONDS} if seen is None else {}
-        self._clients.append(client := connect(url, token, **options))
+        self._clients.append(client := connect(self.url(machine), self.token(identity, role), **options))
         session = ClientSession(self.now, client)
         try:
             await client.join(room)
@@ -264,13 +275,10 @@ class ClientSession:
         self.joined: dict[str, Any] = {}
         self._now = now
         self._client = client
-        self._snapshot_ids: set[tuple[int, int]] = set()
         on_joined = client._session._on_joined
 
         def read_reply(reply: dict[str, Any]) -> None:
             self.joined = self.joined or reply
-            if not isinstance(reply.get("missed"), list):
-                self._snapshot_ids.add((reply["room"]["epoch"], reply["seq"]))
             on_joined(reply)
 
         client._session._on_joined = read_reply
@@ -290,11 +298,9 @@ class ClientSession:
     async def record_events(self, identity: str, seen: list[Seen]) -> None:
         try:
             async for event in self._client.events():
-                id = (event.epoch, event.seq)
-                # The client gives the messages of a snapshot the snapshot's number.
-                has_id = event.seq is not None and id not in self._snapshot_ids
+                id = None if event.seq is None else (event.epoch, event.seq)
                 params = {"at": self.home} if event.name in ("resumed", "rejoined") else dict(event.params)
-                seen.append(Seen(self._now(), identity, event.name, params, id if has_id else None))
+                seen.append(Seen(self._now(), identity, event.name, params, id))
         except ClientError as error:
             seen.append(Seen(self._now(), identity, "closed", {"error": str(error)}))
 

@@ -19,6 +19,8 @@ from harness.history_workload import record_histories
 from harness.nodes import Cluster, ClusterClient
 from harness.settings import node_settings
 from harness.virtual_time import VirtualTime
+from palaver.client.codec import Codec
+from palaver.client.message_order import LateMessages, SentMessages
 from palaver.protocol.methods.lease import MAX_HOLD_MS
 from palaver.rooms.observer import Observer, RoomChangeEvent
 from palaver.settings import Settings
@@ -291,6 +293,7 @@ class SimulatedSession:
         self._pending: dict[int, tuple[bytes, Outcome]] = {}
         self._join_reply = Outcome()
         self._message_ids: set[str] = set()
+        self._sent_messages, self._late_messages = SentMessages(Codec("json")), LateMessages()
         self._held: tuple[Grant, Outcome] | None = None
         """Current lease, and the outcome that wakes its holder."""
 
@@ -310,9 +313,12 @@ class SimulatedSession:
             self._socket.submit(message)
         self._testbed.clock.later(seconds, lambda: outcome.is_set or outcome.set(Failed("timeout")))
         try:
-            return await outcome
+            result = await outcome
         finally:
             del self._pending[id]
+        if method == "sendMessage":
+            self._sent_messages.add(message, result)
+        return result
 
     async def hold(self, lease: str, ttl_seconds: float, seconds: float, grants: list[Grant]) -> None:
         now, ttl = self._testbed.now, min(ttl_seconds, MAX_HOLD_MS / 1000)
@@ -400,6 +406,7 @@ class SimulatedSession:
         is_first, missed = not self._resume, reply.get("missed")
         for event in missed if isinstance(missed, list) else ():
             self._see(event["method"], event["params"])
+        self._late_messages.correct(reply.get("messages", ()))
         for message in reply.get("messages", ()):
             if message["id"] not in self._message_ids:
                 self._see("message", message)
@@ -407,10 +414,13 @@ class SimulatedSession:
         self.peer, self._is_joined = reply["you"]["peer"], True
         if reply["resumed"]:
             self._see("resumed", {"at": machine, "snapshot": missed == "snapshot"})
+            for message in self._sent_messages.repeat_after(reply["you"]["lastMessage"]):
+                socket.submit(message)
             for message, _ in self._pending.values():
                 socket.submit(message)
         elif not is_first:
             self._see("rejoined", {"at": machine})
+            self._sent_messages = SentMessages(Codec("json"))
             self._give_up_lease()
             self._fail_pending("session lost")
         return reply
@@ -462,8 +472,10 @@ class SimulatedSession:
             self._resume["lastSeq"] = id[1]
             del params["prev"]
         self._seen.append(Seen(self._testbed.now(), self._identity, name, params, id))
-        if name == "message":
+        if name == "message" and params["id"] not in self._message_ids:
             self._message_ids.add(params["id"])
+            if self._late_messages.record(params, id is None):
+                params["late"] = True
         elif name == "leaseEnded" and self._held is not None:
             grant = self._held[0]
             if (params["name"], params["number"]) == (grant.lease, grant.number):

@@ -12,7 +12,6 @@ EXPECTED_SKIPS = {
     "the media node on aiortc has no data channels": "the test also runs with the native engine",
     "the media node on aiortc does not detect speakers": "the test also runs with the native engine",
     "EventLogTail does not know the receivers of dropped events": "a known limit in docs/guarantees.md; a strict xfail",
-    "both sides of closed links use the same event ids": "a known limit in docs/guarantees.md; a strict xfail",
     "the kernel, or the container's seccomp profile, refuses io_uring": "nothing can be installed to change that",
 }
 """Explanations of the skips that CI accepts, by the reason that the test gives."""

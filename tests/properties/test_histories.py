@@ -60,21 +60,10 @@ class ProxiedTestbed(SimulatedTestbed):
 
 @pytest.mark.slow
 @pytest.mark.untimed
-def test_a_lease_has_one_holder_when_a_proxy_closes_the_links() -> None:
-    for seed in range(3):
-        scenario = Scenario(seed, 2, "serve", ("split_brain",))
-        violations = judge(*simulate(scenario, ProxiedTestbed(scenario))).violations
-        assert [violation for violation in violations if violation.kind in ("two holders", "falling number")] == []
-
-
-@pytest.mark.slow
-@pytest.mark.untimed
-@pytest.mark.xfail(strict=True, raises=AssertionError, reason="both sides of closed links use the same event ids")
-def test_event_ids_are_unique_when_a_proxy_closes_the_links() -> None:
-    for seed in range(3):
-        scenario = Scenario(seed, 2, "serve", ("split_brain",))
-        violations = judge(*simulate(scenario, ProxiedTestbed(scenario))).violations
-        assert [violation for violation in violations if violation.kind == "ambiguous event id"] == []
+def test_leases_and_event_ids_are_unique_when_a_proxy_closes_the_links() -> None:
+    for seed in range(6):
+        scenario = Scenario(seed, 2 + seed // 3, "serve", ("split_brain",))
+        assert judge(simulate(scenario, ProxiedTestbed(scenario))[0]).violations == []
 
 
 def test_a_seed_repeats_its_history_in_which_all_clients_have_had_their_turn() -> None:

@@ -98,6 +98,13 @@ BUGS = {
         violation="lost message",
         fault="split_brain",
     ),
+    "senders repeat no messages": Bug(
+        target="palaver.client.message_order.SentMessages.add",
+        replacement=do_nothing,
+        violation="needlessly late message",
+        fault="split_brain",
+        partition="refuse",
+    ),
     "locks have no records": Bug(
         target="palaver.signaling.rule_store.RuleStore._put",
         replacement=do_nothing,

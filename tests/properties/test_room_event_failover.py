@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -26,6 +27,8 @@ class Moving:
         self.cluster = WebhookCluster(*NODES)
         self.clients: dict[str, ClusterClient] = {}
         self.seen: Counter[str] = Counter()
+        self.last_numbers: set[int] = set()
+        """Number of each killed owner's last event, after which the numbers jump."""
         self.step()
 
     def step(self) -> None:
@@ -56,6 +59,7 @@ class Moving:
         """The operator bans somebody who is not there, which changes nothing of the room."""
         administration = self.cluster.nodes[self.cluster.owner()].plane.administration
         administration.ban(f"mallory {self.chance.random()}", "room", 60, "enough", OPERATOR)
+        self.cluster.nodes[self.cluster.owner()].router.replica_sender.send_changes()
 
     def take_some(self) -> None:
         for name, node in self.cluster.nodes.items():
@@ -67,6 +71,7 @@ class Moving:
         owner = self.cluster.owner()
         if self.chance.random() < 0.7:
             self.seen["killed with events"] += bool(self.cluster.waiting(owner))
+            self.last_numbers.add(self.cluster.nodes[owner].plane.sessions.rooms["room"].incarnation.seq)
             self.cluster.kill(owner)
             self.cluster.advance(2.0)
             self.cluster.start(owner)
@@ -104,7 +109,10 @@ def test_replayed_events_reproduce_the_room_after_node_kills_and_drains(seed: in
         (each for each in told.values() if each["room"]["sid"] == room.incarnation.sid), key=lambda each: each["seq"]
     )
     numbers = [each["seq"] for each in life]
-    assert numbers == [*range(1, len(life) + 1)]
+    assert all(
+        after == before + 1 or (after > before and before in moving.last_numbers)
+        for before, after in pairwise([0, *numbers])
+    )
     ReplayedRoom(life).check(room, *PEOPLE)
 
 

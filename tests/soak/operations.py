@@ -43,10 +43,6 @@ def main() -> int:
     sequences = [sequence_of(seed) for seed in range(options.first, options.first + options.count)]
     if options.operation:
         sequences = [sequence._replace(operations=tuple(options.operation)) for sequence in sequences]
-        if "close_links" in options.operation:  # as in `sequence_of`
-            sequences = [
-                sequence._replace(layout=sequence.layout._replace(partition="refuse")) for sequence in sequences
-            ]
     failed = [sequence.seed for sequence in sequences if not passes(sequence)]
     print(f"{len(failed)} of {len(sequences)} sequences violated a guarantee", *failed)
     return 1 if failed else 0

@@ -20,6 +20,7 @@ import { diagnoseHandshake, ConnectionLost, PalaverError, PeerRefused, RequestRe
 import { openFirst, RECONNECT_MS, type OpenSocket, type Socket, type SocketClass } from "./palaver-happy-eyeballs.js";
 import { NETWORK_CHANGED_MS, Heartbeat, MEDIA_STOPPED_MS } from "./palaver-heartbeat.js";
 import { LeaseKeeper } from "./palaver-lease-keeper.js";
+import { LateMessages, SentMessages } from "./palaver-message-order.js";
 import { PeerRequests, type Answering } from "./palaver-peer-requests.js";
 import { joinRetryMs, Reconnector, type ReconnectAttempt } from "./palaver-reconnector.js";
 import { newId, PendingRequests } from "./palaver-requests.js";
@@ -48,6 +49,8 @@ export interface StateChange extends Partial<Omit<ReconnectAttempt, "error">> {
 
 /** Event parameters by event name: the events of the protocol, and three that the client itself emits. */
 export interface ClientEvents extends Events {
+  /** `late` is set if a newer message of the same sender has arrived before, which takes a network fault. */
+  message: Events["message"] & { late?: true };
   state: StateChange;
   /** The node has sent the full room state. `fresh` means a new session, in which your earlier producers and consumers no longer exist. */
   snapshot: { fresh: boolean };
@@ -126,6 +129,8 @@ export class Palaver extends Emitter<ClientEvents> {
   /** Whether the media node supports data channels. */
   #hasDataChannels = false;
   #seq = 0;
+  #sentMessages = new SentMessages();
+  #lateMessages = new LateMessages();
   #ticket: string | null = null;
   #ticketIssuer = "";
   #route: Route;
@@ -316,7 +321,10 @@ export class Palaver extends Emitter<ClientEvents> {
   #call<Result>(
     method: string, params: object, timeoutMs: number, send: boolean, onResult: (result: any) => Result,
   ): Promise<Result> {
-    const { message, reply } = this.#requests.create(method, params, timeoutMs, onResult);
+    const { message, reply } = this.#requests.create(method, params, timeoutMs, (result): Result => {
+      if (method === "sendMessage" && "id" in params && params.id) this.#sentMessages.add(message.text, result);
+      return onResult(result);
+    });
     if (send) this.#send(message);
     return reply;
   }
@@ -638,8 +646,15 @@ export class Palaver extends Emitter<ClientEvents> {
     // Deferred, because the event may be one of several in the reply to a resume.
     if (type === "youMoved") queueMicrotask(() => this.#followMove(params));
     if (!this.#room.apply(type, params) || this.#intercept(type, params)) return;
-    this.emit(type, params);
+    this.#deliver(type, params, false);
     this.emit("changed", {});
+  }
+
+  /** Emit an event of the room, and mark a late message. */
+  #deliver(type: string, params: any, isInSnapshot: boolean): void {
+    if (type === "message" && this.#lateMessages.record(params, isInSnapshot)) params.late = true;
+    else if (type === "messagesDeleted" && params.identity === this.you?.identity) this.#sentMessages.withdraw();
+    this.emit(type, params);
   }
 
   /** Pass an event to the parts of the client. Return true if the application must not get the event. */
@@ -678,22 +693,25 @@ export class Palaver extends Emitter<ClientEvents> {
       const lost = new PalaverError("the session was lost", "rejoined");
       this.#requests.fail(lost);
       this.#peerRequests.fail(lost);
+      this.#sentMessages = new SentMessages();
     }
     this.#leaseKeeper.setPeer(reply.you.peer);
-    const pending = this.#requests.messages;
-    this.state = "joined"; // set before the events, because their listeners may send requests
+    // Before the events, because their listeners may send newer requests.
+    for (const text of this.#sentMessages.repeatAfter(reply.you.lastMessage)) this.#socket?.send(text);
+    for (const message of this.#requests.messages) this.#send(message);
+    this.state = "joined";
     if (resumed && Array.isArray(reply.missed)) {
       this.#room.details = reply.room;
       for (const { method, params } of reply.missed as { method: string; params: any }[])
         if (!(params.seq <= this.#seq)) this.#onEvent(method, params, true); // the previous socket may have delivered some meanwhile
     } else {
+      this.#lateMessages.correct(reply.messages ?? []);
       const changes = this.#room.replace(reply, !resumed);
       this.emit("snapshot", { fresh: !resumed });
-      for (const [type, params] of changes) if (!this.#intercept(type, params)) this.emit(type, params);
+      for (const [type, params] of changes) if (!this.#intercept(type, params)) this.#deliver(type, params, true);
       this.emit("changed", {});
     }
     this.#seq = reply.seq;
-    for (const message of pending) this.#send(message);
     if (this.#credentials.isDue) void this.#credentials.renew(this); // `setToken` was called while the join was in flight
     const onTimeout = (timeoutMs: number) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
     this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);

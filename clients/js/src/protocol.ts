@@ -404,6 +404,11 @@ export interface ExceededLimit {
   max: number;
 }
 
+export interface FirstReply {
+  /** Milliseconds since the Unix epoch. */
+  at: number;
+}
+
 export interface Heartbeat {
   t: number;
   rttMs?: number | null | undefined;
@@ -752,6 +757,7 @@ export interface Message {
   id: string;
   at: number;
   name?: string | undefined;
+  firstAt?: number | undefined;
 }
 
 /** Event that tells all clients, including the moderator's, to remove messages. The fields are those of `Deletion`. */
@@ -901,6 +907,8 @@ export interface OwnPeerInfo {
   joinedAt?: number | undefined;
   /** Sequence number of your last data packet, after a resume. */
   lastPacket?: number | undefined;
+  /** Id of your last message that the room has, or empty. Only set after a resume. */
+  lastMessage?: string | null | undefined;
 }
 
 /** @deprecated Use `OwnProducerInfo`. */
@@ -1492,6 +1500,8 @@ export interface SendMessage {
   lossy?: boolean | undefined;
   /** Messages with the same id are delivered once. */
   id?: string | null | undefined;
+  /** Earlier reply, if you repeat a message after a resume. */
+  repeats?: FirstReply | null | undefined;
 }
 
 export interface SendMessageResult {

@@ -22,6 +22,7 @@ from palaver.client.credentials import Credentials, Token
 from palaver.client.errors import ClientError, ConnectionLost, RequestRefused, RequestTimeout, SessionLost
 from palaver.client.events import Event, EventStream
 from palaver.client.lease_keeper import LeaseKeeper
+from palaver.client.message_order import LateMessages, SentMessages, snapshot_seq
 from palaver.client.node_selector import NodeSelector
 from palaver.client.peer_requests import PeerRequests
 from palaver.client.pending_requests import SOCKET_BOUND_METHODS, PendingRequest, PendingRequests, TraceParent
@@ -134,6 +135,8 @@ class Session:
         """Latest session, which a join names when it replaces that session."""
         self._sockets: set[SessionSocket] = set()
         self._requests = PendingRequests(traceparent, self._codec)
+        self._sent_messages = SentMessages(self._codec)
+        self._late_messages = LateMessages()
         self.peer_requests = PeerRequests(self.call)
         self._lease_keeper = LeaseKeeper(self._call, self._emit)
         self.unreliable_channel = UnreliableChannel(self._emit)
@@ -326,6 +329,8 @@ class Session:
         """Apply the parts of a result that no event reports: own producers, and new credentials."""
         if request.method == "refreshToken":
             self._credentials.update_token(result.get("token") or request.params.get("token"))
+        elif request.method == "sendMessage" and request.params.get("id"):
+            self._sent_messages.add(request.message, result)
         if self.room is not None:
             self.room.replied(request.method, request.params, result)
 
@@ -408,9 +413,13 @@ class Session:
         else:
             if not resumed:
                 self._requests.fail(SessionLost("the session was lost, and the client joined the room again"))
-            # Missed messages get the snapshot's number, because programs take a message without one for history.
+                self._sent_messages = SentMessages(self._codec)
+            self._late_messages.correct(reply.get("messages", ()))
+            # Missed messages get a number, because programs take a message without one for history.
             changes = [
-                Event(event.name, event.params, self.room.epoch, reply["seq"]) if event.name == "message" else event
+                Event(event.name, event.params, self.room.epoch, snapshot_seq(event.params))
+                if event.name == "message"
+                else event
                 for event in self.room.replace(reply)
             ]
         self.state = "joined"
@@ -419,7 +428,9 @@ class Session:
             self._emit(event, is_applied=not isinstance(missed, list))
         if is_rejoin:
             self._emit(Event("resumed" if resumed else "rejoined", {}))
-        if resumed:
+        if resumed and self._socket is not None:
+            for repetition in self._sent_messages.repeat_after(reply["you"].get("lastMessage")):
+                self._socket.socket.send(repetition, self._codec.binary)
             for request in waiting:
                 self._send(request)
         self._start_task("heartbeats", self._send_heartbeats(reply["session"]["pingMs"] / 1000))
@@ -552,6 +563,10 @@ class Session:
                 return
         if self.room and (self.peer_requests.handle_event(self.room, event) or self._lease_keeper.handle_event(event)):
             return
+        if event.name == "message" and self._late_messages.record(event.params, is_applied):
+            event = Event(event.name, {**event.params, "late": True}, event.epoch, event.seq)
+        elif event.name == "messagesDeleted" and self.room and event["identity"] == self.room.you.identity:
+            self._sent_messages.withdraw()
         for listener in list(self.listeners.get(event.name, {}).values()):
             try:
                 listener(event)

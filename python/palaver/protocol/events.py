@@ -299,6 +299,8 @@ class Message(Event):
     """Time when the node accepted the message, in milliseconds since the Unix epoch."""
     name: str = ""
     """Display name of the sender. Only set if the message is retained for later participants, or the sender is unlisted."""
+    first_at: int = 0
+    """Time that places a message among its sender's, if a network fault has delayed it. The sender of a repetition chooses it."""
 
 
 class LossyMessage(Message):

@@ -429,7 +429,7 @@ class RoomChat:
         room, log = self._room, self._room.log
         return [
             message
-            for entry in log.newest(min(len(log), max(0, log.seq - participant.session.seq_done)))
+            for entry in log.newest(min(len(log), max(0, log.count_after(participant.session.seq_done))))
             if type(entry) is LogEntry and entry.kind is Message and entry.seq <= until
             if entry.but == participant.peer or room.dispatcher.is_visible(entry, participant)
             if not room.chat_rules.is_deleted(message := message_of(entry))

@@ -37,7 +37,7 @@ from palaver.rooms.rules.values import RECORDING
 from palaver.rooms.session import REJOINED
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.standings import RETURN_SECONDS, Standings
-from palaver.rooms.term_history import is_unreplicated, last_common_seq, last_repeated
+from palaver.rooms.term_history import is_unreplicated, last_common_seq, last_repeated, renumber
 from palaver.rooms.turns import Steps, in_steps
 
 COMPARED_FIELDS = (
@@ -364,21 +364,27 @@ class _RoomMerger(Struct, frozen=True):
         retained = self._retained_by_other_side(remote, None if remote.seq - len(remote.events) > since else sent)
         retained = [message for message in retained if not room.chat_rules.is_deleted(message)]
         received = {
-            peer: last_seq
+            peer: renumber(history, last_seq)
             for peer, participant in room.participants.items()
             if self.common_seq < (last_seq := participant.session.former_seq) <= remote.seq
             and not is_unreplicated(history, last_seq)
         }
+        logged = {message.id for _, message, _ in sent}
+        for message in retained:  # first, because the log has the newer messages
+            if message.id not in delivered and message.id not in logged:
+                room.messages.send(_as_delayed(message))
+        # A stalled node may have accepted a request long after its repetition. The sender's next messages must not seem older.
+        local_times = {message.id: message.first_at or message.at for message in room.messages.logged()}
+        earliest: dict[str, int] = {}
         for seq, message, record in sent:
-            if message.id not in delivered and not room.chat_rules.is_deleted(message):
+            if message.id in local_times:
+                earliest[message.identity] = local_times[message.id]
+            elif message.id not in delivered and not room.chat_rules.is_deleted(message):
                 delivered.add(message.id)
                 to = frozenset({record.to}) if isinstance(record.to, str) else record.to
                 if informed := {peer for peer, last_seq in received.items() if last_seq >= seq}:
                     to = (frozenset(room.participants) if to is None else to) - informed
-                room.messages.send(message, to)
-        for message in retained:
-            if message.id not in delivered:
-                room.messages.send(message)
+                room.messages.send(_as_delayed(message, earliest.get(message.identity, 0)), to)
         local = {message.id for message in room.messages.retained.messages.values()}
         for message in retained:
             if message.id not in local:
@@ -398,6 +404,10 @@ class _RoomMerger(Struct, frozen=True):
         local = self.room.messages.retained.messages
         common = [n for n, message in remote.messages.items() if n in local and local[n].id == message.id]
         return [message for n, message in remote.messages.items() if n > max(common, default=0)]
+
+
+def _as_delayed(message: Message, earliest: int = 0) -> Message:
+    return replace(message, first_at=message.first_at or max(message.at, earliest))
 
 
 def _sent_messages(room: Room) -> frozenset[str]:

@@ -48,7 +48,7 @@ from palaver.rooms.session import LogEntry, RoomLog, SignalingSession, State
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.speakers import SpeakerTracker
 from palaver.rooms.standings import Standings
-from palaver.rooms.term_history import add_takeover
+from palaver.rooms.term_history import add_takeover, replayable_gaps
 from palaver.rooms.turns import Steps, in_steps
 
 
@@ -446,12 +446,14 @@ def restore_in_steps(
     room = manager.create_room(record.id, record.epoch, snapshot.seq - len(events))
     restorer = RoomRestorer(room, manager, clock_offset, fell_silent=fell_silent)
     room.version, room.call, room.jobs = record.version, record.call, record.jobs
-    room.last_leave_reason, room.term_history = record.last_leave_reason, record.term_history
+    room.last_leave_reason = record.last_leave_reason
     if snapshot.decisions is not None:
         room.rules.clock_base = snapshot.decisions.clock_base - clock_offset
     room.rules.standings, room.rules.returning = record.standings, record.returning
     room.rules.load(complete_table(snapshot, room.rules.time))
     room.media.producers = ProducerRegistry(record.closed)
+    room.term_history = add_takeover(record.term_history, manager.new_id("n"), snapshot.seq)
+    room.log.gaps = replayable_gaps(room.term_history)
     room.log.old = max(snapshot.old, room.log.seq)
     for event in events:
         _append_event(event, room.log)
@@ -464,7 +466,6 @@ def restore_in_steps(
     if record.jobs:
         manager.index.staffed[room.id] = room
     room.incarnation = record.incarnation or room.incarnation
-    room.term_history = add_takeover(record.term_history, manager.new_id("n"), snapshot.seq)
     room.rules.term = crc32(next(reversed(room.term_history)).encode())
     room.undelivered_events.events.update(snapshot.undelivered_events)
     room.observe("moved_here")
@@ -487,7 +488,7 @@ def _append_event(record: EventRecord, log: RoomLog) -> None:
         return
     codec, kind = CODECS[record.codec], EVENTS[record.kind]
     event = None if isinstance(record.to, str) else codec.decode_event(kind, record.body)
-    entry = LogEntry(log.epoch, log.seq + 1, kind, event, record.to, record.but, codec, record.body)
+    entry = LogEntry(log.epoch, log.number_at(log.seq + 1), kind, event, record.to, record.but, codec, record.body)
     log.keep(entry, len(record.body))
 
 

@@ -103,14 +103,33 @@ class LogEntry(Struct, eq=False, gc=False):
 
 
 class RoomLog(EventLogTail):
-    """Event log of a room, from which resuming clients get missed events. Limited by number of events and total size."""
+    """Event log of a room, from which resuming clients get missed events. Limited by number of events and total size.
 
-    __slots__ = ("old",)
+    Entries have consecutive *positions* that end at `seq`. Only an event from before one of the `gaps` has a lower number.
+    """
+
+    __slots__ = ("gaps", "old")
 
     def __init__(self, epoch: int, max_events: int, max_bytes: int, seq: int = 0) -> None:
         """Create a log whose first event gets the sequence number `seq + 1`."""
         self.old = seq
         """Sequence number up to which the next call of `drop_old_entries` drops events."""
+        self.gaps: tuple[tuple[int, int], ...] = ()
+        """Result of `replayable_gaps` for the room."""
+
+    def count_after(self, seq: int) -> int:
+        """Return the number of positions after the event `seq`, including those whose entries were dropped."""
+        for last, after in self.gaps:
+            if seq <= last:
+                seq += after - last
+        return self.seq - seq
+
+    def number_at(self, position: int) -> int:
+        """Return the sequence number of the event at a position."""
+        for last, after in reversed(self.gaps):
+            if position <= after:
+                position -= after - last
+        return position
 
     def append(self, event: Event, to: frozenset[str] | str | None, but: str | None, codec: Codec = JSON) -> LogEntry:
         """Append an event for the peers in `to` (None: all) except the peer `but`. `codec` should suit most recipients."""
@@ -126,13 +145,14 @@ class RoomLog(EventLogTail):
 
     def after(self, seq: int, count: int | None = None) -> list[LogEntry] | None:
         """Return at most `count` entries after `seq`, oldest first, or None if some were dropped or `seq` was never reached."""
-        if not 0 <= self.seq - seq <= len(self):
+        missed = self.count_after(seq)
+        if not 0 <= missed <= len(self):
             return None
         entries: list[LogEntry] = []
-        for number, entry in enumerate(self.newest(self.seq - seq)[:count], seq + 1):
+        for position, entry in enumerate(self.newest(missed)[:count], self.seq - missed + 1):
             if type(entry) is tuple:  # a frame of a RELAYED_EVENTS event, which the fast path has appended
                 to, frame = entry
-                codec = codec_of(frame)
+                codec, number = codec_of(frame), self.number_at(position)
                 kind, body = codec.kind_and_body(frame)
                 entries.append(LogEntry(self.epoch, number, RELAYED_EVENTS[kind], None, to, None, codec, body))
             else:
@@ -141,7 +161,7 @@ class RoomLog(EventLogTail):
 
     def trim(self, seq: int) -> None:
         """Drop the entries up to and including `seq`, which all participants have acknowledged."""
-        self.shorten(max(self.seq - seq, 0))
+        self.shorten(max(self.count_after(seq), 0))
 
     def drop_old_entries(self) -> None:
         """Drop the entries that already existed at the previous call. Periodic calls thereby limit the age of entries."""

@@ -1,4 +1,4 @@
-"""History of a room's owners, and the gaps that takeovers from unreachable owners leave in the numbers of its events."""
+"""History of a room's owners, and the gaps that takeovers from lost owners leave in the numbers of its events."""
 
 from __future__ import annotations
 
@@ -14,6 +14,9 @@ TAKEOVER_SEQ_GAP: Final = 1 << 20
 REPEATS_LOG: Final = "/log"
 """Suffix of the id of a takeover that has repeated the whole event log after its gap. Release 0.3 repeats only chat messages."""
 
+KEEPS_NUMBERS: Final = "/kept" + REPEATS_LOG
+"""Suffix of the id of a takeover after a closed link. The repeated events keep their numbers, so clients need no snapshot."""
+
 TermHistory = dict[str, int]
 """History of a room's owners: the last event number before each takeover by another node, by takeover id, oldest first. After a
 partition, the histories of two copies show where their event logs diverged."""
@@ -22,6 +25,16 @@ partition, the histories of two copies show where their event logs diverged."""
 def add_takeover(history: TermHistory, takeover_id: str, seq: int) -> TermHistory:
     """Return the term history extended by a takeover whose new owner continues the event log after `seq`."""
     return dict([*history.items(), (takeover_id, seq)][-MAX_TAKEOVERS:])
+
+
+def has_final_gap(history: TermHistory) -> bool:
+    """Return whether a copy of a room has moved to numbers that no owner has used yet."""
+    return next(reversed(history), "").endswith(REPEATS_LOG)
+
+
+def replayable_gaps(history: TermHistory) -> tuple[tuple[int, int], ...]:
+    """Return the gaps across which events are replayed, oldest first: the last number before each, and the last one in it."""
+    return tuple((last, after) for (id, last), (_, after) in pairwise(history.items()) if id.endswith(KEEPS_NUMBERS))
 
 
 def last_common_seq(one: TermHistory, other: TermHistory) -> int:
@@ -50,7 +63,7 @@ def last_repeated(history: TermHistory, seq: int) -> int:
     for last, after in pairwise(history.values()):
         if last <= seq and last + TAKEOVER_SEQ_GAP <= after:
             seq = max(seq, after)
-    return seq
+    return renumber(history, seq)
 
 
 def renumber(history: TermHistory, seq: int) -> int:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from palaver.links.port import CallSoon, NodeIncarnation
 from palaver.rooms.replica import Snapshot, take_snapshot
+from palaver.rooms.term_history import KEEPS_NUMBERS, has_final_gap
 from palaver.rooms.turns import Steps
 from palaver.sharing import placement, wire
 from palaver.sharing.clients.remote_clients import RemoteClients
@@ -94,9 +95,12 @@ class LocalRooms:
         spare = limits.sessions - len(capacity.sessions) - capacity.reserved_sessions - unopened
         self.roster.set_spare_sessions(max(spare, 0) if has_room else 0, is_exact=is_exact)
 
-    def open_replica(self, replica: Replica) -> None:
+    def open_replica(self, replica: Replica, is_handover: bool) -> None:
         snapshot, reason = replica.snapshot(with_participants=False), self._takeover_reason(replica.owner)
-        room = snapshot.room.id
+        room, ids = snapshot.room.id, self.plane.sessions.event_ids
+        if not (is_handover or reason == "cut" or has_final_gap(snapshot.room.term_history) or ids.slot is None):
+            # A proxy can close the links of an owner that keeps running.
+            snapshot = with_gap(snapshot, self.links.me, ids, KEEPS_NUMBERS)
         if reason != "lost":  # The old owner is still running and delivers its events to observers itself.
             snapshot = replace(snapshot, undelivered_events={})
         self._reserved_for.pop(room, None)

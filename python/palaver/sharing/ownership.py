@@ -50,7 +50,7 @@ class OwnershipCallbacks(Protocol):
     def announce_space(self) -> None:
         """Bring `spare_sessions` in this node's status up to date."""
 
-    def open_replica(self, replica: Replica) -> None:
+    def open_replica(self, replica: Replica, is_handover: bool) -> None:
         """Open a room from a replica. Its participants reconnect by themselves."""
 
     def merge(self, snapshot: Snapshot, clock_offset: float) -> None:
@@ -284,7 +284,7 @@ class Ownership:
             del self.replicas[room]
             self.rooms.merge(replica.snapshot(), replica.clock_offset)
         else:
-            self._become_owner(room, replica)
+            self._become_owner(room, replica, is_handover=True)
 
     def forget_owner(self, room: str, owner: NodeIncarnation) -> None:
         """Remove a member from the cache of owners after it turned out not to own the room."""
@@ -660,7 +660,7 @@ class Ownership:
         self._yield_claim(room, self._members_by_node[node])
         return True
 
-    def _become_owner(self, room: str, replica: Replica | None, term: int = 0) -> None:
+    def _become_owner(self, room: str, replica: Replica | None, term: int = 0, *, is_handover: bool = False) -> None:
         """Become the owner of a new room, or of a room that continues from a replica.
 
         `term` is the highest ownership term (a counter of the room's successive owners) that members have reported.
@@ -672,7 +672,7 @@ class Ownership:
         self._cached_owners.pop(room, None)
         if replica is not None:
             del self.replicas[room]
-            self.rooms.open_replica(replica)
+            self.rooms.open_replica(replica, is_handover)
         self._set_owner(room, self._me)
 
     def _set_owner(self, room: str, owner: NodeIncarnation) -> None:

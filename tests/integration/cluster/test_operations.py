@@ -116,9 +116,8 @@ async def test_links_that_a_sidecar_closes_give_only_one_half_a_majority(tmp_pat
 
 
 @pytest.mark.release
-async def test_leases_locks_and_bans_hold_while_both_sides_of_closed_links_serve(tmp_path: Path) -> None:
+async def test_leases_locks_bans_and_event_ids_hold_while_both_sides_of_closed_links_serve(tmp_path: Path) -> None:
     async with operate(tmp_path, Layout(2, "serve"), has_sidecars=True) as operations:
-        operations.clients.records_events = False  # their ids repeat: see the expected failure in test_histories.py
         await operations.install()
         await operations.close_links()
         await operations.expect_recovery()

@@ -61,4 +61,4 @@ async def test_restarted_node_emits_no_room_finished_event_for_a_room_that_ended
                 assert again.node.webhooks is not None
                 await wait_until(lambda: not again.node.webhooks._interrupted)
                 assert [each["event"] for each in await told(again.node)] == ["room_started", "participant_joined"]
-                assert last["seq"] == 4
+                assert last["seq"] >= 4

@@ -110,6 +110,36 @@ def test_event_ids_are_unique_when_one_node_takes_a_room_over_twice_from_the_sam
     assert cluster.repeated_ids() == []
 
 
+def test_event_ids_are_unique_while_only_the_successor_has_seen_the_link_close() -> None:
+    cluster = Witnessed("a", "b")
+    cluster.talk("a")
+    owner, successor = cluster.nodes[cluster.owner()], cluster.nodes[cluster.successor()]
+    speaker, listener = (cluster.enter_at(owner.name, name) for name in ("speaker", "listener"))
+    cluster.partition([owner.name], [successor.name])
+    cluster.network.end(successor.memory_links.ways[owner.member.node], is_complete=True)
+    speaker.call("sendMessage", topic="chat", data="in flight")
+    cluster.advance(0.1)
+    assert successor.member in owner.router.roster.members
+    cluster.talk(successor.name)
+    assert cluster.room_at(successor.name).log.after(listener.seq) is None, "the listener needs a snapshot there"
+    cluster.advance(3.0)
+    cluster.talk(owner.name)
+    assert cluster.repeated_ids() == []
+
+
+def test_missed_events_keep_their_numbers_through_several_kills() -> None:
+    cluster = Witnessed(*"abcd")
+    cluster.talk("a")
+    since, numbers = cluster.room_at(cluster.owner()).log.seq, []
+    for _ in range(3):
+        cluster.enter_at(cluster.owner(), f"guest of {cluster.owner()}")
+        numbers.append(cluster.room_at(cluster.owner()).log.seq)
+        cluster.kill(cluster.owner())
+        cluster.advance(1.0)
+    missed = cluster.room_at(cluster.owner()).log.after(since)
+    assert [entry.seq for entry in missed if entry.kind.method == "peerJoined"] == numbers
+
+
 def test_owner_that_wins_a_merge_is_far_from_the_numbers_of_the_other_side() -> None:
     cluster = Witnessed("a", "b")
     cluster.talk("a")

@@ -202,3 +202,27 @@ def test_with_refuse_a_message_may_die_only_with_a_node_that_had_not_noticed_its
     assert findings(history, crashes=[alone]) == [Excuse.UNREPLICATED_MESSAGE]
     for crash in (alone._replace(split_at=2.0), alone._replace(split_at=6.0), alone._replace(side=frozenset("b"))):
         assert findings(history, crashes=[crash]) == ["lost message"]
+
+
+@pytest.mark.parametrize(
+    ("arrivals", "has_rejoined", "expected"),
+    [
+        (["start", "stop"], False, []),
+        (["start", "stop late"], False, ["wrong late mark"]),
+        (["stop", "start"], True, ["reordered message"]),
+        (["stop", "start late"], False, ["needlessly late message"]),
+        (["stop", "start late"], True, [Excuse.LATE_AFTER_REJOIN]),
+    ],
+)
+def test_a_message_may_follow_a_newer_one_only_with_a_mark_and_after_a_lost_session(
+    arrivals: list[str], has_rejoined: bool, expected: list[str | Excuse]
+) -> None:
+    messages = [acknowledged("ada", "start", None, 5.0), acknowledged("ada", "stop", None, 10.0)]
+    seen = [Seen(11.0, "host", "message", {"id": text.split()[0], "late": "late" in text}) for text in arrivals]
+    assert findings(CALL, messages=messages, seen=[REJOINED._replace(client="ada")] * has_rejoined + seen) == expected
+
+
+def test_no_client_may_get_an_event_id_twice() -> None:
+    event = Seen(1.0, "ada", "youRole", {}, (1, 7))
+    assert findings(seen=[event, event._replace(client="ben")]) == []
+    assert findings(seen=[event, event]) == ["repeated event id"]

@@ -604,3 +604,24 @@ def test_copy_without_a_majority_revives_no_lease_after_the_majority_has_restart
     (reopened,) = (node.plane.sessions.rooms[room] for node in cluster.nodes.values() if node.plane.sessions.rooms)
     assert holder.peer in reopened.participants
     assert reopened.leases.held == {}
+
+
+def test_partition_merge_sends_retained_messages_before_the_newer_ones_of_the_log() -> None:
+    parted = Parted("ada there", "ben here", settings=node_settings(limits={"log_events": 8}))
+    parted.part()
+    ids = [f"m{number}" for number in range(12)]
+    say(parted.people["ada there"], *ids, keep=True)
+    parted.mend()
+    assert messages_to(parted.people["ben here"]) == ids
+
+
+def test_merged_message_seems_no_older_than_a_stale_copy_of_its_predecessor() -> None:
+    parted = Parted("ada there", "ben here")
+    parted.part()
+    for id in ("start", "stop"):
+        parted.people["ada there"].call("sendMessage", topic="chat", data=id, id=id)
+    parted.cluster.advance(1.0)
+    parted.enter("ada there", "here").call("sendMessage", topic="chat", data="start", id="start")
+    parted.mend()
+    start, stop = parted.people["ben here"].take("message")
+    assert stop["at"] < start["at"] <= stop["firstAt"]

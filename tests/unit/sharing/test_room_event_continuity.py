@@ -55,7 +55,9 @@ def test_room_takeover_by_another_node_does_not_emit_room_finished(leave: Callab
         ("room_finished", second),
     ]
     assert len({each["room"]["sid"] for each in told}) == 1
-    assert [each["seq"] for each in told] == [1, 2, 3, 4]
+    third = told[2]["seq"]
+    assert [each["seq"] for each in told] == [1, 2, third, third + 1]
+    assert third == 3 if leave is drain else third > 2**20, "only a handover proves that the first owner has stopped"
     assert cluster.records[-1][1].is_last
 
 

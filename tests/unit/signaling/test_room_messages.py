@@ -44,6 +44,25 @@ def test_addressed_message_reaches_only_its_recipients(stage: Stage, alice: Clie
         alice.call("sendMessage", topic="chat", data="x", to=["gone"])
 
 
+@pytest.mark.parametrize("binary", [False, True])
+def test_repetition_carries_the_first_time_unless_that_is_in_the_future(
+    stage: Stage, bob: Client, binary: bool
+) -> None:
+    alice = stage.enter("alice", binary=binary)
+    for at in (1000, 2**53):
+        now = alice.call("sendMessage", topic="chat", data="again", repeats={"at": at})["at"]
+    assert [(message["at"], message["firstAt"]) for message in bob.take("message")] == [(now, 1000), (now, now)]
+
+
+def test_repetition_brings_no_deleted_message_back(stage: Stage, alice: Client, bob: Client) -> None:
+    at = alice.call("sendMessage", topic="chat", data="spam")["at"]
+    stage.enter("boss", role="moderator").call("deleteMessages", identity="alice")
+    stage.advance(1.0)
+    with pytest.raises(Refusal, match="has deleted"):
+        alice.call("sendMessage", topic="chat", data="more spam", repeats={"at": at})
+    assert said(bob) == ["spam"]
+
+
 def test_message_with_a_repeated_id_is_delivered_once(stage: Stage, alice: Client, bob: Client) -> None:
     first = alice.call("sendMessage", topic="chat", data="once", id="m1")
     stage.advance(3.0)

@@ -39,6 +39,10 @@ export interface StateChange extends Partial<Omit<ReconnectAttempt, "error">> {
 }
 /** Event parameters by event name: the events of the protocol, and three that the client itself emits. */
 export interface ClientEvents extends Events {
+    /** `late` is set if a newer message of the same sender has arrived before, which takes a network fault. */
+    message: Events["message"] & {
+        late?: true;
+    };
     state: StateChange;
     /** The node has sent the full room state. `fresh` means a new session, in which your earlier producers and consumers no longer exist. */
     snapshot: {

@@ -13,6 +13,7 @@ Object.defineProperty(exports, "RequestRefused", { enumerable: true, get: functi
 const palaver_happy_eyeballs_js_1 = require("./palaver-happy-eyeballs.js");
 const palaver_heartbeat_js_1 = require("./palaver-heartbeat.js");
 const palaver_lease_keeper_js_1 = require("./palaver-lease-keeper.js");
+const palaver_message_order_js_1 = require("./palaver-message-order.js");
 const palaver_peer_requests_js_1 = require("./palaver-peer-requests.js");
 const palaver_reconnector_js_1 = require("./palaver-reconnector.js");
 const palaver_requests_js_1 = require("./palaver-requests.js");
@@ -52,6 +53,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
     #unreliableChannel = new palaver_unreliable_channel_js_1.UnreliableChannel((type, params) => this.#onEvent(type, params));
     #hasDataChannels = false;
     #seq = 0;
+    #sentMessages = new palaver_message_order_js_1.SentMessages();
+    #lateMessages = new palaver_message_order_js_1.LateMessages();
     #ticket = null;
     #ticketIssuer = "";
     #route;
@@ -182,7 +185,11 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             this.#call("leave", {}, REQUEST_MS, true, () => { }).catch(() => { });
     }
     #call(method, params, timeoutMs, send, onResult) {
-        const { message, reply } = this.#requests.create(method, params, timeoutMs, onResult);
+        const { message, reply } = this.#requests.create(method, params, timeoutMs, (result) => {
+            if (method === "sendMessage" && "id" in params && params.id)
+                this.#sentMessages.add(message.text, result);
+            return onResult(result);
+        });
         if (send)
             this.#send(message);
         return reply;
@@ -523,8 +530,15 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             queueMicrotask(() => this.#followMove(params));
         if (!this.#room.apply(type, params) || this.#intercept(type, params))
             return;
-        this.emit(type, params);
+        this.#deliver(type, params, false);
         this.emit("changed", {});
+    }
+    #deliver(type, params, isInSnapshot) {
+        if (type === "message" && this.#lateMessages.record(params, isInSnapshot))
+            params.late = true;
+        else if (type === "messagesDeleted" && params.identity === this.you?.identity)
+            this.#sentMessages.withdraw();
+        this.emit(type, params);
     }
     #intercept(type, params) {
         return this.#peerRequests.handleEvent(type, params, this.peers) || this.#leaseKeeper.handleEvent(type, params);
@@ -559,9 +573,13 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             const lost = new palaver_errors_js_1.PalaverError("the session was lost", "rejoined");
             this.#requests.fail(lost);
             this.#peerRequests.fail(lost);
+            this.#sentMessages = new palaver_message_order_js_1.SentMessages();
         }
         this.#leaseKeeper.setPeer(reply.you.peer);
-        const pending = this.#requests.messages;
+        for (const text of this.#sentMessages.repeatAfter(reply.you.lastMessage))
+            this.#socket?.send(text);
+        for (const message of this.#requests.messages)
+            this.#send(message);
         this.state = "joined";
         if (resumed && Array.isArray(reply.missed)) {
             this.#room.details = reply.room;
@@ -570,16 +588,15 @@ class Palaver extends palaver_emitter_js_1.Emitter {
                     this.#onEvent(method, params, true);
         }
         else {
+            this.#lateMessages.correct(reply.messages ?? []);
             const changes = this.#room.replace(reply, !resumed);
             this.emit("snapshot", { fresh: !resumed });
             for (const [type, params] of changes)
                 if (!this.#intercept(type, params))
-                    this.emit(type, params);
+                    this.#deliver(type, params, true);
             this.emit("changed", {});
         }
         this.#seq = reply.seq;
-        for (const message of pending)
-            this.#send(message);
         if (this.#credentials.isDue)
             void this.#credentials.renew(this);
         const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === palaver_heartbeat_js_1.NETWORK_CHANGED_MS);

@@ -354,6 +354,10 @@ export interface ExceededLimit {
     name: string;
     max: number;
 }
+export interface FirstReply {
+    /** Milliseconds since the Unix epoch. */
+    at: number;
+}
 export interface Heartbeat {
     t: number;
     rttMs?: number | null | undefined;
@@ -668,6 +672,7 @@ export interface Message {
     id: string;
     at: number;
     name?: string | undefined;
+    firstAt?: number | undefined;
 }
 /** Event that tells all clients, including the moderator's, to remove messages. The fields are those of `Deletion`. */
 export interface MessagesDeleted {
@@ -806,6 +811,8 @@ export interface OwnPeerInfo {
     joinedAt?: number | undefined;
     /** Sequence number of your last data packet, after a resume. */
     lastPacket?: number | undefined;
+    /** Id of your last message that the room has, or empty. Only set after a resume. */
+    lastMessage?: string | null | undefined;
 }
 /** @deprecated Use `OwnProducerInfo`. */
 export interface OwnProducer extends OwnProducerInfo {
@@ -1340,6 +1347,8 @@ export interface SendMessage {
     lossy?: boolean | undefined;
     /** Messages with the same id are delivered once. */
     id?: string | null | undefined;
+    /** Earlier reply, if you repeat a message after a resume. */
+    repeats?: FirstReply | null | undefined;
 }
 export interface SendMessageResult {
     id: string;

@@ -19,6 +19,7 @@ import { diagnoseHandshake, ConnectionLost, PalaverError, PeerRefused, RequestRe
 import { openFirst, RECONNECT_MS } from "./palaver-happy-eyeballs.js";
 import { NETWORK_CHANGED_MS, Heartbeat, MEDIA_STOPPED_MS } from "./palaver-heartbeat.js";
 import { LeaseKeeper } from "./palaver-lease-keeper.js";
+import { LateMessages, SentMessages } from "./palaver-message-order.js";
 import { PeerRequests } from "./palaver-peer-requests.js";
 import { joinRetryMs, Reconnector } from "./palaver-reconnector.js";
 import { newId, PendingRequests } from "./palaver-requests.js";
@@ -77,6 +78,8 @@ export class Palaver extends Emitter {
     /** Whether the media node supports data channels. */
     #hasDataChannels = false;
     #seq = 0;
+    #sentMessages = new SentMessages();
+    #lateMessages = new LateMessages();
     #ticket = null;
     #ticketIssuer = "";
     #route;
@@ -249,7 +252,11 @@ export class Palaver extends Emitter {
     }
     // ---- requests
     #call(method, params, timeoutMs, send, onResult) {
-        const { message, reply } = this.#requests.create(method, params, timeoutMs, onResult);
+        const { message, reply } = this.#requests.create(method, params, timeoutMs, (result) => {
+            if (method === "sendMessage" && "id" in params && params.id)
+                this.#sentMessages.add(message.text, result);
+            return onResult(result);
+        });
         if (send)
             this.#send(message);
         return reply;
@@ -611,8 +618,16 @@ export class Palaver extends Emitter {
             queueMicrotask(() => this.#followMove(params));
         if (!this.#room.apply(type, params) || this.#intercept(type, params))
             return;
-        this.emit(type, params);
+        this.#deliver(type, params, false);
         this.emit("changed", {});
+    }
+    /** Emit an event of the room, and mark a late message. */
+    #deliver(type, params, isInSnapshot) {
+        if (type === "message" && this.#lateMessages.record(params, isInSnapshot))
+            params.late = true;
+        else if (type === "messagesDeleted" && params.identity === this.you?.identity)
+            this.#sentMessages.withdraw();
+        this.emit(type, params);
     }
     /** Pass an event to the parts of the client. Return true if the application must not get the event. */
     #intercept(type, params) {
@@ -650,10 +665,15 @@ export class Palaver extends Emitter {
             const lost = new PalaverError("the session was lost", "rejoined");
             this.#requests.fail(lost);
             this.#peerRequests.fail(lost);
+            this.#sentMessages = new SentMessages();
         }
         this.#leaseKeeper.setPeer(reply.you.peer);
-        const pending = this.#requests.messages;
-        this.state = "joined"; // set before the events, because their listeners may send requests
+        // Before the events, because their listeners may send newer requests.
+        for (const text of this.#sentMessages.repeatAfter(reply.you.lastMessage))
+            this.#socket?.send(text);
+        for (const message of this.#requests.messages)
+            this.#send(message);
+        this.state = "joined";
         if (resumed && Array.isArray(reply.missed)) {
             this.#room.details = reply.room;
             for (const { method, params } of reply.missed)
@@ -661,16 +681,15 @@ export class Palaver extends Emitter {
                     this.#onEvent(method, params, true); // the previous socket may have delivered some meanwhile
         }
         else {
+            this.#lateMessages.correct(reply.messages ?? []);
             const changes = this.#room.replace(reply, !resumed);
             this.emit("snapshot", { fresh: !resumed });
             for (const [type, params] of changes)
                 if (!this.#intercept(type, params))
-                    this.emit(type, params);
+                    this.#deliver(type, params, true);
             this.emit("changed", {});
         }
         this.#seq = reply.seq;
-        for (const message of pending)
-            this.#send(message);
         if (this.#credentials.isDue)
             void this.#credentials.renew(this); // `setToken` was called while the join was in flight
         const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);

@@ -17,6 +17,10 @@ Changes = Annotated[
 ]
 
 
+class FirstReply(Params):
+    at: Annotated[int, Meta(ge=1, le=2**53, description="Milliseconds since the Unix epoch.")]
+
+
 class SendMessage(Params):
     topic: Name
     data: Annotated[Any, Meta(description=f"Text or any other JSON value, up to {MAX_DATA // 1024} KiB.")]
@@ -27,6 +31,10 @@ class SendMessage(Params):
     keep: Annotated[bool, Meta(description="Whether to retain the message for participants who join later.")] = False
     lossy: Annotated[bool, Meta(description="Whether slow recipients may miss the message.")] = False
     id: Annotated[Name | None, Meta(description="Messages with the same id are delivered once.")] = None
+    # An object, because the fast path skips unknown scalars.
+    repeats: Annotated[
+        FirstReply | None, Meta(description="Earlier reply, if you repeat a message after a resume.")
+    ] = None
 
 
 class SendMessageResult(Result):

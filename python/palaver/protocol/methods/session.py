@@ -110,6 +110,9 @@ class OwnPeerInfo(Result):
     unlisted: Annotated[bool, Meta(description="Whether you are counted in the room's audience right now.")] = False
     joined_at: JoinedAt = 0
     last_packet: Annotated[int, Meta(description="Sequence number of your last data packet, after a resume.")] = 0
+    last_message: Annotated[
+        str | None, Meta(description="Id of your last message that the room has, or empty. Only set after a resume.")
+    ] = None
 
 
 class PeerInfo(Result):

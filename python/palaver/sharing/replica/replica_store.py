@@ -260,7 +260,7 @@ class ReplicaStore(dict[str, Replica]):
         return [room for room, replica in self.items() if replica.owner == owner]
 
     def unlinked(self, owner: NodeIncarnation, has_ended: bool, region: str) -> None:
-        """Handle the closed link to an owner. `has_ended`: the owner has shut down and all of its messages have arrived."""
+        """Handle the closed link to an owner. `has_ended`: the other end has closed the link, as the kernel does after a kill."""
         self._slices.pop(owner, None)
         for room in self.rooms_of(owner) if region else ():
             self[room].region = region
@@ -334,21 +334,25 @@ class ReplicaStore(dict[str, Replica]):
             replica.participants = participants
 
 
-def with_gap(snapshot: Snapshot, me: NodeIncarnation, ids: EventIdAllocator) -> Snapshot:
-    """Return a snapshot with the gap of `Replica.skip_sequence_numbers`."""
-    room, gap_end = _skip_numbers(snapshot.room, snapshot.seq, me, ids)
+def with_gap(snapshot: Snapshot, me: NodeIncarnation, ids: EventIdAllocator, kind: str = REPEATS_LOG) -> Snapshot:
+    """Return a snapshot with the gap of `Replica.skip_sequence_numbers`. `kind` is REPEATS_LOG or KEEPS_NUMBERS."""
+    room, gap_end = _skip_numbers(snapshot.room, snapshot.seq, me, ids, kind)
     seq = gap_end + len(snapshot.events)
     return replace(snapshot, room=room, seq=seq, old=snapshot.old + seq - snapshot.seq)
 
 
-def _skip_numbers(room: RoomRecord, seq: int, me: NodeIncarnation, ids: EventIdAllocator) -> tuple[RoomRecord, int]:
+def _skip_numbers(
+    room: RoomRecord, seq: int, me: NodeIncarnation, ids: EventIdAllocator, kind: str = REPEATS_LOG
+) -> tuple[RoomRecord, int]:
     """Return the record of a room that leaves a gap after the event `seq`, and the last event number in the gap."""
     gap_end = ids.skip(room.epoch, max(seq, room.incarnation.seq if room.incarnation else 0))
     if room.incarnation is not None:
         room.incarnation.seq = gap_end
     floor = room.epoch + seq if ids.slot is None else fencing_floor(room.epoch, seq)  # the owner may be of release 0.5
-    room.leases.last = max(room.leases.last, floor) + TAKEOVER_SEQ_GAP
-    term_history = add_takeover(room.term_history, f"{me.node}/{me.life}/{seq}{REPEATS_LOG}", seq)
+    room.leases.last = max(room.leases.last, floor)
+    if kind == REPEATS_LOG:  # an immediate takeover would put fencing numbers ahead of the clock
+        room.leases.last += TAKEOVER_SEQ_GAP
+    term_history = add_takeover(room.term_history, f"{me.node}/{me.life}/{seq}{kind}", seq)
     return replace(room, term_history=term_history), gap_end
 
 

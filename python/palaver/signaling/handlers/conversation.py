@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from palaver.protocol import events
 from palaver.protocol.codec import MSGPACK
@@ -77,6 +78,10 @@ class ConversationHandler:
         id = params.id or self.sessions.new_id("m")
         name = (sender.name or "") if params.keep or sender.is_viewer else ""
         event = kind(sender.peer, sender.identity, params.topic, params.data, id, int(self.wall() * 1000), name)
+        if params.repeats is not None:
+            event.first_at = min(params.repeats.at, event.at)
+            if room.chat_rules.is_deleted(replace(event, at=event.first_at)):
+                raise ProtocolError("forbidden", "a moderator has deleted this message")
         # A notification gets no reply, so a client never has to repeat it to get one.
         is_fire_and_forget = params.lossy and message.id is UNSET
         result = SendMessageResult(id, event.at)

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError, optional_data
 from palaver.protocol.joins import JoinAuthorizationRequest
+from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.session import (
     EMPTY,
     KEEP_WAITING_SECONDS,
@@ -184,6 +185,7 @@ class SessionHandler:
         result = self._join_result(message)
         result.resumed = True
         room, participant = message.room_and_participant
+        result.you.last_message = next(reversed(participant.reply_cache.replies(SendMessageResult)), "")
         if participant.data_client is not None:
             result.you.last_packet = participant.data_client.last_sequence
         if missed is None:

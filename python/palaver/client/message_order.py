@@ -1,0 +1,76 @@
+"""Order of one sender's messages across network faults: the sender repeats lost ones, and the receiver marks late ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from hashlib import blake2b
+from typing import Any, Final
+
+from palaver.client.codec import Codec
+
+MAX_REPEATED: Final = 64
+"""Maximum number of messages that a client repeats. A node recognizes as many by their ids."""
+MAX_SENDERS: Final = 1000
+"""Number of recent senders whose late messages a client recognizes."""
+
+
+class SentMessages:
+    """Last acknowledged messages of one session. An owner that was cut off may have acknowledged them alone."""
+
+    def __init__(self, codec: Codec) -> None:
+        self._codec = codec
+        self._requests: dict[str, tuple[bytes, int] | None] = {"": None}
+        """Encoded request and the `at` of its reply by message id, oldest first. The empty id is the session's start."""
+
+    def add(self, request: bytes, result: Mapping[str, Any]) -> None:
+        self._requests[result["id"]] = request, result["at"]
+        if len(self._requests) > MAX_REPEATED + 1:
+            del self._requests[next(iter(self._requests))]
+
+    def withdraw(self) -> None:
+        """Exclude the messages so far from repetition, which could undo a moderator's deletion."""
+        self._requests = dict.fromkeys(self._requests)
+
+    def repeat_after(self, id: str | None) -> Iterator[bytes]:
+        """Yield notifications that repeat the messages after `id`. Yield none for an unknown id, so that none is overtaken."""
+        if id in self._requests:
+            for request, at in filter(None, [*self._requests.values()][[*self._requests].index(id) + 1 :]):
+                params = self._codec.decode(request)[0].params or {}
+                if not params.get("lossy"):
+                    yield self._codec.notification("sendMessage", params | {"repeats": {"at": at}})
+
+
+class LateMessages:
+    """Detector of messages that arrive after a newer one of their sender."""
+
+    def __init__(self) -> None:
+        self._newest: dict[str, tuple[int, str]] = {}
+        """Time in milliseconds and id of the newest message, by identity. The most recent sender is last."""
+
+    def record(self, message: Mapping[str, Any], is_in_snapshot: bool) -> bool:
+        """Record a new message, and return whether it is late. Undelayed events never are, whatever the nodes' clocks say."""
+        identity, at = message["identity"], _first_time(message)
+        newest = self._newest.pop(identity, (0, ""))
+        is_late = at < newest[0] and (is_in_snapshot or "firstAt" in message)
+        self._newest[identity] = newest if is_late else (at, message["id"])
+        if len(self._newest) > MAX_SENDERS:
+            del self._newest[next(iter(self._newest))]
+        return is_late
+
+    def correct(self, snapshot: Iterable[Mapping[str, Any]]) -> None:
+        """Take earlier times of known messages from a snapshot. A stalled node may accept a request after its repetition."""
+        for message in snapshot:
+            at, id = self._newest.get(message["identity"], (0, ""))
+            if id == message["id"]:
+                self._newest[message["identity"]] = min(at, _first_time(message)), id
+
+
+def _first_time(message: Mapping[str, Any]) -> int:
+    at: int = message.get("firstAt") or message["at"]
+    return at
+
+
+def snapshot_seq(message: Mapping[str, Any]) -> int:
+    """Return the `seq` for a missed message in a snapshot: a hash, which is negative so that no event of a node has it."""
+    key = repr([message.get(name) for name in ("from", "id", "at", "firstAt")])
+    return -1 - (int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) >> 12)  # 52 bits are exact in JSON
