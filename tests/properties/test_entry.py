@@ -16,6 +16,8 @@ from harness.plane import Refusal, save_rooms
 from harness.settings import KEY_ID, SECRET
 from palaver.signaling.tokens import mint
 
+pytestmark = pytest.mark.untimed
+
 ROLES = ("observer", "participant", "presenter", "moderator")
 """Roles by rank. The model uses the ranks."""
 MODERATOR = 3
@@ -294,6 +296,11 @@ class Meeting:
             other.restart()
 
 
+def run_meetings(seeds: range) -> None:
+    for seed in seeds:
+        Meeting(seed).run()
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(15))
 def test_cluster_agrees_with_the_manual(seed: int) -> None:
@@ -303,8 +310,7 @@ def test_cluster_agrees_with_the_manual(seed: int) -> None:
 @pytest.mark.release
 @pytest.mark.parametrize("first_seed", range(100, 400, 20))
 def test_cluster_agrees_with_the_manual_in_many_meetings(first_seed: int) -> None:
-    for seed in range(first_seed, first_seed + 20):
-        Meeting(seed).run()
+    run_meetings(range(first_seed, first_seed + 20))
 
 
 def do_nothing(*arguments: Any) -> None:
@@ -332,5 +338,4 @@ MISTAKES = {
 def test_model_notices_a_planted_mistake(mistake: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(*MISTAKES[mistake])
     with pytest.raises(Disagreement):
-        for seed in range(15):
-            Meeting(seed).run()
+        run_meetings(range(15))

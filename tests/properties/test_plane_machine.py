@@ -94,9 +94,9 @@ class Plane(RuleBasedStateMachine):
             return False, False, False
         full = len(room.participants) >= min(CAP, room.max_peers or CAP)
         is_back = room.standings.admits(identity, self.stage.plane.sessions.wall())
-        role = self.stage.plane.sessions.entry_at(
+        role = self.stage.plane.sessions.role_at(
             "room", self.stage.plane.verifier.verify(self.stage.token(identity, ROLES[identity]))
-        ).role
+        )
         locked = room.lock is not None and not is_back and RANK[role] < RANK["moderator"]
         return identity in room.peer_of, full, locked
 

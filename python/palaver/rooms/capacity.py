@@ -97,7 +97,7 @@ class Capacity:
         ):
             return False
         replaced = room.find_participant(claims.identity)
-        role = decide_entry(claims, room, replaced, self.wall()).role
+        role = decide_entry(claims, room.rules, replaced, self.wall()).role
         if is_moderator(role) or (replaced is not None and not replaced.is_unlisted):
             return False
         if RANK[role] > RANK[claims.role] and not grants.hidden and self.can_list(room, by_moderator=True):

@@ -6,32 +6,21 @@ Unix epoch. The caller must check what the room's rules do not cover: grants, ba
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from msgspec import Struct, field
+from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.protocol.types import Role
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import RANK, ClaimOverrides, Claims, RoleDemotions, is_moderator
-from palaver.rooms.room import Room
+from palaver.rooms.rights import RANK, ClaimOverrides, Claims, is_moderator
 from palaver.rooms.rules.values import RoomLock
-from palaver.rooms.standings import Standings
+
+if TYPE_CHECKING:
+    from palaver.rooms.rules.room_rules import RuleViews
 
 KNOCK_LOCK: Final = RoomLock("knock")
 """Stand-in for a room lock. Sends a guest whose invitation requires approval to the waiting room even if the room is unlocked."""
-
-
-class ClosedRoom(Struct, frozen=True):
-    """Rules of entry with which a room would open, under their names in `Room`."""
-
-    lock: RoomLock | None = None
-    returning: dict[str, float] = {}
-    role_revocations: RoleDemotions = field(default_factory=RoleDemotions)
-    standings: Standings = field(default_factory=Standings)
-
-
-NO_RULES: Final = ClosedRoom()
 
 
 class Entry(Struct, frozen=True, gc=False):
@@ -41,28 +30,31 @@ class Entry(Struct, frozen=True, gc=False):
 
 
 def decide_entry(
-    claims: Claims, room: Room | ClosedRoom, present: Participant | None, now: float, *, needs_approval: bool = False
+    claims: Claims, rules: RuleViews, present: Participant | None, now: float, *, needs_approval: bool = False
 ) -> Entry:
     """Return whether the holder of a token may enter a room, and with which role.
 
     `present` is the room's participant with the same identity. `needs_approval`: the holder's invitation makes the holder knock.
     """
-    identity, lock, standings = claims.identity, room.lock, room.standings
-    role = room.role_revocations.role_of(claims)
+    identity, lock, standings = claims.identity, rules.lock, rules.standings
+    role = rules.role_revocations.role_of(claims)
     if identity in standings.by_identity:
-        promotion = standings.promotion_of(identity, room.role_revocations, present, now)
-        if promotion is not None and promotion.applies_to(claims, room.role_revocations):
+        promotion = standings.promotion_of(identity, rules.role_revocations, present, now)
+        if promotion is not None and promotion.applies_to(claims, rules.role_revocations):
             role = max(role, promotion.role, key=RANK.__getitem__)
+    needs_approval = needs_approval or (identity, "invitation") in rules.removed
     if lock is None and not needs_approval:
         return Entry(role)
-    if present is not None or now < room.returning.get(identity, 0.0) or (lock is not None and identity in lock.admit):
+    if present is not None or now < rules.returning.get(identity, 0.0) or (lock is not None and identity in lock.admit):
         return Entry(role)
     if lock is not None and not is_moderator(role) and not standings.admits(identity, now):
         return Entry(role, lock)
     return Entry(role, KNOCK_LOCK if needs_approval else None)
 
 
-def decide_renewal(token: Claims, room: Room, present: Participant, now: float) -> tuple[Role, ClaimOverrides | None]:
+def decide_renewal(
+    token: Claims, rules: RuleViews, present: Participant, now: float
+) -> tuple[Role, ClaimOverrides | None]:
     """Return the role and the application's overrides with which a participant continues after presenting another token.
 
     Clients fetch tokens by themselves, so a token with the role of the previous one is no decision about the role.
@@ -73,4 +65,4 @@ def decide_renewal(token: Claims, room: Room, present: Participant, now: float) 
         return present.role, overrides
     if overrides and overrides.role and RANK[token.role] < min(RANK[previous.role], RANK[overrides.role]):
         overrides = replace(overrides, role=token.role)  # a login never voids overrides, but must be able to demote
-    return decide_entry(overrides.claims if overrides else token, room, present, now).role, overrides
+    return decide_entry(overrides.claims if overrides else token, rules, present, now).role, overrides

@@ -17,11 +17,11 @@ from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
-from palaver.protocol.types import LIVEKIT_METADATA, CallKind
+from palaver.protocol.types import LIVEKIT_METADATA, CallKind, Role
 from palaver.rooms.agent_jobs import AgentJobs
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.capacity import Capacity
-from palaver.rooms.entry import NO_RULES, ClosedRoom, Entry, decide_entry, decide_renewal
+from palaver.rooms.entry import decide_entry, decide_renewal
 from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
 from palaver.rooms.event_ids import EventIdAllocator
 from palaver.rooms.fault_injection import FaultInjector
@@ -31,7 +31,7 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ClaimOverrides, Claims, RoomConfigClaim, is_moderator
 from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
-from palaver.rooms.rules.room_rules import RoomRules
+from palaver.rooms.rules.room_rules import NO_RULES, RoomRules, RuleViews
 from palaver.rooms.rules.values import PreparedRoomSettings, Values
 from palaver.rooms.session import REJOINED, IdentityIndex, MessageSink, RoomLog, SignalingSession
 from palaver.rooms.term_history import is_unreplicated
@@ -321,7 +321,7 @@ class SessionManager:
         closed: Callable[[str], None] = lambda room: None,
         has_successor: Callable[[str], bool] = lambda room: False,
         apply_plan: Callable[[Room], None] = lambda room: None,
-        closed_rules: Callable[[str], ClosedRoom] = lambda room: NO_RULES,
+        closed_rules: Callable[[str], RuleViews] = lambda room: NO_RULES,
         failure_detection_seconds: Callable[[], float] = lambda: 0.0,
         turns: TurnScheduler | None = None,
         wall: Callable[[], float] | None = None,
@@ -412,21 +412,19 @@ class SessionManager:
 
     # --- participants ---
 
-    def rules_at(self, room: str) -> Room | ClosedRoom:
-        return self.rooms.get(room) or self._closed_rules(room)
+    def rules_at(self, room: str) -> RuleViews:
+        return self.rooms[room].rules if room in self.rooms else self._closed_rules(room)
 
-    def entry_at(self, room: str, claims: Claims, *, needs_approval: bool = False) -> Entry:
-        """Return the result of `decide_entry` for a room of this node, which need not be open."""
-        open_room = self.rooms.get(room)
-        present = None if open_room is None else open_room.find_participant(claims.identity)
-        rules = open_room or self._closed_rules(room)
-        return decide_entry(claims, rules, present, self.wall(), needs_approval=needs_approval)
+    def role_at(self, room: str, claims: Claims) -> Role:
+        """Return the role that the holder of a token would get in a room."""
+        present = self.rooms[room].find_participant(claims.identity) if room in self.rooms else None
+        return decide_entry(claims, self.rules_at(room), present, self.wall()).role
 
     def check_renewal(self, name: str, token: Claims) -> None:
         """Raise ProtocolError limit if a token would make a moderator of a viewer whom the room cannot list."""
         room = self.rooms.get(name)
         present = room and room.find_participant(token.identity)
-        if room and present and is_moderator(decide_renewal(token, room, present, self.wall())[0]):
+        if room and present and is_moderator(decide_renewal(token, room.rules, present, self.wall())[0]):
             self.capacity.check_listing(room, present, by_moderator=True)
 
     def check_join(self, request: JoinRequest) -> None:
@@ -493,7 +491,7 @@ class SessionManager:
             identity=claims.identity,
             name=claims.name if request.name is None else request.name,
             attributes=request.all_attributes,
-            role=decide_entry(claims, room, None, self.wall()).role,
+            role=decide_entry(claims, room.rules, None, self.wall()).role,
             grants=claims.grants,
             subscribe=request.subscribe,
             is_unlisted=is_unlisted,

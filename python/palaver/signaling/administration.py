@@ -168,7 +168,8 @@ class ModerationService:
         _check_may_change(room, actor)
         _check_version(room, if_version)
         has_changed = lock != room.lock
-        room.rules.decide({LOCK: lock}, actor.identity, actor.peer)
+        readmitted: Values = {("removal", *key): False for key in room.rules.removed if lock and key[0] in lock.admit}
+        room.rules.decide({LOCK: lock, **readmitted}, actor.identity, actor.peer)
         return RoomVersionResult(room.version, has_changed)
 
     @durable
@@ -181,6 +182,10 @@ class ModerationService:
         if invitation is not None:
             self._observe_invitation("guest_admitted", invitation, actor, identity)
         lock = room.lock
+        if lock is None and (identity, "invitation") in room.rules.removed:
+            check_not_moved(room)
+            room.rules.decide({("removal", identity, "invitation"): False}, actor.identity, by=None)
+            return True
         if lock is None or identity in lock.admit:
             return invitation is not None
         check_not_moved(room)
@@ -455,9 +460,13 @@ class ModerationService:
                 self._end_admission(room, identity, actor)
 
     def _end_admission(self, room: Room, identity: str, actor: Principal) -> None:
-        """Take a removed identity off the list of a room's lock. Only the operator changes a registry of agent workers."""
+        """Make a removed identity knock again. Only the operator changes a registry of agent workers."""
+        values: Values = {}
         if room.lock and identity in room.lock.admit and (actor is OPERATOR or not room.id.startswith(REGISTRY)):
-            self.set_lock(room, replace(room.lock, admit=room.lock.admit - {identity}), _as_seen_in(room, actor))
+            values["removal", identity, "lock"] = True
+        if self.invitations.is_approved(room.id, identity):
+            values["removal", identity, "invitation"] = True
+        room.rules.decide(values, actor.identity, _as_seen_in(room, actor).peer)
 
     def bans_after(self, id: str) -> Iterator[BanRecord]:
         """Yield the bans with ids greater than `id`, sorted by id, for pagination."""

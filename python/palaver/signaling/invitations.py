@@ -222,6 +222,13 @@ class Invitations:
         yield from self._store.put(ENTRY_KIND, *self._list_with(invitation, match[2]))
         return self._to_wire(invitation, rank)
 
+    def is_approved(self, room: str, identity: str) -> bool:
+        """Return whether `admit` has approved an identity for this room."""
+        invitation = self._find(invitation_of(identity) or "")
+        if invitation is None or invitation.record.room != room:
+            return False
+        return invitation.record.knock and identity[-GUEST_LETTERS:] in invitation.guests
+
     # --- interface for guests ---
 
     def claims_of(self, token: str) -> Claims | None:

@@ -631,7 +631,7 @@ class ProducerManager:
         named = [producer.id for producer in producers if producer.id is not None]
         if len(set(named)) < len(named):
             raise ProtocolError("invalid_params", "two producers have the same id", path="$.producers")
-        role = self.sessions.entry_at(request.room, request.claims).role
+        role = self.sessions.role_at(request.room, request.claims)
         room = self.sessions.rooms.get(request.room)
         replaced = None if room is None else room.find_participant(request.claims.identity)
         own = {} if replaced is None else replaced.producers

@@ -20,10 +20,9 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import RoomVersionResult
-from palaver.rooms.entry import NO_RULES, ClosedRoom
 from palaver.rooms.jobs import REGISTRY, check_not_reserved
 from palaver.rooms.room import Room
-from palaver.rooms.rules.room_rules import RoomRules
+from palaver.rooms.rules.room_rules import NO_RULES, RoomRules, RuleViews
 from palaver.rooms.rules.values import PreparedRoomSettings, RoomOptions, StoredRules, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
@@ -187,14 +186,12 @@ class PreparedRooms:
             message = f"the room is not open yet: it opens at {opens}"
             raise ProtocolError("room_not_open", message, after_ms=after, opensAt=plan.opens_at)
 
-    def entry_rules(self, id: str) -> ClosedRoom:
+    def entry_rules(self, id: str) -> RuleViews:
         """Return the rules of entry with which a room would open."""
         self.store.catch_up()
         plan, record = self._plan_for(id), self.rule_store.find(id)
-        if record is NO_RECORD:
-            return NO_RULES if plan is None else ClosedRoom(plan.lock)
-        rules = self._load_rules(id, record, plan, 0)
-        return ClosedRoom(rules.lock, rules.returning, rules.role_revocations, rules.standings)
+        has_rules = record is not NO_RECORD or (plan is not None and plan.lock is not None)
+        return self._load_rules(id, record, plan, 0) if has_rules else NO_RULES
 
     def apply_to_new_room(self, room: Room) -> None:
         """Give a room that is opening its stored rules and prepared settings, if any.

@@ -830,7 +830,7 @@ class TokenExpiryManager:
         """Give a participant the grants and the role that follow from a new token."""
         session, before = participant.session, participant.effective_grants
         previous = session.token_claims or token
-        role, session.decision = decide_renewal(token, room, participant, self.wall())
+        role, session.decision = decide_renewal(token, room.rules, participant, self.wall())
         claims = session.claims = session.decision.claims if session.decision else token
         room.set_grants(participant, claims.grants)
         if room.set_role(participant, role, EXTERNAL_ACTOR, lists=is_moderator(role)):

@@ -35,8 +35,26 @@ def test_removed_guest_has_to_be_admitted_again(fault: str) -> None:
     cluster.enter_at("b", "guest")
 
 
+@pytest.mark.parametrize("fault", ["none", "takeover", "restart"])
+def test_removed_guest_of_an_invitation_knocks_again_at_an_unlocked_room(fault: str) -> None:
+    cluster = EntryCluster("a", "b", "c")
+    host = cluster.enter_at("a", "host", role="owner")
+    token = host.call("createInvitation", knock=True)["code"] + "~first-guest"
+    identity = cluster.connect().call("auth", token=token)["identity"]
+    host.call("admit", identity=identity)
+    host.call("kickUser", peer=cluster.connect().join(token=token)["you"]["peer"])
+    if fault == "takeover":
+        cluster.replace_owner()
+    elif fault == "restart":
+        cluster.restart()
+    with pytest.raises(Refusal, match="room_locked"):
+        cluster.connect().join(token=token)
+    assert cluster.enter_at("a", "host", role="owner").call("admit", identity=identity)["changed"]
+    cluster.connect().join(token=token)
+
+
 @pytest.mark.parametrize(("side", "other"), SIDES)
-@pytest.mark.parametrize("meanwhile", ["nothing", "guest leaves", "another host admits"])
+@pytest.mark.parametrize("meanwhile", ["nothing", "guest leaves", "another host admits", "same host admits"])
 def test_guest_who_is_removed_on_one_side_stays_out_after_the_merge(side: str, other: str, meanwhile: str) -> None:
     parted = Parted("owner here", "owner there")
     admit(parted.people[f"owner {side}"], "guest")

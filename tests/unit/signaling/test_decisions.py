@@ -119,7 +119,7 @@ def test_every_field_of_a_room_and_a_participant_has_a_kind_of_decision_or_is_no
     fields = {*RoomRecord.__struct_fields__, *ParticipantRecord.__struct_fields__}
     effects = {"name", "role", "grants", "recording", "recording_status", "recording_store", "mix"}
     assert fields - {*others.split()} == RULE_FIELDS.keys() | effects
-    assert KINDS.keys() - CASES.keys() == {"kick", "deletion", "plan", "state"}
+    assert KINDS.keys() - CASES.keys() == {"kick", "removal", "deletion", "plan", "state"}
 
 
 @pytest.mark.parametrize("kind", CASES)

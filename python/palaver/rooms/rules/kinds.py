@@ -14,9 +14,16 @@ from palaver.protocol.joins import JoinGrants
 from palaver.protocol.types import Source
 from palaver.rooms.entry import decide_entry
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import OWNER_ENABLED_SOURCES, RANK, GrantChange, ModeratorMutes, RoleAssignment
+from palaver.rooms.rights import (
+    MAX_REVOCATIONS,
+    OWNER_ENABLED_SOURCES,
+    RANK,
+    GrantChange,
+    ModeratorMutes,
+    RoleAssignment,
+)
 from palaver.rooms.room import Room, is_node_recorder
-from palaver.rooms.rules.values import OPTION_KEYS, RECORDING, PreparedRoomSettings, RoomLock, Values, merge_locks
+from palaver.rooms.rules.values import LOCK, OPTION_KEYS, RECORDING, PreparedRoomSettings, RoomLock, Values, merge_locks
 
 if TYPE_CHECKING:
     from palaver.rooms.replica import Snapshot
@@ -107,6 +114,35 @@ class Lock(Kind):
             room.announce_lock(change.by)
 
 
+class Removal(Kind):
+    """Loss of an identity's admission. The key's name says what had admitted the identity: "lock" or "invitation"."""
+
+    type, is_right = bool, True
+
+    def stricter(self, earlier: bool, later: bool) -> bool:
+        return earlier or later
+
+    def store(self, rules: RuleViews, who: str, name: str, value: bool) -> None:
+        rules.removed.pop((who, name), None)
+        if value:
+            rules.removed[who, name] = None
+        if len(rules.removed) > MAX_REVOCATIONS:
+            del rules.removed[next(iter(rules.removed))]
+
+    def is_deleted(self, rules: RuleViews, who: str, name: str, value: bool) -> bool:
+        return (who, name) not in rules.removed
+
+    @staticmethod
+    def apply(change: RuleChange) -> None:
+        """Shorten the lock's list, also that of a lock which has won a merge. The lock keeps its author."""
+        change.store()
+        rules = change.room.rules
+        removed = {who for (_, who, name), value in change.values.items() if value and name == "lock"}
+        if rules.lock is not None and removed & rules.lock.admit:
+            author = rules.table[LOCK][-1].stamp.author
+            rules.decide({LOCK: replace(rules.lock, admit=rules.lock.admit - removed)}, author, change.by)
+
+
 class AssignedRole(Kind):
     type, is_right = RoleAssignment, True
 
@@ -132,7 +168,7 @@ class AssignedRole(Kind):
                 continue
             role = assigned.role
             if participant.peer != assigned.peer:  # another session, whose token may be newer or weaker
-                at_join = decide_entry(claims, room, None, now).role
+                at_join = decide_entry(claims, room.rules, None, now).role
                 role = max(at_join, min(participant.role, role, key=RANK.__getitem__), key=RANK.__getitem__)
             has_changed = room.set_role(participant, role, change.by)
             if role == "observer" and (has_changed or not change.is_merge):
@@ -363,6 +399,7 @@ KINDS: Final[dict[str, Kind]] = {
     "option": Option(),
     "attribute": Attribute(),
     "lock": Lock(),
+    "removal": Removal(),
     "role": AssignedRole(),
     "grant": Grant(),
     "room_mute": RoomMute(),

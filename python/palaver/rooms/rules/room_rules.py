@@ -49,6 +49,7 @@ class RuleViews:
         "mutes",
         "options",
         "plan",
+        "removed",
         "returning",
         "role_revocations",
         "standings",
@@ -66,6 +67,8 @@ class RuleViews:
         self.mutes = ModeratorMutes()
         self.role_revocations = RoleDemotions()
         self.chat_rules = OPEN_CHAT
+        self.removed: dict[tuple[str, str], None] = {}
+        """Identities that have lost an admission, each with "lock" or "invitation", oldest first."""
 
         # These two are no decisions, because they change with joins and leaves.
         self.standings = Standings()
@@ -91,6 +94,9 @@ class RuleViews:
             return kind.decode(register[0].value)
         is_ordered = self.is_ordered and not any(rival.stamp.author.startswith(UNKNOWN_AUTHOR) for rival in register)
         return resolve(register, kind.decode, None if is_ordered else kind.stricter)
+
+
+NO_RULES: Final = RuleViews(is_ordered=False)
 
 
 class RoomRules(RuleViews):

@@ -302,7 +302,7 @@ class AuthHandler:
         participant = session.participant
         if participant is not None and session.room_id == room and participant.identity == claims.identity:
             return participant.role
-        return Forward(room) if room and not self.is_here(room) else self.sessions.entry_at(room, claims).role
+        return Forward(room) if room and not self.is_here(room) else self.sessions.role_at(room, claims)
 
     def refresh_token(self, message: Message, params: RefreshToken) -> RefreshTokenResult | Wait:
         """Accept a newer token from the client, or issue one if this node has the signing secret."""

@@ -37,6 +37,7 @@ from palaver.protocol.methods.session import (
     SessionInfo,
 )
 from palaver.rooms.capacity import NodeFullError
+from palaver.rooms.entry import decide_entry
 from palaver.rooms.jobs import REGISTRY, Job, find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import (
@@ -48,6 +49,7 @@ from palaver.rooms.rights import (
     token_identity,
 )
 from palaver.rooms.room import Room, is_node_recorder
+from palaver.rooms.rules.room_rules import RuleViews
 from palaver.rooms.rules.values import RoomLock
 from palaver.rooms.session import REJOINED, SignalingSession
 from palaver.rooms.session_manager import JOINED_AGAIN, JoinRequest, SessionManager
@@ -228,10 +230,11 @@ class SessionHandler:
         _refuse_agent_identity(open_room, claims)
         earlier_decision = None if earlier_session is None else earlier_session.decision
         decision = None if earlier_decision is None else earlier_decision.with_token(claims)
-        decision = decision or self.sessions.rules_at(params.room).role_revocations.overrides_of(claims)
+        rules = self.sessions.rules_at(params.room)
+        decision = decision or rules.role_revocations.overrides_of(claims)
         effective = claims if decision is None else decision.claims
         may_set_name = effective.grants.can_update_own_metadata or is_moderator(
-            self.sessions.entry_at(params.room, claims).role
+            self.sessions.role_at(params.room, claims)
         )
         request = JoinRequest(
             session,
@@ -258,7 +261,7 @@ class SessionHandler:
         has_to_wait = (
             params.offer is not None or join_policy is not None or self.auth.invitations.delays_join(effective)
         )
-        self._check_join(message, request, params, is_final=join_policy is None)
+        self._check_join(message, request, params, rules, is_final=join_policy is None)
         joining = self._joining.get(claims.identity, 0)
         if session.is_joining or (has_to_wait and joining >= JOINS_IN_FLIGHT):
             raise ProtocolError("unavailable", "a join of this client is already in progress", after_ms=100)
@@ -296,7 +299,7 @@ class SessionHandler:
                 return
         else:
             _refuse_agent_identity(self.sessions.rooms.get(room), claims)
-            if (lock := self._find_lock(claims, room)) is not None:
+            if (lock := self._find_lock(claims, room, self.sessions.rules_at(room))) is not None:
                 raise _locked(lock)
         check_attributes(claims.attributes)
         try:
@@ -371,7 +374,9 @@ class SessionHandler:
         room.update_job(job, number=claims.job, attempts=job.attempts + (claims.job != job.number))
         return result
 
-    def _check_join(self, message: Message, request: JoinRequest, params: Join, *, is_final: bool = True) -> None:
+    def _check_join(
+        self, message: Message, request: JoinRequest, params: Join, rules: RuleViews, *, is_final: bool = True
+    ) -> None:
         """Raise any error that `_add_participant` could meet, so that joining cannot fail afterwards.
 
         Bans are checked again, because they may be newer than the token's verification. Unless `is_final`, the application may
@@ -385,7 +390,7 @@ class SessionHandler:
         check_attributes(request.all_attributes)
         if is_final:
             self.publishing.check_all(request, params.producers, params.offer)
-        self._check_room_access(message, request)
+        self._check_room_access(message, request, rules)
         self._check_place(request)
 
     def _refuse_ended(self, message: Message, claims: Claims, name: str, previous: Resume) -> None:
@@ -402,13 +407,13 @@ class SessionHandler:
                 message.close_after_reply = (end.code, end.text)
             raise ProtocolError("session_ended", end.text, closeCode=end.code, **optional_data(move=end.move)) from None
 
-    def _check_room_access(self, message: Message, request: JoinRequest) -> None:
+    def _check_room_access(self, message: Message, request: JoinRequest, rules: RuleViews) -> None:
         """Raise ProtocolError room_not_open, room_over, invitation_over or room_locked if the client may not enter.
 
         Moderators are notified of a client that has to wait for approval.
         """
         room, claims = self.sessions.rooms.get(request.room), request.claims
-        lock = self._find_lock(claims, request.room)
+        lock = self._find_lock(claims, request.room, rules)
         if lock is None:
             return
         if lock.mode == "knock":
@@ -417,13 +422,13 @@ class SessionHandler:
                 room.knock(claims.identity, claims.name if request.name is None else request.name, message.now)
         raise _locked(lock)
 
-    def _find_lock(self, claims: Claims, name: str) -> RoomLock | None:
+    def _find_lock(self, claims: Claims, name: str, rules: RuleViews) -> RoomLock | None:
         """Return the lock that keeps a client out, or None. Raise ProtocolError room_not_open, room_over or invitation_over."""
         room = self.sessions.rooms.get(name)
         if room is not None and (claims.identity in room.peer_of or room.recording.is_requested_recorder(claims)):
             return None
         self.check_opening_hours(name)
-        return self.sessions.entry_at(name, claims, needs_approval=self.auth.invitations.check(claims)).lock
+        return decide_entry(claims, rules, None, self.wall(), needs_approval=self.auth.invitations.check(claims)).lock
 
     def _authenticate_while_waiting(self, message: Message, claims: Claims) -> None:
         """Authenticate a client that waits for approval or admission, so that its connection stays open."""
@@ -526,7 +531,7 @@ class SessionHandler:
             raise ProtocolError("wrong_state", "the session has been resumed or has ended in the meantime")
         if not self.is_here(request.room):
             raise RoomOwnedByOtherNode(request.room)
-        self._check_join(message, request, params)
+        self._check_join(message, request, params, self.sessions.rules_at(request.room))
 
     async def _negotiate_and_join(
         self, message: Message, request: JoinRequest, params: Join, offer: JoinOffer
