@@ -80,6 +80,8 @@ class NodeRoster:
         """Whether this node and its linked members are in more than one region."""
         self.lost_at: dict[str, float] = {}
         """Times at which links ended, by node id, for unreachable nodes that may still own rooms."""
+        self.closed_at: dict[str, float] = {}
+        """Times at which links were closed without a drain, by node id. A killed process looks the same as a failed proxy."""
         self.disconnects_until = -math.inf
         """Latest time at which a lost or draining node drops its clients. In the future if a drain has just begun."""
         self._unconfirmed: set[NodeIncarnation] = set()
@@ -271,6 +273,7 @@ class NodeRoster:
     def linked(self, member: NodeIncarnation) -> None:
         self._statuses[member] = UNANNOUNCED
         self.lost_at.pop(member.node, None)
+        self.closed_at.pop(member.node, None)
         self.refused.discard(member.node)
         if self.is_settled:
             self.links.send(member, wire.encode(self._own_status))
@@ -282,8 +285,8 @@ class NodeRoster:
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
         self.disconnects_until = max(self.disconnects_until, self.clock())
-        if self._statuses.pop(member).weight and not has_ended:
-            self.lost_at[member.node] = self.clock()
+        if self._statuses.pop(member).weight:
+            (self.closed_at if has_ended else self.lost_at)[member.node] = self.clock()
         if has_ended:
             self._slotless.discard(member.node)
         self._unconfirmed.discard(member)

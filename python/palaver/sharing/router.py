@@ -628,13 +628,14 @@ class DeferredRoomRouter:
         else:
             self.router.majority.vote(request, on_result)
 
-    def has_lost_node(self, since: float) -> bool:
+    def has_lost_node(self, since: float, *, counts_closed_links: bool) -> bool:
         if (router := self.router) is None:
             return False
         is_cut_off_since_start = router.started_at > since and (
             router.majority.is_minority or bool(router.roster.missing)
         )
-        return is_cut_off_since_start or any(lost_at >= since for lost_at in router.roster.lost_at.values())
+        lost = router.roster.lost_at | (router.roster.closed_at if counts_closed_links else {})
+        return is_cut_off_since_start or any(lost_at >= since for lost_at in lost.values())
 
     def may_have_cut_off_clients(self, since: float) -> bool:
         router = self.router

@@ -450,8 +450,11 @@ class ClientForwarder(Protocol):
         `on_result` gets whether a majority has accepted the request, and the highest fencing number that a voter has seen.
         """
 
-    def has_lost_node(self, since: float) -> bool:
-        """Return whether a node that may still run has been unreachable from some monotonic time after `since` until now."""
+    def has_lost_node(self, since: float, *, counts_closed_links: bool) -> bool:
+        """Return whether a node that may still run has been unreachable from some monotonic time after `since` until now.
+
+        `counts_closed_links` includes nodes that were probably killed, but may only be behind a failed proxy.
+        """
 
     def may_have_cut_off_clients(self, since: float) -> bool:
         """Return whether a member has failed or drained after the monotonic time `since`, or this node lacks a majority."""

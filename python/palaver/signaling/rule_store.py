@@ -120,9 +120,10 @@ class RuleStore:
     def follow(self, room: Room) -> None:
         """Bring the record and a room that has opened, was taken over or has merged up to date with each other."""
         room.rules.returning = {name: until for name, until in room.returning.items() if _is_awaited(room, name)}
-        self._stop(room.id)
+        before = self._stop(room.id) or _Schedule()
         if (record := self.find(room.id)) is not NO_RECORD or _lock_decisions(room):
-            self._schedules[room.id] = _Schedule(may_have_copy=self._has_lost_node())
+            is_split = self._has_lost_node(counts_closed_links=before.may_have_copy or bool(room.returning))
+            self._schedules[room.id] = _Schedule(may_have_copy=is_split)
             self._merge(room, record)
             self._write(room)
 
@@ -310,8 +311,9 @@ class RuleStore:
         elif stored.lock or stored.saved:
             self._put(room.id, NO_RECORD, self.wall())
 
-    def _has_lost_node(self) -> bool:
-        return self.cluster is not None and self.cluster.has_lost_node(self.sessions.now() - OUTAGE_SECONDS)
+    def _has_lost_node(self, *, counts_closed_links: bool = True) -> bool:
+        since, cluster = self.sessions.now() - OUTAGE_SECONDS, self.cluster
+        return cluster is not None and cluster.has_lost_node(since, counts_closed_links=counts_closed_links)
 
     def _expire_after_partition(self, entry: VersionedEntry) -> None:
         """Shorten the record of a closed room once all nodes are back. The owner of a surviving copy then renews the record."""

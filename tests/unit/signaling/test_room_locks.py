@@ -240,6 +240,19 @@ def test_lost_machine_keeps_no_unrelated_room_locked(lost: str, end: str) -> Non
         assert not cluster.enter_at(name, "eve").call("roomInfo")["room"]["locked"]
 
 
+@pytest.mark.parametrize("has_returned", [False, True])
+def test_closed_link_to_the_owner_prolongs_the_lock_only_while_a_participant_is_missing(has_returned: bool) -> None:
+    """The others cannot tell the kill from a proxy that has closed the links of a running owner."""
+    cluster = LockedRoom("abc")
+    cluster.kill(cluster.first)
+    cluster.advance(1)
+    for identity in ("mona", "alice") if has_returned else ("mona",):
+        cluster.enter_at(cluster.rest[0], identity).call("leave")
+    cluster.advance(10)
+    assert not any(cluster.nodes[name].plane.sessions.rooms for name in cluster.others())
+    assert (cluster.nodes[cluster.rest[0]].plane.rule_store.find("room").lock is None) == has_returned
+
+
 def test_room_that_has_lost_a_participant_with_a_machine_stays_locked_until_soon_after_its_return() -> None:
     cluster = LockedRoom("abc")
     cluster.enter_at(lost := cluster.rest[0], "alice")
