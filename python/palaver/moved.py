@@ -272,7 +272,7 @@ rooms.replica: rooms.record rooms.snapshot LinkRecord=PeerConnectionRecord Resto
 rooms.rights: rooms.demotions rooms.mutes rooms.role Demotions=RoleDemotions Mutes=ModeratorMutes Need=RequiredGrant
     REMEMBERED=MAX_REVOCATIONS
 rooms.room: rooms.changes rooms.gone rooms.knocks rooms.lock Changes=DirtyRecords Gone=DepartedPeers KNOCKS=MAX_KNOCKS
-    Knocks=KnockThrottle new_lock=palaver.rooms.rules.values.new_lock united=palaver.rooms.rules.values.merge_locks
+    Knocks=KnockThrottle new_lock=palaver.rooms.rule_values.new_lock united=palaver.rooms.rule_values.merge_locks
 rooms.room_media: rooms.published Published=RoomMedia
 rooms.session: rooms.log Entry=LogEntry Happening=SessionEvent PASSED_ON=RELAYED_EVENTS Sink=MessageSink
 rooms.session_manager: rooms.entropy rooms.seat_request Entropy=RandomBytePool SeatRequest=JoinRequest

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from palaver.rooms.decisions import MAX_TERMS, Decision, Table, encode_value, merge_tables, next_stamp, resolve
-from palaver.rooms.rules.values import LOCK, RoomLock, merge_locks
+from palaver.rooms.rule_values import LOCK, RoomLock, merge_locks
 
 PEOPLE = ("alice", "bob", "carol")
 KEYS = (LOCK, ("attribute", "", "topic"))

@@ -21,7 +21,7 @@ from palaver.protocol.methods.room_admin import KickUser, LockRoom, SetRole
 from palaver.rooms.participant import EARLY_CANDIDATE_SECONDS
 from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.rooms.room import Room
-from palaver.rooms.rules.values import new_lock
+from palaver.rooms.rule_values import new_lock
 from palaver.signaling.administration import OPERATOR, mute_as, unmute_as
 
 STEPS = 400

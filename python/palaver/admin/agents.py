@@ -15,7 +15,7 @@ from palaver.protocol.methods.agent import Document
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.room_admin import KickUser
 from palaver.protocol.types import Name, Params, Result
-from palaver.rooms.rules.values import PreparedRoomSettings
+from palaver.rooms.rule_values import PreparedRoomSettings
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.administration import ModerationService
 

@@ -46,7 +46,7 @@ from palaver.protocol.methods.media_control import MuteResult
 from palaver.protocol.methods.prepared import ChangeRoomSettings
 from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
 from palaver.rooms.room import Room
-from palaver.rooms.rules.values import PreparedRoomSettings, RoomOptions, new_lock
+from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.administration import OPERATOR, ModerationService, mute_as, unmute_as
 from palaver.signaling.admission import check_data

@@ -28,7 +28,7 @@ from palaver.admin.schemas import (
 from palaver.rooms.jobs import REGISTRY, Job
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
-from palaver.rooms.rules.values import RoomLock, RoomOptions
+from palaver.rooms.rule_values import RoomLock, RoomOptions
 from palaver.rooms.session import SignalingSession
 from palaver.signaling.bans import BanRecord
 from palaver.signaling.prepared_rooms import PreparedRoom

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from palaver.protocol.types import Role
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import RANK, ClaimOverrides, Claims, is_moderator
-from palaver.rooms.rules.values import RoomLock
+from palaver.rooms.rule_values import RoomLock
 
 if TYPE_CHECKING:
     from palaver.rooms.rules.room_rules import RuleViews

@@ -32,8 +32,8 @@ from palaver.rooms.replica import (
 )
 from palaver.rooms.rights import OWNER_ENABLED_SOURCES, RANK, RoleAssignment
 from palaver.rooms.room import LeaseTable, Room
+from palaver.rooms.rule_values import RECORDING
 from palaver.rooms.rules.earlier_releases import complete_table
-from palaver.rooms.rules.values import RECORDING
 from palaver.rooms.session import REJOINED
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.standings import RETURN_SECONDS, Standings

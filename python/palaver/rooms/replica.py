@@ -41,9 +41,9 @@ from palaver.rooms.participant import (
 from palaver.rooms.peer_to_peer import FilteredSdp, Key, PeerConnection, ReopeningPhase
 from palaver.rooms.rights import ClaimOverrides, Claims, Grants, ModeratorMutes, RoleDemotions
 from palaver.rooms.room import KnockThrottle, LeaseTable, LeaveReason, Room, RoomTimer
+from palaver.rooms.rule_values import PreparedRoomSettings, RoomLock
 from palaver.rooms.rules.earlier_releases import complete_table, record_fields
 from palaver.rooms.rules.room_rules import RuleViews
-from palaver.rooms.rules.values import PreparedRoomSettings, RoomLock
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession, State
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.speakers import SpeakerTracker

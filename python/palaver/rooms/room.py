@@ -54,7 +54,7 @@ from palaver.rooms.rights import (
     is_moderator,
 )
 from palaver.rooms.room_media import RoomMedia
-from palaver.rooms.rules.values import DEFAULT_OPTIONS, PreparedRoomSettings, RoomLock, RoomOptions
+from palaver.rooms.rule_values import DEFAULT_OPTIONS, PreparedRoomSettings, RoomLock, RoomOptions
 from palaver.rooms.session import RoomLog
 from palaver.rooms.speakers import SpeakerTracker
 from palaver.rooms.standings import Standings

@@ -31,8 +31,8 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ClaimOverrides, Claims, RoomConfigClaim, is_moderator
 from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
+from palaver.rooms.rule_values import PreparedRoomSettings, Values
 from palaver.rooms.rules.room_rules import NO_RULES, RoomRules, RuleViews
-from palaver.rooms.rules.values import PreparedRoomSettings, Values
 from palaver.rooms.session import REJOINED, IdentityIndex, MessageSink, RoomLog, SignalingSession
 from palaver.rooms.term_history import is_unreplicated
 from palaver.rooms.timers import Timer, TimerQueue

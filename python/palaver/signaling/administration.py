@@ -64,8 +64,8 @@ from palaver.rooms.rights import (
     sources_of,
 )
 from palaver.rooms.room import Room, make_recording_id
+from palaver.rooms.rule_values import LOCK, RECORDING, RoomLock, Values, new_lock, setting_values
 from palaver.rooms.rules.kinds import deletion_values, mute_values, room_mute_values
-from palaver.rooms.rules.values import LOCK, RECORDING, RoomLock, Values, new_lock, setting_values
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings

@@ -22,8 +22,8 @@ from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import RoomVersionResult
 from palaver.rooms.jobs import REGISTRY, check_not_reserved
 from palaver.rooms.room import Room
+from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, StoredRules, new_lock
 from palaver.rooms.rules.room_rules import NO_RULES, RoomRules, RuleViews
-from palaver.rooms.rules.values import PreparedRoomSettings, RoomOptions, StoredRules, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR, ModerationService, Principal, check_not_moved

@@ -23,10 +23,10 @@ from palaver.rooms.decisions import Register, Table, is_decided, merge_tables
 from palaver.rooms.jobs import REGISTRY
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import LeaveReason, Room, is_node_recorder
+from palaver.rooms.rule_values import LOCK, SavedRules, StoredRules, Values
 from palaver.rooms.rules.earlier_releases import add_saved_room
 from palaver.rooms.rules.kinds import KINDS
 from palaver.rooms.rules.room_rules import RoomRules
-from palaver.rooms.rules.values import LOCK, SavedRules, StoredRules, Values
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.standings import RETURN_SECONDS, Standings
 from palaver.rooms.timers import Timer

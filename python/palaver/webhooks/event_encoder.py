@@ -34,7 +34,7 @@ from palaver.protocol.webhooks import (
     WebhookTrack,
 )
 from palaver.rooms.observer import RoomChangeEvent, RoomIncarnation
-from palaver.rooms.rules.values import RoomOptions
+from palaver.rooms.rule_values import RoomOptions
 
 ID_BYTES: Final = 9
 IDS_PER_BLOCK: Final = 256

@@ -138,7 +138,10 @@ async def test_first_node_of_a_restarted_cluster_has_the_rules_of_all_rooms(
         first = cluster.start("a", forms=False).running
         for room in rooms:
             async with connected_client(first.url) as mona:
-                joined = await mona.call("join", room=room, token=token)
+                async with asyncio.timeout(TIMEOUT_SECONDS):  # the node first waits for its former members
+                    while "error" in (reply := await mona.ask("join", room=room, token=token)):
+                        assert reply["error"]["data"]["reason"] == "unavailable"
+                joined = reply["result"]
                 rules = joined["you"]["role"], joined["room"]["attributes"], joined["room"].get("maxPeers")
                 assert rules == ("participant", {"title": room}, 2)
 

@@ -6,7 +6,7 @@ from harness.livekit.raw_client import joined, receive, send
 from harness.node import running_node
 from harness.waiting import wait_until
 from palaver.protocol.methods.room_admin import SetRole
-from palaver.rooms.rules.values import RoomLock
+from palaver.rooms.rule_values import RoomLock
 from palaver.signaling.administration import OPERATOR
 
 

@@ -23,7 +23,7 @@ from palaver.doors.requests import VideoGrantsClaim
 from palaver.protocol.mixes import Mix, Mp4Options
 from palaver.protocol.types import LIVEKIT_INGRESS
 from palaver.rooms.rights import AgentDispatchClaim, RoomConfigClaim
-from palaver.rooms.rules.values import PreparedRoomSettings, RoomOptions, setting_values
+from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, setting_values
 from palaver.server import make_token
 from palaver.signaling.administration import OPERATOR
 from palaver.signaling.tokens import BaseJwtPayload, VideoGrants

@@ -6,7 +6,7 @@ import pytest
 
 from harness.nodes import MediaCluster
 from palaver.protocol.errors import ProtocolError
-from palaver.rooms.rules.values import PreparedRoomSettings
+from palaver.rooms.rule_values import PreparedRoomSettings
 from palaver.signaling.media import MEDIA_RESTART_SECONDS
 
 

@@ -10,7 +10,7 @@ from harness.plane import SDP, Client, Refusal, Stage
 from harness.takeover import Takeover
 from palaver.protocol.codec import JSON, MSGPACK, TEXT, Codec, data_frame
 from palaver.protocol.errors import ProtocolError
-from palaver.rooms.rules.values import RoomLock
+from palaver.rooms.rule_values import RoomLock
 from palaver.sharing.clients.resume_point import ResumePoint
 
 

@@ -8,8 +8,8 @@ import pytest
 from harness.nodes import Cluster
 from palaver.rooms.replica import DecisionsRecord, RoomRecord, room_record
 from palaver.rooms.rights import RoleAssignment
+from palaver.rooms.rule_values import LOCK, RoomLock, Values
 from palaver.rooms.rules.room_rules import KEPT_DELETED_KEYS
-from palaver.rooms.rules.values import LOCK, RoomLock, Values
 from palaver.sharing import wire
 from palaver.sharing.replica.replica_store import Replica
 from palaver.sharing.roster import NodeRoster

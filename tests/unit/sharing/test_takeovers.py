@@ -11,7 +11,7 @@ from harness.plane import SDP, Refusal
 from harness.relay_scenario import count_native_messages
 from harness.takeover import FAULTS, KNOWN, Takeover, drain
 from palaver.protocol.methods.media_control import MuteTarget
-from palaver.rooms.rules.values import LOCK, RoomLock
+from palaver.rooms.rule_values import LOCK, RoomLock
 from palaver.signaling.administration import OPERATOR, mute_as
 
 TRACK = {"transport": "t", "kind": "audio", "source": "microphone"}

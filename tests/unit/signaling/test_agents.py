@@ -11,7 +11,7 @@ from harness.plane import Client, Refusal, Stage
 from harness.settings import KEY_ID, SECRET, node_settings
 from palaver.node.agents import AgentDispatcher
 from palaver.rooms.jobs import MAX_MESSAGE_BYTES, PARTICIPANT_AGENT, PUBLISHER_AGENT, ROOM_AGENT, Job
-from palaver.rooms.rules.values import PreparedRoomSettings
+from palaver.rooms.rule_values import PreparedRoomSettings
 from palaver.server import make_token
 from palaver.settings import LiveSettings, Settings
 

@@ -20,9 +20,9 @@ from palaver.protocol.methods.media_control import MuteTarget
 from palaver.protocol.methods.room_admin import KickUser, SetRole
 from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.replica import RULE_FIELDS, ParticipantRecord, RoomRecord, Snapshot, room_record
+from palaver.rooms.rule_values import PreparedRoomSettings, RoomLock
 from palaver.rooms.rules.kinds import KINDS
 from palaver.rooms.rules.room_rules import KEPT_DELETED_KEYS, KEPT_DELETED_PARTICIPANT_KEYS
-from palaver.rooms.rules.values import PreparedRoomSettings, RoomLock
 from palaver.signaling.administration import OPERATOR, Principal, mute_as, unmute_as
 from unit.signaling.test_standings import copy_of
 

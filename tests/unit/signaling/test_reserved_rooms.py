@@ -10,7 +10,7 @@ from harness.settings import KEY_ID, SECRET
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.prepared import PrepareRoom
-from palaver.rooms.rules.values import PreparedRoomSettings, RoomLock
+from palaver.rooms.rule_values import PreparedRoomSettings, RoomLock
 from palaver.server import ANY_ROOM, make_token
 from palaver.signaling.administration import OPERATOR
 

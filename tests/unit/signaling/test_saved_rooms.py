@@ -7,7 +7,7 @@ import pytest
 from harness.nodes import Cluster
 from harness.plane import Refusal, Stage, make_plane, save_rooms
 from harness.settings import node_settings
-from palaver.rooms.rules.values import PreparedRoomSettings
+from palaver.rooms.rule_values import PreparedRoomSettings
 from palaver.rooms.standings import RETURN_SECONDS
 from unit.signaling.test_changed_grants import set_grants
 from unit.signaling.test_prepared_rooms import change, prepare

@@ -1,1 +1,1 @@
-"""Rules of a room: their values, their kinds, and the class `RoomRules` that changes them."""
+"""Rules of a room: their kinds, and the class `RoomRules` that changes them."""

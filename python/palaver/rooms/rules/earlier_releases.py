@@ -13,9 +13,7 @@ from palaver.protocol.types import CallKind
 from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.decisions import UNKNOWN_AUTHOR, Decision, Key, Register, Stamp, Table, encode_value, initial_table
 from palaver.rooms.rights import GrantChange, ModeratorMutes, RoleAssignment, RoleDemotions, given_grants
-from palaver.rooms.rules.kinds import deletion_values
-from palaver.rooms.rules.room_rules import RuleViews
-from palaver.rooms.rules.values import (
+from palaver.rooms.rule_values import (
     LOCK,
     PLAN,
     RECORDING,
@@ -27,6 +25,8 @@ from palaver.rooms.rules.values import (
     Values,
     setting_values,
 )
+from palaver.rooms.rules.kinds import deletion_values
+from palaver.rooms.rules.room_rules import RuleViews
 from palaver.rooms.standings import Standings
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from palaver.rooms.rights import (
     RoleAssignment,
 )
 from palaver.rooms.room import Room, is_node_recorder
-from palaver.rooms.rules.values import LOCK, OPTION_KEYS, RECORDING, PreparedRoomSettings, RoomLock, Values, merge_locks
+from palaver.rooms.rule_values import LOCK, OPTION_KEYS, RECORDING, PreparedRoomSettings, RoomLock, Values, merge_locks
 
 if TYPE_CHECKING:
     from palaver.rooms.replica import Snapshot

@@ -24,8 +24,8 @@ from palaver.rooms.observer import EXTERNAL_ACTOR, OPERATOR
 from palaver.rooms.participant import Participant
 from palaver.rooms.rights import ModeratorMutes, RoleDemotions
 from palaver.rooms.room import Room
+from palaver.rooms.rule_values import DEFAULT_OPTIONS, RECORDING, PreparedRoomSettings, RoomLock, Values
 from palaver.rooms.rules.kinds import KINDS, RuleChange
-from palaver.rooms.rules.values import DEFAULT_OPTIONS, RECORDING, PreparedRoomSettings, RoomLock, Values
 from palaver.rooms.standings import Standings
 
 if TYPE_CHECKING:

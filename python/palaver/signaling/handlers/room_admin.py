@@ -16,7 +16,7 @@ from palaver.protocol.methods.room_admin import (
 )
 from palaver.rooms.participant import Participant, request_key
 from palaver.rooms.room import Room
-from palaver.rooms.rules.values import RoomLock, new_lock
+from palaver.rooms.rule_values import RoomLock, new_lock
 from palaver.signaling.administration import ModerationService, Principal, caller_as_moderator
 from palaver.signaling.message import Message, apply_idempotently
 from palaver.signaling.router import HandlerMethod

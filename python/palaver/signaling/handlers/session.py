@@ -49,8 +49,8 @@ from palaver.rooms.rights import (
     token_identity,
 )
 from palaver.rooms.room import Room, is_node_recorder
+from palaver.rooms.rule_values import RoomLock
 from palaver.rooms.rules.room_rules import RuleViews
-from palaver.rooms.rules.values import RoomLock
 from palaver.rooms.session import REJOINED, SignalingSession
 from palaver.rooms.session_manager import JOINED_AGAIN, JoinRequest, SessionManager
 from palaver.sdp.local_candidates import mark_offer
