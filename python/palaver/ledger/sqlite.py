@@ -40,8 +40,10 @@ TABLES: Final = ("rulings", "lifted")
 _SELECT_FROM_BOTH: Final = " UNION ALL ".join(
     f"SELECT id, until, body, checksum FROM {table} WHERE id = ?" for table in TABLES
 )
-ROWS_PER_STATEMENT: Final = 240
-"""Number of rows that one statement writes. SQLite before 3.32 allows 999 parameters."""
+ROWS_PER_STATEMENT: Final = (240, 60, 15, 4, 1)
+"""Numbers of rows that one statement may write. Each stays compiled in memory, and SQLite before 3.32 allows 999 parameters."""
+CACHE_KIB: Final = 512
+"""Page cache of each connection, in KiB. The workers share the cache of the operating system."""
 
 _READ_ERRORS: Final = (sqlite3.Error, msgspec.DecodeError, UnicodeDecodeError, StartError)
 _decode_entry = msgspec.msgpack.Decoder(VersionedEntry).decode
@@ -68,6 +70,8 @@ class SqliteDatabase:
                 raise self.damage_error(str(state))
             # `open_database` closes a descriptor of the file, which would release the POSIX locks of the first connection.
             self.reader = sqlite3.connect(path, isolation_level=None, timeout=LOCKED_SECONDS, check_same_thread=False)
+            for connection in (self.database, self.reader):
+                connection.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[None]:
@@ -276,8 +280,10 @@ def _execute_for(database: sqlite3.Connection, statement: str, rows: Sequence[tu
 
     `executemany` would wait for Python's interpreter lock after each row, while it holds the file's write lock.
     """
-    for start in range(0, len(rows), ROWS_PER_STATEMENT):
-        part = rows[start : start + ROWS_PER_STATEMENT]
+    start = 0
+    while start < len(rows):
+        count = next(count for count in ROWS_PER_STATEMENT if start + count <= len(rows))
+        part, start = rows[start : start + count], start + count
         placeholders = ",".join(f"({','.join('?' * len(row))})" for row in part)
         database.execute(statement.format(placeholders), list(chain.from_iterable(part)))
 

@@ -33,8 +33,8 @@ RETRY_SECONDS: Final = 3600.0
 """Interval at which records that this node has declined are requested again, in seconds. Its clock or limits may have changed."""
 SYNC_SECONDS: Final = 5.0
 """Interval between anti-entropy rounds, in seconds. In each round, a node sends its checksums to one member, in rotation."""
-BUCKETS_AT_ONCE: Final = 64
-"""Maximum number of digest buckets in one request for records. Limits the answer to some MiB with 100,000 records."""
+BUCKETS_AT_ONCE: Final = 32
+"""Maximum number of digest buckets in one request for records. Limits the answer to about 1 MiB with 100,000 records."""
 PIECE_BYTES: Final = 64 * 1024
 """Approximate size of the records in one message, in bytes. Applying and writing them takes about 10 ms of CPU time."""
 

@@ -9,6 +9,7 @@ import heapq
 import math
 import struct
 from array import array
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from hashlib import blake2b
 from itertools import chain
@@ -29,19 +30,22 @@ class PackedTable:
 
     def __init__(self, columns: str) -> None:
         self._row, self._key = struct.Struct(columns), struct.Struct(columns[0])
-        self._buckets: dict[int, bytearray] = {}
+        self._buckets: defaultdict[int, bytearray] = defaultdict(bytearray)
 
     def add(self, row: tuple[Any, ...]) -> None:
         """Add a row whose key is not in the table."""
-        self._buckets.setdefault(row[0] % BUCKETS, bytearray()).extend(self._row.pack(*row))
+        self._buckets[row[0] % BUCKETS] += self._row.pack(*row)
 
     def get(self, key: int) -> tuple[Any, ...] | None:
         offset = self._find(key)
         return None if offset < 0 else self._row.unpack_from(self._buckets[key % BUCKETS], offset)
 
-    def remove(self, key: int) -> None:
-        if (offset := self._find(key)) >= 0:
-            del self._buckets[key % BUCKETS][offset : offset + self._row.size]
+    def pop(self, key: int) -> tuple[Any, ...]:
+        offset, bucket = self._find(key), self._buckets[key % BUCKETS]
+        assert offset >= 0, "the caller has found or added the row"
+        row = self._row.unpack_from(bucket, offset)
+        del bucket[offset : offset + self._row.size]
+        return row
 
     def column(self, index: int, buckets: Iterable[int] | None = None) -> Iterator[Any]:
         """Return the values of one column in these buckets, by default in all. All columns have the same order."""
@@ -69,7 +73,7 @@ class RecordDigests:
         self._sums[digest % BUCKETS] = self._sums.get(digest % BUCKETS, 0) ^ digest
 
     def remove(self, digest: int) -> None:
-        self._table.remove(digest)
+        self._table.pop(digest)
         self._sums[digest % BUCKETS] ^= digest
 
     def sums(self) -> dict[int, int]:
@@ -130,9 +134,7 @@ class EntryIndex:
         self.ended += not summary.is_active
 
     def pop(self, key_hash: int) -> EntrySummary:
-        summary = self.get(key_hash)
-        assert summary is not None, "the caller has found the entry"
-        self._table.remove(key_hash)
+        summary = EntrySummary._make(self._table.pop(key_hash))
         self.active -= summary.is_active
         self.ended -= not summary.is_active
         return summary

@@ -27,8 +27,9 @@ log = logging.getLogger(__name__)
 
 SWEEP_SECONDS: Final = 60.0
 """Interval between sweeps that purge ended records, in seconds. Sweeps follow the wall clock, so all nodes purge together."""
-MAX_BATCH: Final = 1000
-"""Maximum number of records in one background write, behind which a request may have to wait."""
+MAX_BATCH: Final = 4000
+"""Maximum number of records in one background write, behind which a request may have to wait. With smaller batches, a new node
+would write more slowly than it fetches, and the backlog would take memory."""
 MAX_EXCESS_ENTRIES: Final = 1000
 """Number of ended entries above the limit of their kind, or of outdated rows on disk, that triggers an immediate sweep."""
 
@@ -393,8 +394,13 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
         if self._committing and self._is_committing(entry):
             self._committing_rows.append((row, entry))
             return False
-        key_hash, is_newer = hash(entry.key), self._is_newer(entry)
-        if is_newer or self._is_known(entry):
+        key_hash = hash(entry.key)
+        if (known := self._summary(entry.kind, key_hash)) is None:
+            self._add(entry, key_hash, row)
+            return True
+        is_known = known.digest == digest_of(entry.stamp)
+        is_newer = not is_known and self._is_newer(entry)
+        if is_known or is_newer:
             self._replace(entry if is_newer else self._records.get(key_hash, entry), row)
             self._cancel_write(key_hash)
         elif key_hash in self._unwritten:
@@ -413,10 +419,9 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
     def _is_wanted(self, entry: VersionedEntry) -> bool:
         """Return False for an entry that replaces nothing, and that this node has purged or would have purged."""
         now, index = self._wall(), self._indexes[entry.kind]
-        if entry.is_active(now) or index.get(hash(entry.key)) is not None:
-            return True
         is_outlived = _purge_time(entry) <= now - now % SWEEP_SECONDS
-        return not is_outlived and (entry.ended_at, digest_of(entry.stamp)) >= index.oldest_kept
+        is_evicted = not entry.is_active(now) and (entry.ended_at, digest_of(entry.stamp)) < index.oldest_kept
+        return not (is_outlived or is_evicted) or index.get(hash(entry.key)) is not None
 
     # --- records ---
 
@@ -428,10 +433,6 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
             return entry
         summary = self._summary(kind, key_hash)
         return None if summary is None else self._disk.read(summary.row)
-
-    def _is_known(self, entry: VersionedEntry) -> bool:
-        summary = self._summary(entry.kind, hash(entry.key))
-        return summary is not None and summary.digest == digest_of(entry.stamp)
 
     def _is_newer(self, entry: VersionedEntry) -> bool:
         summary = self._summary(entry.kind, hash(entry.key))
@@ -462,12 +463,15 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
 
     def _replace(self, entry: VersionedEntry, row: int = 0) -> None:
         """Put an entry in force. `row` is its row on disk, if that is known."""
-        key_hash, digest = hash(entry.key), digest_of(entry.stamp)
+        key_hash = hash(entry.key)
         if self._summary(entry.kind, key_hash) and (previous_row := self._remove(entry.kind, key_hash).row):
             self._replaced_rows.setdefault(key_hash, []).append(previous_row)
         if row:
             self._outdated_rows += self._replaced_rows.pop(key_hash, ())
-        is_active = entry.is_active(self._wall())
+        self._add(entry, key_hash, row)
+
+    def _add(self, entry: VersionedEntry, key_hash: int, row: int) -> None:
+        is_active, digest = entry.is_active(self._wall()), digest_of(entry.stamp)
         ended_at = math.inf if is_active else entry.ended_at
         summary = EntrySummary(key_hash, digest, entry.version, ended_at, _purge_time(entry), row)
         self._indexes[entry.kind].add(summary)
@@ -489,7 +493,7 @@ class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):
     def _expire(self, now: float) -> None:
         for _, key_hash in list(takewhile(lambda end: end[0] <= now, self._ends)):
             entry = self._records[key_hash]
-            self._replace(entry, self._remove(entry.kind, key_hash).row)
+            self._add(entry, key_hash, self._remove(entry.kind, key_hash).row)
 
     def sweep(self) -> None:
         """Purge the ended entries that are past the lifetime or beyond the limit of their kind.
