@@ -34,6 +34,9 @@ class ClusterNode:
     def post(self, path: str, body: Any = None) -> Any:
         return self._ask("POST", path, body or {})
 
+    def patch(self, path: str, body: Any) -> Any:
+        return self._ask("PATCH", path, body)
+
     def delete(self, path: str) -> Any:
         return self._ask("DELETE", path)
 
