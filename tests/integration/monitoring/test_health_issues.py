@@ -27,6 +27,7 @@ from harness.cluster import kill_together
 from harness.counters import assert_metrics
 from harness.doctor import doctor
 from harness.node import RunningNode, running_node
+from harness.old_records import session_ends, store_entries
 from harness.operator import ADMIN_TOKEN
 from harness.overload import overloaded
 from harness.process import serving_process
@@ -47,7 +48,6 @@ from palaver.node import SignalingNode
 from palaver.node.expiry import WARNING_SECONDS
 from palaver.node.health import ISSUE_RULES
 from palaver.settings import ClusterSettings, Source, load
-from palaver.sharing import records
 from palaver.signaling.tokens import mint
 
 pytestmark = pytest.mark.uvloop
@@ -218,6 +218,16 @@ async def state(directory: Path) -> AsyncIterator[RunningNode]:
 
 
 @asynccontextmanager
+async def records(directory: Path) -> AsyncIterator[RunningNode]:
+    store_entries(directory / "state", session_ends(3, time.time()))
+    async with watched(state_dir=str(directory / "state"), limits={"prepared": 1}) as node:
+        await node.ask("/v1/rooms", "POST", {"id": "garden"})
+        kind = '{kind="session ends"}'
+        await assert_metrics(node.http, {f"palaver_records_evicted_total{kind}": 2, f"palaver_records_ended{kind}": 1})
+        yield node
+
+
+@asynccontextmanager
 async def settings(directory: Path) -> AsyncIterator[RunningNode]:
     file = directory / "palaver.toml"
     sound = (
@@ -308,7 +318,7 @@ def app(directory: Path) -> Scene:
 async def clock(directory: Path) -> AsyncIterator[RunningNode]:
     """The clock of the second node is five minutes ahead."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(records, "SYNC_SECONDS", 0.1)
+        patch.setattr("palaver.sharing.records.SYNC_SECONDS", 0.1)
         async with watched(cluster={"enabled": True}) as first:
             assert first.node.cluster is not None
             seeds = (first.node.cluster.address,)
