@@ -72,6 +72,7 @@ class SqliteDatabase:
             self.reader = sqlite3.connect(path, isolation_level=None, timeout=LOCKED_SECONDS, check_same_thread=False)
             for connection in (self.database, self.reader):
                 connection.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
+            self.database.execute("PRAGMA temp_store = MEMORY")  # a large batch would also write temporary files
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[None]:
