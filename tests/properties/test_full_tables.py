@@ -12,7 +12,6 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 ABOUT_RECORDS = (
     "tests/unit/sharing/test_session_ends.py",
-    "tests/unit/sharing/test_register_replication.py",
     "tests/unit/signaling/test_invitations.py",
     "tests/unit/signaling/test_room_locks.py",
 )
