@@ -103,6 +103,7 @@ fn the_rating_of_a_lossy_sender_does_not_improve_while_its_link_is_down() {
     call.sender.lose(0.15);
     call.run(20.0);
     call.sender.lose(1.0);
+    call.sender.line.spares_stun = false;
     call.run(8.0);
     assert!(call.rated_loss(SENDER) >= 10, "{}", call.rated_loss(SENDER));
 }
