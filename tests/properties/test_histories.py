@@ -60,10 +60,10 @@ class ProxiedTestbed(SimulatedTestbed):
 
 @pytest.mark.slow
 @pytest.mark.untimed
-def test_leases_and_event_ids_are_unique_when_a_proxy_closes_the_links() -> None:
+def test_no_history_has_a_violation_when_a_proxy_closes_the_links() -> None:
     for seed in range(6):
         scenario = Scenario(seed, 2 + seed // 3, "serve", ("split_brain",))
-        assert judge(simulate(scenario, ProxiedTestbed(scenario))[0]).violations == []
+        assert judge(*simulate(scenario, ProxiedTestbed(scenario))).violations == []
 
 
 def test_a_seed_repeats_its_history_in_which_all_clients_have_had_their_turn() -> None:
