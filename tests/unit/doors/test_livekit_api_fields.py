@@ -120,7 +120,7 @@ def collect_webhooks() -> list[webhook.WebhookEvent]:
     plane = cluster.nodes["a"].plane
     cluster.enter_at("a", "recorder", recorder=True)
     opened = plane.sessions.rooms["room"]
-    opened.plan = PreparedRoomSettings(empty_seconds=7, wait_seconds=70)
+    opened.rules.start_with(PreparedRoomSettings(empty_seconds=7, wait_seconds=70), 0)
     opened.rules.decide(setting_values({"lk.metadata": "roses"}, RoomOptions(max_peers=9)), "", "")
     client = cluster.connect_at("a")
     claims = {"iat": 1_700_000_000, "nbf": 0, "exp": 1_700_003_600, "attributes": {LIVEKIT_INGRESS: "IN_1"}}
