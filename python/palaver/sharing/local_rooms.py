@@ -231,11 +231,11 @@ class LocalRooms:
         """Ask for the rules of all rooms, so that this stopping node has them on its disk. Siblings share that disk."""
         if self.roster.has_member_without(wire.RULES):  # such a node would not end the record when a room closes
             return
+        if self.roster.members:
+            self.awaited_saves.add(self.links.me)
+            self._save_rooms(partial(self.awaited_saves.discard, self.links.me))
         for member in sorted(self.roster.members):
-            if member == self.links.me:
-                self.awaited_saves.add(member)
-                self._save_rooms(partial(self.awaited_saves.discard, member))
-            elif self.roster.supports(member, wire.RULES) and not self.is_sibling(member):
+            if self.roster.supports(member, wire.RULES) and not self.is_sibling(member):
                 self.awaited_saves.add(member)
                 wire.send(self.links, member, wire.SaveRoomsRequest())
 

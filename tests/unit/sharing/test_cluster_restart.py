@@ -63,8 +63,8 @@ class Meeting(Cluster):
 
 @pytest.mark.parametrize("is_locked", [False, *for_release(True)])
 @pytest.mark.parametrize("is_together", [False, True])
-@pytest.mark.parametrize("starts", ORDERS)
-@pytest.mark.parametrize("stops", [ORDERS[0], *for_release(*ORDERS[1:])])
+@pytest.mark.parametrize("starts", [*ORDERS[::2], *for_release(*ORDERS[1::2])])
+@pytest.mark.parametrize("stops", ["abc", "bac", *for_release("acb", "bca", "cab", "cba")])
 def test_rules_hold_from_the_first_node_on(stops: str, starts: str, is_together: bool, is_locked: bool) -> None:
     cluster = Meeting(is_locked=is_locked)
     cluster.shut_down(*([stops] if is_together else stops))
