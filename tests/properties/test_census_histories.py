@@ -325,9 +325,9 @@ class History(Cluster):
 def _call_before(target: object, name: str, observe: Callable[..., None]) -> None:
     method = getattr(target, name)
 
-    def observed(*arguments: Any) -> Any:
+    def observed(*arguments: Any, **options: Any) -> Any:
         observe(*arguments)
-        return method(*arguments)
+        return method(*arguments, **options)
 
     setattr(target, name, observed)
 

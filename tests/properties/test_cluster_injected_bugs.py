@@ -12,7 +12,7 @@ from harness.settings import node_settings
 from palaver.links.indirect import IndirectLinks
 from palaver.rooms.room import DepartedPeers, Room
 from palaver.rooms.session_manager import SessionManager
-from palaver.sharing import wire
+from palaver.sharing import local_rooms, wire
 from palaver.sharing.clients.proxies import ClientProxies
 from palaver.sharing.clients.remote_clients import RemoteClients
 from palaver.sharing.ownership import Ownership
@@ -129,7 +129,7 @@ MISTAKES: dict[str, tuple[Patches, Callable[[], None]]] = {
         copies.test_first_join_of_a_room_is_answered_only_after_the_replica_node_confirms_it,
     ),
     "numbers are used again after a machine was lost": (
-        {(ReplicaStore, "mark_incomplete"): never},
+        {(ReplicaStore, "mark_incomplete"): never, (local_rooms, "with_gap"): lambda snapshot, *_: snapshot},
         life.test_room_event_sequence_numbers_are_not_reused_after_the_owners_machine_fails,
     ),
     "the copy of before goes before the next successor has one": (
