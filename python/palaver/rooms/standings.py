@@ -63,8 +63,9 @@ class Standings(Struct):
     by_identity: dict[str, Standing] = {}
 
     @property
-    def has_promotions(self) -> bool:
-        return any(standing.promotion for standing in self.by_identity.values())
+    def removed(self) -> set[str]:
+        """Identities that were kicked, banned or moved, and have not joined since."""
+        return {identity for identity, standing in self.by_identity.items() if not standing.peer}
 
     def admits(self, identity: str, now: float) -> bool:
         standing = self.by_identity.get(identity)

@@ -517,6 +517,7 @@ class ModerationService:
         in_force = (yield from self.ban_store.add(records)) if records else []
         for before, record in zip(previous, in_force, strict=True):
             if record != before:
+                self.prepared.rule_store.withdraw_from_closed(record.identity, record.room, actor.identity)
                 event: EventName = "participant_banned" if record.kind == "ban" else "tokens_revoked"
                 self._observe_record(event, record, actor, self.sessions.rooms.get(room))
         return in_force

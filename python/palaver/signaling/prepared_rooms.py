@@ -22,7 +22,7 @@ from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import RoomVersionResult
 from palaver.rooms.jobs import REGISTRY, check_not_reserved
 from palaver.rooms.room import Room
-from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, StoredRules, new_lock
+from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, StoredRules, new_lock, setting_values
 from palaver.rooms.rules.room_rules import NO_RULES, RoomRules, RuleViews
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
@@ -106,6 +106,8 @@ class PreparedRooms:
         if request.if_version not in (None, version):
             raise ProtocolError("conflict", "the room has changed meanwhile", version=version)
         plan = _apply_changes(prepared.plan, request)
+        if room is None:  # checks the limits with the attributes that moderators had set
+            changed_attributes(self.entry_rules(id).attributes, request.attributes)
         has_changed = plan != prepared.plan
         if has_changed:
             prepared = yield from self._put(id, plan)
@@ -114,9 +116,10 @@ class PreparedRooms:
         if room is None and request.lock is not UNSET:
             yield from self.rule_store.drop(id, only_lock=True)
             room = self.sessions.find_room(id)
+        # Moderators may have changed the room.
         if room is None:
+            self.rule_store.decide_for_closed(id, setting_values(request.attributes, request), OPERATOR.identity)
             return RoomVersionResult(prepared.version, has_changed)
-        # Moderators may have changed the open room.
         self.administration.update_room(room, replace(request, if_version=None), OPERATOR)
         if request.lock is not UNSET:
             self.administration.set_lock(room, plan.lock, OPERATOR)
@@ -210,7 +213,7 @@ class PreparedRooms:
         room.call = self.streams.kind_of_call((plan and plan.call) or call)
         self._schedule_end(room)
         if record is not NO_RECORD:
-            self.rule_store.follow(room)
+            self.rule_store.reopened(room, record)
 
     def _load_rules(self, id: str, record: StoredRules, plan: PreparedRoomSettings | None, epoch: int) -> RoomRules:
         rules = self.rule_store.load(id, record, has_prepared_lock=plan is not None and plan.lock is not None)

@@ -13,6 +13,7 @@ from palaver.settings import LiveSettings
 
 SAVED_ROOM_KIND: Final = "saved room"
 LOCK_KIND: Final = "lock"
+MEETING_END_KIND: Final = "meeting end"
 SESSION_ENDS_KIND: Final = "session ends"
 TURN_REVOCATION_KIND: Final = "turn revocation"
 LIFTED_BAN_KIND: Final = "lifted ban"
@@ -44,6 +45,7 @@ KINDS: Final = {
     "ingress": RecordKind(DAY, "a node that was offline may restore a deleted ingress", is_prepared=True),
     LOCK_KIND: RecordKind(DAY, "a node that was offline may restore a lifted lock"),
     SAVED_ROOM_KIND: RecordKind(HOUR, "a room may reopen with outdated rules"),
+    MEETING_END_KIND: RecordKind(HOUR, "a room may keep the promotions of an earlier meeting"),
     SESSION_ENDS_KIND: RecordKind(DAY, "a removed client may return by itself"),
     TURN_REVOCATION_KIND: RecordKind(
         0.0,  # a revocation ends when its credentials expire

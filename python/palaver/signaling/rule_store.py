@@ -20,7 +20,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.rooms.decisions import Register, Table, is_decided, merge_tables
+from palaver.rooms.entry import decide_entry
 from palaver.rooms.jobs import REGISTRY
+from palaver.rooms.observer import EXTERNAL_ACTOR
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import LeaveReason, Room, is_node_recorder
 from palaver.rooms.rule_values import LOCK, SavedRules, StoredRules, Values
@@ -31,7 +33,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.standings import RETURN_SECONDS, Standings
 from palaver.rooms.timers import Timer
 from palaver.signaling.ports import ClientForwarder
-from palaver.signaling.record_kinds import LOCK_KIND, SAVED_ROOM_KIND
+from palaver.signaling.record_kinds import LOCK_KIND, MEETING_END_KIND, SAVED_ROOM_KIND
 from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.signaling.write_queue import Change
 
@@ -69,6 +71,14 @@ class _Schedule(Struct):
     timer: Timer | None = None
 
 
+class _Reopening(Struct):
+    """Rights that a room has taken from saved rules, which a returning node may show to be outdated. Times are Unix times."""
+
+    saved_at: float
+    opened_at: float
+    identities: set[str]
+
+
 @dataclass(eq=False, repr=False)
 class RuleStore:
     """Keeper of the records of rules. The caller must report each room that opens with a record, is taken over or merges."""
@@ -80,6 +90,7 @@ class RuleStore:
 
     def __post_init__(self) -> None:
         self._schedules: dict[str, _Schedule] = {}
+        self._reopenings: dict[str, _Reopening] = {}
         saved = {entry.id: self.find(entry.id).saved for entry in [*self.store.after(LOCK_KIND)]}
         self._interrupted = {id: rules for id, rules in saved.items() if rules is not None and not rules.epoch}
         """Saved rules of closed rooms as this node has found them at its start. No other disk may have them."""
@@ -87,6 +98,7 @@ class RuleStore:
             self.sessions.timers.call_at(self.sessions.now() + RETURN_SECONDS, self._interrupted.clear)
         for kind in LOCK_KIND, SAVED_ROOM_KIND:
             self.store.subscribe(kind, self._on_entry)
+        self.store.subscribe(MEETING_END_KIND, self._on_meeting_end)
         self.sessions.on_rules_changed = self._on_rules_changed
         self.sessions.join_listeners.append(self._on_join)
         self.sessions.leave_listeners.append(self._on_leave)
@@ -117,11 +129,21 @@ class RuleStore:
         rules.returning = dict.fromkeys(sorted(record.members), self._return_deadline(id, record))
         return rules
 
+    def reopened(self, room: Room, record: StoredRules) -> None:
+        """Follow a room that has opened with the rules of a record."""
+        if record.saved is not None and room.id not in self._reopenings:
+            identities = {*record.members, *room.standings.by_identity} - room.standings.removed
+            self._reopenings[room.id] = _Reopening(record.saved.until - RETURN_SECONDS, self.wall(), identities)
+            self.sessions.timers.call_at(
+                self.sessions.now() + RETURN_SECONDS, partial(self._reopenings.__delitem__, room.id)
+            )
+        self.follow(room)
+
     def follow(self, room: Room) -> None:
         """Bring the record and a room that has opened, was taken over or has merged up to date with each other."""
         room.rules.returning = {name: until for name, until in room.returning.items() if _is_awaited(room, name)}
         before = self._stop(room.id) or _Schedule()
-        if (record := self.find(room.id)) is not NO_RECORD or _lock_decisions(room):
+        if (record := self.find(room.id)) is not NO_RECORD or _lock_decisions(room.rules):
             is_split = self._has_lost_node(counts_closed_links=before.may_have_copy or bool(room.returning))
             self._schedules[room.id] = _Schedule(may_have_copy=is_split)
             self._merge(room, record)
@@ -134,7 +156,7 @@ class RuleStore:
             schedule.saved_until = max(schedule.saved_until, saved.until)
             if saved.epoch == room.log.epoch:  # an earlier state of this very room
                 record = replace(record, saved=None)
-        table = _table_of(record, has_prepared_lock=room.lock is not None and not _lock_decisions(room))
+        table = _table_of(record, has_prepared_lock=room.lock is not None and not _lock_decisions(room.rules))
         if not _covers(rules.table, table):
             if record.saved is not None:
                 rules.merge_standings(record.saved.standings, table, {})
@@ -152,16 +174,44 @@ class RuleStore:
     def _on_entry(self, entry: VersionedEntry) -> None:
         if entry.kind == LOCK_KIND and (saved := self._interrupted.pop(entry.id, None)) is not None:
             self._keep_interrupted(entry, saved)
+        saved = self.find(entry.id).saved if entry.id in self._reopenings else None
         if (room := self.sessions.rooms.get(entry.id)) is not None:
             self._merge(room, self.find(room.id))
-            if _lock_decisions(room) and not self._has_lock_of(room):
+            if _lock_decisions(room.rules) and not self._has_lock_of(room):
                 self._write_soon(room)
+        if saved is not None:
+            self._withdraw_outdated(entry.id, saved.standings.removed)
+
+    def _on_meeting_end(self, entry: VersionedEntry) -> None:
+        """End the rights from a meeting that had ended before its room reopened. The participants may rely on its lock."""
+        reopening = self._reopenings.get(entry.id)
+        if reopening is not None and reopening.saved_at <= entry.end < reopening.opened_at:
+            self._withdraw_outdated(entry.id, reopening.identities)
+
+    def _withdraw_outdated(self, id: str, identities: set[str]) -> None:
+        """End the promotions and admissions with which a room has reopened for these identities, at most once for each."""
+        reopening, room, now = self._reopenings[id], self.sessions.rooms.get(id), self.wall()
+        if not (outdated := identities & reopening.identities):
+            return
+        reopening.identities -= outdated
+        if room is None:
+            self._withdraw_from_record(id, outdated, "")
+            return
+        for identity in sorted(outdated):
+            assigned = room.rules.table.get(("role", identity, ""))
+            if assigned and assigned[-1].stamp.at > reopening.opened_at * 1e6:  # a decision of the present meeting
+                continue
+            room.withdraw_standing(identity, now)
+            if (present := room.find_participant(identity)) and (claims := present.session.claims):
+                room.set_role(present, decide_entry(claims, room.rules, None, now).role, EXTERNAL_ACTOR, lists=False)
+        self._write_soon(room)
 
     def _keep_interrupted(self, entry: VersionedEntry, saved: SavedRules) -> None:
         """Add this disk's saved rules to a newer record, from a node that has started earlier and has reopened the room."""
         record = self.find(entry.id)
         newer = record.saved or replace(saved, table={}, standings=Standings())
-        if record is not NO_RECORD and not _covers(newer.table, saved.table):
+        is_known = _covers(newer.table, saved.table) and saved.standings.removed <= newer.standings.removed
+        if record is not NO_RECORD and not is_known:
             rules = self.load(entry.id, replace(record, saved=saved), has_prepared_lock=False)
             rules.merge_standings(newer.standings, newer.table, {})
             merged = replace(saved, table=merge_tables(newer.table, saved.table), standings=rules.standings)
@@ -187,6 +237,39 @@ class RuleStore:
         if room.id in self._schedules:
             self._write_soon(room)
 
+    def decide_for_closed(self, id: str, values: Values, author: str) -> None:
+        """Make decisions in the saved rules of a closed room, if it has any."""
+        if values and (record := self.find(id)).saved is not None:
+            rules = self.load(id, record, has_prepared_lock=False)
+            rules.decide(values, author, by=None)
+            self._rewrite(id, record, rules)
+
+    def withdraw_from_closed(self, identity: str, scope: str, author: str) -> None:
+        """End the promotion and the admissions of an identity in the records of closed rooms. An empty `scope` is all rooms."""
+        encoded = msgspec.msgpack.encode(identity)
+        for id in [scope] if scope else [entry.id for entry in self.store.after(LOCK_KIND) if encoded in entry.body]:
+            if id not in self.sessions.rooms and not id.startswith(REGISTRY):
+                self._withdraw_from_record(id, {identity}, author)
+
+    def _withdraw_from_record(self, id: str, identities: set[str], author: str) -> None:
+        record = self.find(id)
+        may_be_open = self.store.has_others() and (record.saved is None or record.saved.epoch)
+        if may_be_open or not (record.lock or record.saved):
+            return
+        rules = self.load(id, record, has_prepared_lock=False)
+        for identity in sorted(identities & {*record.members, *rules.standings.by_identity}):
+            rules.standings.withdraw(identity, self.wall())
+        if rules.lock is not None and identities & rules.lock.admit:
+            rules.decide({LOCK: replace(rules.lock, admit=rules.lock.admit - identities)}, author, by=None)
+        self._rewrite(id, replace(record, members=record.members - identities), rules)
+
+    def _rewrite(self, id: str, record: StoredRules, rules: RoomRules) -> None:
+        """Replace the rules in the record of a closed room, which keeps its expiry time."""
+        entry, decisions = self.store.get(LOCK_KIND, id), _lock_decisions(rules)
+        saved = record.saved and replace(record.saved, table=_saved_table(rules), standings=rules.standings)
+        until = max(saved.until if saved else 0.0, entry.end if entry else 0.0)
+        self._put(id, StoredRules(rules.lock if decisions else None, decisions, record.members, saved), until)
+
     def drop(self, id: str, *, only_lock: bool = False) -> Change[None]:
         """Delete the record of a closed room, or only its lock. Raise ProtocolError unavailable."""
         record = self.find(id)
@@ -195,6 +278,8 @@ class RuleStore:
         if only_lock and record.saved is not None:
             record.saved.table.pop(LOCK, None)
             self._put(id, replace(record, lock=None, decisions=()), record.saved.until)
+        elif record.saved is not None:
+            self._record_meeting_end(id)
 
     def _write(self, room: Room, *, is_closing: bool = False) -> None:
         """Write the room's record unless it is up to date, and schedule the next check."""
@@ -209,12 +294,12 @@ class RuleStore:
             self._put(room.id, record, until)
 
     def _record_of(self, room: Room, saved_until: float, epoch: int) -> StoredRules:
-        decisions, saved = _lock_decisions(room), None
+        decisions, saved = _lock_decisions(room.rules), None
         if saved_until > self.wall():
             standings, saved_at = Standings({**room.standings.by_identity}), saved_until - RETURN_SECONDS
             for participant in filter(None, map(room.find_participant, room.standings.by_identity)):
                 standings.record_leave(participant, room.role_revocations, saved_at, needs_pass=False)
-            saved = SavedRules(_saved_table(room), standings, room.call, saved_until, epoch)
+            saved = SavedRules(_saved_table(room.rules), standings, room.call, saved_until, epoch)
         members = frozenset(_members(room, self.wall()) if room.lock or saved else ())
         return StoredRules(room.lock if decisions else None, decisions, members, saved)
 
@@ -232,7 +317,7 @@ class RuleStore:
         if (entry := self.store.get(LOCK_KIND, room.id)) is None:
             return room.lock is None
         is_lasting = entry.gone or entry.end > self._deadline(OUTAGE_SECONDS + CHECK_SECONDS)
-        return is_lasting and self.find(room.id).decisions == _lock_decisions(room)
+        return is_lasting and self.find(room.id).decisions == _lock_decisions(room.rules)
 
     def _deadline(self, seconds: float) -> float:
         """Return the time after `seconds` by the clock that is furthest ahead, so that a record expires early at no node."""
@@ -283,6 +368,8 @@ class RuleStore:
         if schedule is None:
             return
         if reason == "kicked" or session.moves_by:
+            if (reopening := self._reopenings.get(room.id)) is not None:
+                reopening.identities.discard(participant.identity)
             self._write_soon(room)
         elif reason == "timeout" and self.cluster is not None and self._has_lost_node():
             failed_at = session.lost_at - (sessions.failure_noticed_by() - sessions.now()) - 1.0  # at the earliest
@@ -297,6 +384,8 @@ class RuleStore:
         schedule, stored = self._stop(room.id) or _Schedule(), self.find(room.id)
         until = max(room.returning.values(), default=0.0) if _has_rules(room) else 0.0
         record, after_outage = self._record_of(room, until, 0), self._deadline(OUTAGE_SECONDS + RENEW_SECONDS)
+        if stored.saved is not None and record.saved is None:
+            self._record_meeting_end(room.id)
         is_interrupted = bool(room.returning) and self.sessions.capacity.is_ending(room.id)
         if record.lock is not None and (is_interrupted or (schedule.may_have_copy and self._has_lost_node())):
             members = record.members.union(filter(partial(_is_awaited, room), stored.members))
@@ -310,6 +399,11 @@ class RuleStore:
                 self._put(room.id, record, after_outage)
         elif stored.lock or stored.saved:
             self._put(room.id, NO_RECORD, self.wall())
+
+    def _record_meeting_end(self, id: str) -> None:
+        """Tell stopped nodes that their saved rules are outdated. The room's own record would yield to a reopened room's."""
+        if self.cluster is not None:
+            self.store.write_behind([VersionedEntry(MEETING_END_KIND, id, 0, self.wall(), gone=True)])
 
     def _has_lost_node(self, *, counts_closed_links: bool = True) -> bool:
         since, cluster = self.sessions.now() - OUTAGE_SECONDS, self.cluster
@@ -337,21 +431,21 @@ def _covers(table: Table, other: Table) -> bool:
     return merge_tables(table, other) == table
 
 
-def _lock_decisions(room: Room) -> Register:
-    register = room.rules.table.get(LOCK, ())
+def _lock_decisions(rules: RoomRules) -> Register:
+    register = rules.table.get(LOCK, ())
     return register if is_decided(register) else ()
 
 
-def _saved_table(room: Room) -> Table:
-    table = {key: register for key, register in room.rules.table.items() if key[0] in KINDS and KINDS[key[0]].is_saved}
-    if _lock_decisions(room):
+def _saved_table(rules: RoomRules) -> Table:
+    table = {key: register for key, register in rules.table.items() if key[0] in KINDS and KINDS[key[0]].is_saved}
+    if _lock_decisions(rules):
         del table[LOCK]
     return table
 
 
 def _has_rules(room: Room) -> bool:
     """Return whether a room has anything to save that a new room would lack."""
-    return not room.id.startswith(REGISTRY) and bool(room.lock or _saved_table(room))
+    return not room.id.startswith(REGISTRY) and bool(room.lock or _saved_table(room.rules))
 
 
 def _members(room: Room, now: float) -> Iterable[str]:

@@ -116,3 +116,51 @@ def test_crash_after_the_stop_of_another_node_brings_back_no_withdrawn_right() -
         cluster.kill(name, with_machine=True)
     cluster.boot("b")
     assert cluster.rules_at("b")[:2] == ("participant", "participant")
+
+
+def reopen_at_outdated_node(cluster: Meeting, action: str) -> None:
+    """Stop b and c, let the owner act at the node a, which has stopped earlier, and start all nodes."""
+    cluster.shut_down("b", "c")
+    cluster.boot("a")
+    cluster.enter_at("a", "otto", role="owner").call(action)
+    cluster.boot("bc")
+
+
+@pytest.mark.parametrize("action", ["roomInfo", "lockRoom", "leave"])
+def test_kick_that_the_first_node_has_missed_holds_once_another_node_returns(action: str) -> None:
+    cluster = Meeting(is_locked=True)
+    cluster.shut_down("a")
+    cluster.otto.call("kickUser", identity="paul")
+    reopen_at_outdated_node(cluster, action)
+    with pytest.raises(Refusal, match="room_locked"):
+        cluster.rejoin("b", "paul")
+    cluster.rejoin("b", "mona")
+
+
+@pytest.mark.parametrize("action", ["roomInfo", "lockRoom", "leave"])
+def test_participants_of_an_ended_meeting_do_not_pass_the_lock_of_the_next(action: str) -> None:
+    cluster = Meeting(is_locked=True)
+    cluster.shut_down("a")
+    for client in cluster.mona, cluster.paul, cluster.otto:
+        client.call("leave")
+    cluster.enter_at("c", "olga", role="owner").call("lockRoom")
+    reopen_at_outdated_node(cluster, action)
+    with pytest.raises(Refusal, match="room_locked"):
+        cluster.rejoin("b", "paul")
+
+
+@pytest.mark.parametrize("is_promoted_again", [False, True])
+def test_kicked_participant_who_has_joined_at_the_first_node_loses_the_old_promotion(is_promoted_again: bool) -> None:
+    cluster = Meeting()
+    cluster.shut_down("a")
+    cluster.otto.call("kickUser", identity="paul")
+    cluster.shut_down("b", "c")
+    cluster.boot("a")
+    paul, joined = cluster.rejoin("a", "paul")
+    assert joined["you"]["role"] == "presenter"
+    cluster.advance(1)
+    if is_promoted_again:
+        cluster.enter_at("a", "otto", role="owner").call("setRole", peer=paul.peer, role="moderator")
+    cluster.boot("bc")
+    room = cluster.nodes[cluster.owner("room")].plane.sessions.rooms["room"]
+    assert room.participants[paul.peer].role == ("moderator" if is_promoted_again else "participant")

@@ -9,6 +9,7 @@ from harness.plane import Refusal, Stage, make_plane, save_rooms
 from harness.settings import node_settings
 from palaver.rooms.rule_values import PreparedRoomSettings
 from palaver.rooms.standings import RETURN_SECONDS
+from palaver.signaling.administration import OPERATOR
 from unit.signaling.test_changed_grants import set_grants
 from unit.signaling.test_prepared_rooms import change, prepare
 
@@ -164,3 +165,30 @@ def test_other_nodes_reopen_a_saved_room_and_admit_its_participants_after_a_take
     cluster.enter_at(cluster.owner(), "bob")
     with pytest.raises(Refusal, match="room_locked"):
         cluster.enter_at(cluster.owner(), "eve")
+
+
+@pytest.mark.parametrize("scope", ["room", ""])
+@pytest.mark.parametrize("is_crash", [False, True])
+def test_ban_before_the_room_reopens_ends_promotions_and_admissions(stage: Stage, scope: str, is_crash: bool) -> None:
+    otto, paul = stage.enter("otto", role="owner"), stage.enter("paul")
+    for identity in "alice", "bob":
+        stage.enter(identity)
+    otto.call("setRole", peer=paul.peer, role="moderator")
+    otto.call("lockRoom", admit=["lisa"])
+    if not is_crash:
+        save_rooms(stage.plane)
+    stage.plane = make_plane(stage)
+    for identity in "paul", "alice", "lisa":
+        stage.plane.administration.ban(identity, scope, 1, "", OPERATOR)
+        stage.advance(2)
+        assert_locked_out(stage, identity)
+    stage.enter("bob")
+
+
+def test_prepared_values_that_the_operator_sets_again_replace_saved_ones(stage: Stage) -> None:
+    prepare(stage.plane, attributes={"title": "Plenum"}, maxPeers=10)
+    stage.enter("otto", role="owner").call("updateRoom", attributes={"title": "Party", "theme": "dark"}, maxPeers=20)
+    restart(stage)
+    change(stage.plane, attributes={"title": "Plenum"}, maxPeers=10)
+    room = stage.connect().join(token=stage.token("alice"))["room"]
+    assert (room["attributes"], room["maxPeers"]) == ({"title": "Plenum", "theme": "dark"}, 10)
