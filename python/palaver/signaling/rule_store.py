@@ -204,7 +204,7 @@ class RuleStore:
             room.withdraw_standing(identity, now)
             if (present := room.find_participant(identity)) and (claims := present.session.claims):
                 room.set_role(present, decide_entry(claims, room.rules, None, now).role, EXTERNAL_ACTOR, lists=False)
-        self._write_soon(room)
+        self._set_timer(room, self.sessions.now())  # an immediate write would replace a record that is about to merge
 
     def _keep_interrupted(self, entry: VersionedEntry, saved: SavedRules) -> None:
         """Add this disk's saved rules to a newer record, from a node that has started earlier and has reopened the room."""

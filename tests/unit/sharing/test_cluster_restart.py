@@ -139,14 +139,16 @@ def test_kick_that_the_first_node_has_missed_holds_once_another_node_returns(act
 
 @pytest.mark.parametrize("action", ["roomInfo", "lockRoom", "leave"])
 def test_participants_of_an_ended_meeting_do_not_pass_the_lock_of_the_next(action: str) -> None:
-    cluster = Meeting(is_locked=True)
+    cluster = Meeting()
+    cluster.otto.call("lockRoom", admit=["lisa"])
     cluster.shut_down("a")
     for client in cluster.mona, cluster.paul, cluster.otto:
         client.call("leave")
     cluster.enter_at("c", "olga", role="owner").call("lockRoom")
     reopen_at_outdated_node(cluster, action)
-    with pytest.raises(Refusal, match="room_locked"):
-        cluster.rejoin("b", "paul")
+    for identity in "paul", "lisa":
+        with pytest.raises(Refusal, match="room_locked"):
+            cluster.enter_at("b", identity)
 
 
 @pytest.mark.parametrize("is_promoted_again", [False, True])
