@@ -48,6 +48,10 @@ def test_both_rooms_are_audited_after_each_fault() -> None:
             assert any(outage.repaired < audit.sent < outage.ended for audit in history.audits)
 
 
+def test_node_that_is_added_during_a_partition_ends_no_session_of_the_other_side() -> None:
+    assert judge(*simulate(Scenario(403, 4, "refuse", ("grow_apart",)))).violations == []
+
+
 class ProxiedTestbed(SimulatedTestbed):
     """Testbed whose links pass a proxy, which closes both ends of a link when the network splits."""
 

@@ -14,6 +14,8 @@ from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS, CallLater, Li
 from palaver.rooms.event_ids import SLOTS
 from palaver.sharing import wire
 
+NEW_MEMBER_SECONDS: Final = 10.0
+"""Time after its link began in which a member is told of lost nodes, in seconds. A loss is noticed only at the link timeout."""
 SETTLE_TIMEOUT_SECONDS: Final = 5.0
 """Maximum time that a node waits for answers of all members after a start or a stall, in seconds. The node owns no rooms
 meanwhile, because a member may already own them."""
@@ -80,6 +82,7 @@ class NodeRoster:
         """Whether this node and its linked members are in more than one region."""
         self.lost_at: dict[str, float] = {}
         """Times at which links ended, by node id, for unreachable nodes that may still own rooms."""
+        self._linked_at: dict[NodeIncarnation, float] = {}
         self.closed_at: dict[str, float] = {}
         """Times at which links were closed without a drain, by node id. A killed process looks the same as a failed proxy."""
         self.disconnects_until = -math.inf
@@ -272,11 +275,12 @@ class NodeRoster:
 
     def linked(self, member: NodeIncarnation) -> None:
         self._statuses[member] = UNANNOUNCED
+        self._linked_at[member] = self.clock()
         self.lost_at.pop(member.node, None)
         self.closed_at.pop(member.node, None)
         self.refused.discard(member.node)
         if self.is_settled:
-            self.links.send(member, wire.encode(self._own_status))
+            self._send_status_with_losses(member)
         else:  # The member sends the list of its rooms before its answer.
             self._probe(member)
             if self._is_overdue and len(self._statuses) == 1:  # a new node has found its cluster late
@@ -287,12 +291,25 @@ class NodeRoster:
         self.disconnects_until = max(self.disconnects_until, self.clock())
         if self._statuses.pop(member).weight:
             (self.closed_at if has_ended else self.lost_at)[member.node] = self.clock()
+        new_since = max(self._linked_at.pop(member), self.clock() - NEW_MEMBER_SECONDS)
         if has_ended:
             self._slotless.discard(member.node)
+        elif self.is_settled:
+            for newcomer in [other for other, linked_at in self._linked_at.items() if linked_at > new_since]:
+                self._send_status_with_losses(newcomer)
         self._unconfirmed.discard(member)
         self.report_change()
 
+    def _send_status_with_losses(self, member: NodeIncarnation) -> None:
+        """Tell a member that may have started during a partition about the other side, where clients may have their sessions."""
+        ages = {node: self.clock() - lost_at for node, lost_at in [*self.lost_at.items()][-SLOTS:]}
+        self.links.send(member, wire.encode(replace(self._own_status, lost_nodes=ages)))
+
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
+        if status.lost_nodes:
+            for node in status.lost_nodes.keys() - self.statuses.keys():
+                self.lost_at.setdefault(node, self.clock() - status.lost_nodes[node])
+            status = replace(status, lost_nodes={})
         if status.requires_app:
             self._require_app()
         before, self._statuses[member] = self._statuses[member], status

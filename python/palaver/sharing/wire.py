@@ -228,6 +228,8 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     """Name, version and checksum of the callbacks of the sender's App. Empty without one, and from releases before 0.6."""
     requires_app: bool = False
     """Whether the sender knows that the cluster has an application, even if no node runs it at present."""
+    lost_nodes: dict[str, float] = {}
+    """Seconds since the sender lost each unreachable node. Only for a new member, which may never have met these nodes."""
 
 
 class ConsensusStatus(Message, frozen=True):
