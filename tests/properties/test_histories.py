@@ -52,6 +52,10 @@ def test_node_that_is_added_during_a_partition_ends_no_session_of_the_other_side
     assert judge(*simulate(Scenario(403, 4, "refuse", ("grow_apart",)))).violations == []
 
 
+def test_lock_outlasts_sessions_that_expire_while_their_room_has_no_majority() -> None:
+    assert judge(*simulate(Scenario(677, 2, "refuse", ("crash_and_split",)))).violations == []
+
+
 class ProxiedTestbed(SimulatedTestbed):
     """Testbed whose links pass a proxy, which closes both ends of a link when the network splits."""
 

@@ -66,6 +66,8 @@ class _Schedule(Struct):
     """Whether a lost node may continue the room, because the room or a participant has been cut off from that node."""
     saved_until: float = 0.0
     """Expiry time of the saved rules, in seconds since the Unix epoch."""
+    followed_at: float = -math.inf
+    """Time of the last takeover or merge, in monotonic seconds. Before it, a disconnected client may have found no owner."""
     written_at: float = -math.inf
     """Time of the last write, in monotonic seconds."""
     timer: Timer | None = None
@@ -145,7 +147,7 @@ class RuleStore:
         before = self._stop(room.id) or _Schedule()
         if (record := self.find(room.id)) is not NO_RECORD or _lock_decisions(room.rules):
             is_split = self._has_lost_node(counts_closed_links=before.may_have_copy or bool(room.returning))
-            self._schedules[room.id] = _Schedule(may_have_copy=is_split)
+            self._schedules[room.id] = _Schedule(may_have_copy=is_split, followed_at=self.sessions.now())
             self._merge(room, record)
             self._write(room)
 
@@ -362,7 +364,8 @@ class RuleStore:
 
     def _on_leave(self, room: Room, participant: Participant, reason: LeaveReason) -> None:
         session, sessions, schedule = participant.session, self.sessions, self._schedules.get(room.id)
-        had_no_node = reason == "timeout" and sessions.capacity.is_ending(room.id)
+        had_no_owner = schedule is not None and session.lost_at < schedule.followed_at
+        had_no_node = reason == "timeout" and (had_no_owner or sessions.capacity.is_ending(room.id))
         if had_no_node and _may_return(room, participant) and len(room.returning) < _member_limit(room):
             room.returning[participant.identity] = self.wall() + RETURN_SECONDS
         if schedule is None:
