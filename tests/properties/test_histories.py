@@ -56,6 +56,10 @@ def test_lock_outlasts_sessions_that_expire_while_their_room_has_no_majority() -
     assert judge(*simulate(Scenario(677, 2, "refuse", ("crash_and_split",)))).violations == []
 
 
+def test_delayed_resume_at_the_other_side_leaves_the_ticket_of_the_client_valid() -> None:
+    assert judge(*simulate(Scenario(1750, 2, "refuse", ("flap", "crash_two")))).violations == []
+
+
 class ProxiedTestbed(SimulatedTestbed):
     """Testbed whose links pass a proxy, which closes both ends of a link when the network splits."""
 

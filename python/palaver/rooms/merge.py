@@ -261,6 +261,9 @@ class _RoomMerger(Struct, frozen=True):
         ours, theirs = session.token_claims, remote.session.token_claims
         if ours and theirs and ours.role != theirs.role:
             self._merge_role(participant, record.role)
+        if old_sink is not None and remote.session.previous_ticket and session.ticket != remote.session.ticket:
+            # The remote resume is unconfirmed, and may be a delayed attempt that the client had given up for this one.
+            remote.session.previous_ticket = session.ticket
         for name in ("claims", "decision", "ticket", "previous_ticket", "renews_at", "connected_at"):
             setattr(session, name, getattr(remote.session, name))
         self.room.set_grants(participant, record.grants)
