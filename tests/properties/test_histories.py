@@ -48,16 +48,21 @@ def test_both_rooms_are_audited_after_each_fault() -> None:
             assert any(outage.repaired < audit.sent < outage.ended for audit in history.audits)
 
 
-def test_node_that_is_added_during_a_partition_ends_no_session_of_the_other_side() -> None:
-    assert judge(*simulate(Scenario(403, 4, "refuse", ("grow_apart",)))).violations == []
+RARE_SEEDS = {
+    "a node that is added during a partition replaces the missing voter": 403,
+    "all sessions of a locked room expire while it has no majority": 677,
+    "an abandoned resume arrives late at the other side": 1750,
+    "a thawed home has an old request of a suspended session": 5042,
+    "only another member has recently reached the session's owner": 5136,
+    "an abandoned socket follows the room before a resume is answered": 9059,
+}
 
 
-def test_lock_outlasts_sessions_that_expire_while_their_room_has_no_majority() -> None:
-    assert judge(*simulate(Scenario(677, 2, "refuse", ("crash_and_split",)))).violations == []
-
-
-def test_delayed_resume_at_the_other_side_leaves_the_ticket_of_the_client_valid() -> None:
-    assert judge(*simulate(Scenario(1750, 2, "refuse", ("flap", "crash_two")))).violations == []
+@pytest.mark.slow
+@pytest.mark.untimed
+@pytest.mark.parametrize("situation", RARE_SEEDS)
+def test_rare_history_has_no_violation(situation: str) -> None:
+    assert judge(*simulate(scenario_of(RARE_SEEDS[situation]))).violations == []
 
 
 class ProxiedTestbed(SimulatedTestbed):

@@ -412,7 +412,7 @@ class WorkerHandoff:
                 connection.close(CloseCode.SHUTDOWN, "this node is full")
                 return
             connection.bearer, connection.may_reset = attached.token, client.may_reset
-            self._signaling.connected(connection, attached.session, attached.last_seq, attached.room)
+            self._signaling.connected(connection, attached.session, attached.last_seq, attached.room, attached.ticket)
             self._gateway.handle_messages(connection, client.messages)
 
         self._gateway.adopt_socket(connected, attached.address, attached.host, attached.binary, begin, client.tls)

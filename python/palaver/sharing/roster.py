@@ -308,7 +308,7 @@ class NodeRoster:
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
         if status.lost_nodes:
             for node in status.lost_nodes.keys() - self.statuses.keys():
-                self.lost_at.setdefault(node, self.clock() - status.lost_nodes[node])
+                self.lost_at[node] = max(self.lost_at.get(node, -math.inf), self.clock() - status.lost_nodes[node])
             status = replace(status, lost_nodes={})
         if status.requires_app:
             self._require_app()

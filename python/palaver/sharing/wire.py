@@ -108,6 +108,8 @@ class ClientAttached(Message, frozen=True, tag="Arrived"):
     last_seq: int | None = None
     """Sequence number of the last event that the client has received, if the room has moved to the receiver; None before a
     join."""
+    ticket: str = ""
+    """Resume ticket of this socket. Empty before a join, and from releases before 0.7."""
 
 
 class ClientDetached(Message, frozen=True, tag="Gone"):

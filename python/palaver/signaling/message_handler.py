@@ -152,12 +152,18 @@ class SignalingMessageHandler:
     # --- interface for the gateway ---
 
     def connected(
-        self, connection: Connection, session: str | None = None, last_seq: int | None = None, room: str = NO_ROOM
+        self,
+        connection: Connection,
+        session: str | None = None,
+        last_seq: int | None = None,
+        room: str = NO_ROOM,
+        ticket: str = "",
     ) -> None:
         """Register a new client connection.
 
         `session` is the id of a session that began at another node. `last_seq` is given if this node has taken over the client's
-        `room`, and is the last event that the client has received. Raise ValueError if a program registers a connection twice.
+        `room`, and is the last event that the client has received. `ticket` is then the resume ticket of the socket, if known.
+        Raise ValueError if a program registers a connection twice.
         """
         if session is None:
             check_connection(connection, "the connection must be")
@@ -168,7 +174,7 @@ class SignalingMessageHandler:
         caller.is_forwarded = session is not None
         self._callers[connection.id] = caller
         if last_seq is not None:
-            caller.wanted_room = room
+            caller.wanted_room, caller.session.ticket = room, ticket
             if self._turns.must_wait(room, is_urgent=False):
                 self._start_backlog(caller, room, last_seq)
             else:
@@ -283,11 +289,12 @@ class SignalingMessageHandler:
     def _attach_to_moved_session(self, caller: ClientConnectionState, last_seq: int) -> None:
         """Attach a connection to its session in a room that this node has taken over from another node.
 
-        Close the connection with STATE_GAP if the client has to resume: its session is unknown, already has another socket, or
-        `last_seq` comes from the other side of a partition.
+        Close the connection with STATE_GAP if the client has to resume: its session is unknown, has had a later socket, or
+        `last_seq` comes from the other side of a partition. A socket that the client has given up would repeat old requests.
         """
         connection, session = caller.connection, self.sessions.sessions.get(caller.session.session_id)
-        if session is None or session.sink is not None or session.is_foreign_seq(last_seq):
+        is_replaced = session and (session.sink is not None or caller.session.ticket not in ("", session.ticket))
+        if session is None or is_replaced or session.is_foreign_seq(last_seq):
             self.sessions.end(caller.session, "left")
             connection.close(CloseCode.STATE_GAP, "the session was not transferred with its room: resume")
             return

@@ -146,7 +146,9 @@ class ClientProxies:
         elif owner is None or owner == self.links.me:
             self._forget(proxy)
             connection.bearer = proxy.token
-            self.signaling.connected(connection, resume_point.session, resume_point.last_seq, proxy.room)
+            self.signaling.connected(
+                connection, resume_point.session, resume_point.last_seq, proxy.room, resume_point.ticket
+            )
             if owner is None:
                 self._reject_requests(connection, buffered)
             else:
@@ -161,6 +163,7 @@ class ClientProxies:
                 resume_point.session,
                 proxy.token,
                 resume_point.last_seq,
+                resume_point.ticket,
             )
             if self.hand_off is not None and self.hand_off(owner, attached, connection, buffered):
                 self._forget(proxy)

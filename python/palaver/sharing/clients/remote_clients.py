@@ -157,7 +157,7 @@ class RemoteClients:
             outboxes=self._outboxes, links=self._links, link=link, home=home, id=self._next_id(), attached=message
         )
         link.remote_clients[message.client] = client
-        self._signaling.connected(client, message.session, message.last_seq, message.room)
+        self._signaling.connected(client, message.session, message.last_seq, message.room, message.ticket)
 
     def received(self, home: NodeIncarnation, batch: wire.MessagesFromClient) -> None:
         client = self._clients_of(home).get(batch.client)

@@ -20,6 +20,7 @@ class _RequestFields(Struct):
 
 class _IdField(Struct):
     id: str
+    ticket: str = ""
 
 
 class _ReplyResult(Struct):
@@ -75,11 +76,13 @@ class ResumePoint(RequestTracker):
     class tracks ordinary JSON messages; this class decodes all others.
     """
 
-    __slots__ = ("_decode_messages", "_decode_request", "binary", "room", "session")
+    __slots__ = ("_decode_messages", "_decode_request", "binary", "room", "session", "ticket")
 
     def __init__(self, session: str, binary: bool) -> None:
         self.binary = binary
         self.session = session
+        self.ticket = ""
+        """Resume ticket that the client has received on this socket."""
         self.room = ""
         """Id of the room that the client has joined; empty before the join."""
         self._decode_request, self._decode_messages = _READERS[binary]
@@ -111,6 +114,7 @@ class ResumePoint(RequestTracker):
             self.unanswered.pop(reply.id, None)
             if reply.result is not UNSET and type(reply.result.session) is _IdField:
                 self.session, self.last_seq = reply.result.session.id, reply.result.seq
+                self.ticket = reply.result.session.ticket
                 if type(reply.result.room) is _IdField:
                     self.room = reply.result.room.id
 
