@@ -14,6 +14,8 @@ from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS, CallLater, Li
 from palaver.rooms.event_ids import SLOTS
 from palaver.sharing import wire
 
+REPLACED_LINK_SECONDS: Final = 0.05
+"""Age up to which a closed link suggests no exit, in seconds. A member closes a new link that has crossed with an indirect one."""
 NEW_MEMBER_SECONDS: Final = 10.0
 """Time after its link began in which a member is told of lost nodes, in seconds. A loss is noticed only at the link timeout."""
 SETTLE_TIMEOUT_SECONDS: Final = 5.0
@@ -289,8 +291,9 @@ class NodeRoster:
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
         self.disconnects_until = max(self.disconnects_until, self.clock())
+        is_closed = has_ended and self.clock() > self._linked_at[member] + REPLACED_LINK_SECONDS
         if self._statuses.pop(member).weight:
-            (self.closed_at if has_ended else self.lost_at)[member.node] = self.clock()
+            (self.closed_at if is_closed else self.lost_at)[member.node] = self.clock()
         new_since = max(self._linked_at.pop(member), self.clock() - NEW_MEMBER_SECONDS)
         if has_ended:
             self._slotless.discard(member.node)
