@@ -15,7 +15,7 @@ from palaver.rooms.event_ids import SLOTS
 from palaver.sharing import wire
 
 REPLACED_LINK_SECONDS: Final = 0.05
-"""Age up to which a closed link suggests no exit, in seconds. A member closes a new link that has crossed with an indirect one."""
+"""Age up to which a closed link suggests no exit, in seconds. A member closes a new link that crosses an indirect one."""
 NEW_MEMBER_SECONDS: Final = 10.0
 """Time after its link began in which a member is told of lost nodes, in seconds. A loss is noticed only at the link timeout."""
 SETTLE_TIMEOUT_SECONDS: Final = 5.0
