@@ -104,7 +104,8 @@ def replicated_state(snapshot: Snapshot, now: float) -> dict[str, Any]:
     """Return the fields of a snapshot by path, without those that may be out of date in a replica.
 
     A successor expires audio levels, early candidates and old events by its own timers, and sets `last_seq` when a client
-    resumes. A quality score and its measurements are replicated when the score is announced.
+    resumes. A quality score and its measurements are replicated when the score is announced. A client repeats its
+    acknowledgment, which is therefore replicated only if it extends to events for others.
     """
     decoded = msgspec.msgpack.decode(msgspec.msgpack.encode(snapshot), type=Snapshot)
     room = decoded.room
@@ -125,7 +126,7 @@ def replicated_state(snapshot: Snapshot, now: float) -> dict[str, Any]:
             for transport in participant.transports
         ]
         fields["quality"] = participant.quality.announced
-        fields["session"] = msgspec.structs.replace(participant.session, last_seq=0)
+        fields["session"] = msgspec.structs.replace(participant.session, last_seq=0, seq_seen=0, seq_done=0)
         state |= {f"{participant.peer}.{name}": value for name, value in fields.items()}
     for connection in decoded.connections:
         for batches in connection.early_candidates.values():

@@ -1,13 +1,18 @@
 /** Audio level of a microphone, and detection of speech. */
 
 import { onGesture } from "./palaver-dom.js";
+import type { AudioLevel, AudioLevelResult } from "./protocol.js";
 
 /** Interval between two measurements of the audio level, in ms. */
 const MEASURE_MS = 100;
 /** Number of samples per measurement. 8192 samples last 170 ms at 48 kHz, so successive measurements overlap. */
 const SAMPLES = 8192;
-/** Interval at which continued speech is reported, in ms. */
-const REPORT_MS = 1000;
+/** Intervals between reports of speech, in ms: by default, if the node holds them, and if the media node detects the speech itself. */
+const REPORT_MS = { unconfirmed: 1000, held: 5000, detected: 60_000 };
+/** Time for which the node is asked to hold a report, in ms. */
+const HOLD_MS = 7000;
+/** Length of the silence that ends speech, in ms. */
+const PAUSE_MS = 1500;
 /** Minimum audio level that counts as speech, as the root mean square of the samples. */
 const SPEECH_LEVEL = 0.02;
 /** Factor from the RMS audio level to the filled fraction of a level meter. Normal speech should fill about half. */
@@ -57,14 +62,40 @@ function measure(track: MediaStreamTrack, onLevel: (level: number) => void): () 
   return end;
 }
 
-/** Return a listener for audio levels that calls `onSpeech` at most once a second while the level indicates speech. */
-export function detectSpeech(onSpeech: (level: number) => void): (level: number) => void {
-  let reportedAt = -REPORT_MS;
-  return (level) => {
-    if (level <= SPEECH_LEVEL || performance.now() - reportedAt < REPORT_MS) return;
-    reportedAt = performance.now();
-    onSpeech(level);
-  };
+/** Reporter of the user's speech to the node: its start, its end, and as few repetitions as the node's replies ask for. */
+export class SpeechReporter {
+  /** Time and interval of the latest report, in ms. */
+  #latest = { at: 0, intervalMs: 0 };
+  /** Whether the node holds a report until its end is reported. Nodes before release 0.7.0 do not. */
+  #needsEnd = false;
+  #endTimer: ReturnType<typeof setTimeout> | undefined;
+
+  constructor(private readonly send: (params: AudioLevel) => Promise<AudioLevelResult>) {}
+
+  onLevel(level: number): void {
+    if (level <= SPEECH_LEVEL) return;
+    clearTimeout(this.#endTimer);
+    this.#endTimer = setTimeout(() => this.#end(), PAUSE_MS); // a timer, because an ended track has no more levels
+    if (performance.now() - this.#latest.at < this.#latest.intervalMs) return;
+    const report = (this.#latest = { at: performance.now(), intervalMs: REPORT_MS.unconfirmed });
+    this.#needsEnd = true;
+    this.send({ level, holdMs: HOLD_MS }).then(({ holdMs }) => {
+      if (report !== this.#latest) return;
+      this.#needsEnd = Boolean(holdMs);
+      if (holdMs !== undefined) report.intervalMs = holdMs ? REPORT_MS.held : REPORT_MS.detected;
+    }, () => {});
+  }
+
+  /** Report the next speech at once, because the node or the media connection has changed. */
+  reset(): void {
+    this.#latest = { at: 0, intervalMs: 0 };
+  }
+
+  #end(): void {
+    if (!this.#needsEnd) return;
+    this.reset();
+    this.send({ level: 0, holdMs: 0 }).catch(() => {});
+  }
 }
 
 /** Return a function that connects a meter element to a microphone track, or hides the element. The level is the CSS variable `--level`. */

@@ -1,6 +1,6 @@
 /** Publishing, muting and switching of the local microphone, camera and screen during a call. */
 
-import { watchLevel, detectSpeech } from "./palaver-audio-level.js";
+import { SpeechReporter, watchLevel } from "./palaver-audio-level.js";
 import type { Call, Source, Tracks } from "./palaver-call.js";
 import { DEVICES, mediaDevices, type Device, type Devices } from "./palaver-devices.js";
 import { PalaverError } from "./palaver-errors.js";
@@ -20,6 +20,7 @@ export class DevicePublisher {
   protected readonly cleanups: (() => void)[];
   #screenTracks: Tracks = {};
   #isEnded = false;
+  #speech = new SpeechReporter((params) => this.call.client.call("audioLevel", params));
   /** Queue of operations by source, so that quick clicks run one after the other. */
   #queues = new Map<Source, Promise<void>>();
 
@@ -36,6 +37,8 @@ export class DevicePublisher {
       }),
       call.on("unpublished", ({ source }) => this.#stopTrack(source)),
       call.on("state", () => this.#adoptReplacements()),
+      call.on("connection", () => this.#speech.reset()),
+      call.client.on("state", () => this.#speech.reset()),
     ];
   }
 
@@ -182,10 +185,10 @@ export class DevicePublisher {
   /** Start sending the microphone's level to the node during speech, for the detection of active speakers. */
   #reportSpeech(): void {
     if (this.#isEnded) return;
-    const onLevel = detectSpeech((level) => {
+    const onLevel = (level: number) => {
       const local = this.call.local.get("microphone");
-      if (local && !local.muted && !local.held && !this.#isEnded) void this.call.client.call("audioLevel", { level }).catch(() => {});
-    });
+      if (local && !local.muted && !local.held && !this.#isEnded) this.#speech.onLevel(level);
+    };
     if (this.devices.tracks.microphone) watchLevel(this.devices.tracks.microphone, onLevel);
   }
 }

@@ -622,6 +622,7 @@ export class Palaver extends Emitter<ClientEvents> {
       const parsed = JSON.parse(data);
       for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
         if (!this.#isInUse(socket)) return; // the previous message has closed the socket
+        if (message.method === "socketKeepalive") continue;
         if (message.method === "socketReset") this.#onReset(socket, message.params.reason);
         else if (message.method === "socketClosing") this.#dropSocket(message.params.code, message.params.reason, socket);
         else if (message.method !== undefined) this.#onEvent(message.method, message.params ?? {});

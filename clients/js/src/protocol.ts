@@ -53,6 +53,13 @@ export interface AudienceSize {
 export interface AudioLevel {
   /** Level of the microphone, from 0 (silence) to 1 (maximum). */
   level: number;
+  /** Time for which you count as speaking, by default 2000. 0 ends your speech. */
+  holdMs?: number | null | undefined;
+}
+
+export interface AudioLevelResult {
+  /** Your `holdMs` if it applies, or 0 if the media node detects your speech itself. */
+  holdMs?: number | null | undefined;
 }
 
 export interface Auth {
@@ -1989,8 +1996,8 @@ export interface Verbs {
   unmute: { params: Mute; result: MuteResult };
   /** Report the quality of your connection, or get that of another participant. */
   networkQuality: { params: NetworkQualityParams; result: NetworkQualityResult };
-  /** Report your audio level, once a second while you speak. */
-  audioLevel: { params: AudioLevel; result: Empty };
+  /** Report your audio level while you speak: once a second, or before `holdMs` is over. */
+  audioLevel: { params: AudioLevel; result: AudioLevelResult };
   /** Upload or fetch video statistics of a producer or consumer. */
   videoStats: { params: StatsParams; result: Empty | StatsResult };
   /** Upload or fetch audio statistics of a producer or consumer. */

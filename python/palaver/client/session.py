@@ -475,8 +475,9 @@ class Session:
 
     async def _heartbeat(self, seconds: float) -> None:
         """Send a heartbeat. Raise RequestTimeout if no answer arrives within `seconds`."""
-        rtt = None if self.rtt_seconds is None else round(self.rtt_seconds * 1000, 3)
-        params = {"t": time.time() * 1000, "rttMs": rtt, "seqSeen": self.last_seq}
+        rtt = None if self.rtt_seconds is None else round(self.rtt_seconds * 1000)
+        # The node's fast path takes only integers.
+        params = {"t": int(time.time() * 1000), "rttMs": rtt, "seqSeen": self.last_seq}
         sent = time.monotonic()
         reply = await self.call_now("heartbeat", params, seconds=seconds)
         self.rtt_seconds, self._has_missed_heartbeat = time.monotonic() - sent, False

@@ -1593,12 +1593,18 @@ class FastPathContext:
         wall: Callable[[], float],
         seconds: Histogram,
         has_news: Callable[[Any], object],
+        acknowledge: Callable[[Any, int], bool] | None = None,
     ) -> None:
-        """Answer client heartbeats natively, without running Python code. ``wall`` returns Unix time in seconds.
+        """Answer client heartbeats natively. ``wall`` returns Unix time in seconds.
 
         Python still handles a heartbeat if ``has_news(connection)`` says that the client needs a new list of nodes, or if the
-        heartbeat acknowledges events beyond ``seq_seen`` and ``seq_done`` of the client's session.
+        heartbeat acknowledges events beyond ``seq_seen`` and ``seq_done`` of the client's session, unless
+        ``acknowledge(session, seq)`` returns True.
         """
+    def take_audio_levels(
+        self, *, rate: tuple[RateLimit, int], seconds: Histogram, accept: Callable[[Any, float, float], bool]
+    ) -> None:
+        """Answer an ``audioLevel`` without ``holdMs`` natively, if ``accept(session, level, now)`` returns True."""
     def send_messages(
         self,
         *,
@@ -2161,6 +2167,9 @@ class Outbox:
         ``long_bytes``.
         """
 
+    def set_keepalives(self, is_enabled: bool, /) -> None:
+        """Set whether ``Outboxes.send_keepalives`` serves this outbox. A closed one must be disabled, or it is never freed."""
+
     def admit_frame(self, size: int, droppable: bool, /) -> bool:
         """Return whether to queue a frame although the queue is long, or the socket is closing or has a backlog.
 
@@ -2197,6 +2206,13 @@ class Outboxes(Generic[_T]):
     @property
     def bytes_out(self) -> int:
         """Number of bytes written to sockets, or handed to the caller for writing through an asyncio transport."""
+
+    def send_keepalives(self, now: float, quiet_seconds: float, frames: tuple[bytes, bytes] | None, /) -> None:
+        """Queue a frame for up to 1,024 outboxes with ``set_keepalives`` that have sent no message for ``quiet_seconds``.
+
+        ``frames`` are the text frame and the binary one; None skips the keepalives that are due. Must be called several times a
+        second, because a message counts as sent at the ``now`` of the previous call.
+        """
 
     def flush(self) -> list[tuple[_T, bytes]]:
         """Write the outboxes that are due, without blocking.

@@ -49,13 +49,13 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
     All sockets share one read buffer. A connection allocates memory only while it has an incomplete frame or message.
     """
 
-    __slots__ = ("_awaits_join", "_control_frames", "_is_binary_known", "awaits_pong")
+    __slots__ = ("_awaits_join", "_control_frames", "awaits_pong", "is_binary_known")
 
     _connection: WebSocketConnection
     _table: ConnectionTable
 
     def __init__(self, connection: WebSocketConnection, table: ConnectionTable) -> None:
-        self._is_binary_known = False  # `connection.binary` is set with the first message
+        self.is_binary_known = False  # `connection.binary` is set with the first message
         self._control_frames: RateLimiter | None = None
         self._awaits_join = (
             False  # after a reset: the messages before the next join were meant for the previous connection
@@ -98,11 +98,11 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
     def restore(self, binary: bool) -> None:
         """Set up the parser for a socket that another process has handed over. `binary`: the client sends binary frames."""
         self._parser = FrameParser(binary)
-        self._connection.binary = binary
+        self._connection.binary, self.is_binary_known = binary, True
 
     def continue_after(self, previous: FrameReader) -> None:
         """Continue reading where the reader of a reset connection has stopped, which may be within a frame."""
-        self._parser, self._is_binary_known = previous._parser, previous._is_binary_known
+        self._parser, self.is_binary_known = previous._parser, previous.is_binary_known
         self._control_frames, self.awaits_pong = previous._control_frames, previous.awaits_pong
         self._awaits_join = True
 
@@ -148,8 +148,8 @@ class FrameReader(SocketReader, asyncio.BufferedProtocol):
             if self._awaits_join:
                 messages = self._skip_to_join(messages)
             if messages and connection.is_open:
-                if not self._is_binary_known:
-                    self._is_binary_known = True
+                if not self.is_binary_known:
+                    self.is_binary_known = True
                     connection.binary = bool(parser.binary)
                 counters = table.counters
                 counters.messages_in += len(messages)
@@ -535,6 +535,8 @@ class WebSocketConnection(Outbox):
             self._auth_deadline = now + seconds  # the token may be in a message that this node has not handled yet
         if now >= self._next_keepalive:
             self._next_keepalive = now + self._table.keepalive_seconds
+            if self.may_reset and self._reader.is_binary_known and self.authenticated:
+                self.set_keepalives(True)  # other clients may not expect notifications without `seq`
             is_alive = self._reader.take_activity() or self._is_reading_paused
             self._silent_checks = 0 if is_alive else self._silent_checks + 1
             match keepalive_action(self._silent_checks):
@@ -621,6 +623,7 @@ class WebSocketConnection(Outbox):
         self._state = state
         self.is_open = self.is_clear = self.is_slow = self._is_reading_paused = False
         self.fast_path = None
+        self.set_keepalives(False)
         if state is ConnectionState.FLUSHING:
             self._transport.set_protocol(DiscardProtocol(self, self._table.scratch))
             self.flush_soon()

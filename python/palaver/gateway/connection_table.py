@@ -18,6 +18,7 @@ from palaver.gateway.page_source import PageSource
 from palaver.gateway.refusal import HttpRefusal, RefusalLog
 from palaver.native import Outboxes
 from palaver.protocol.close_codes import CloseCode
+from palaver.protocol.codec import KEEPALIVE_FRAMES
 from palaver.settings import GatewaySettings
 from palaver.settings.addresses import limit_key
 from palaver.signaling.message import RateLimiter
@@ -44,6 +45,9 @@ work, so that clients wait less: with 15,000 idle clients, 0.2 ms instead of 1 t
 only cost CPU time, 7 ms per second."""
 BUSY_CONNECTIONS = 500
 """Number of connections above which the gateway checks deadlines more often, in proportion, to keep each check short."""
+QUIET_SECONDS = 2.2
+"""Time without a message after which a client gets a keepalive notification, in seconds. The notification is at most one tick
+late, and so saves the heartbeat that clients send after 2.5 s: a wake-up, a read and a write of its own."""
 
 DRAIN_NOTICE_SECONDS = 60.0
 """Time that load balancers need to notice a drain, in seconds. Those of AWS check twice, 30 s apart."""
@@ -190,6 +194,8 @@ class ConnectionTable:
         """Other tables that get the same settings at a reload."""
         self.why_unavailable: Callable[[], str | None] = lambda: None
         """Function that returns why the node serves no request at any entrance, or None."""
+        self.sends_keepalives: Callable[[], bool] = lambda: False
+        """Function that returns whether quiet clients get keepalive notifications, which belong to the signaling protocol."""
         self.closing = False
         self.draining = False
         self.is_write_blocked = False
@@ -241,8 +247,10 @@ class ConnectionTable:
             self.handshakes = None
 
     def tick(self) -> None:
-        """Process expired deadlines. Called by the timer, and by tests that move the clock."""
-        self.wheel.advance(self.clock())
+        """Process expired deadlines, and send keepalives. Called by the timer, and by tests that move the clock."""
+        now = self.clock()
+        self.outboxes.send_keepalives(now, QUIET_SECONDS, KEEPALIVE_FRAMES if self.sends_keepalives() else None)
+        self.wheel.advance(now)
 
     def _on_timer(self) -> None:
         self._schedule_tick()

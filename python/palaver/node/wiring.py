@@ -287,6 +287,7 @@ class NodeComponents(NodeParts):
             may_read=None if rooms is None else rooms.forwarding.may_read,
             may_write=None if rooms is None else rooms.forwarding.may_write,
         )
+        gateway.table.sends_keepalives = lambda: not plane.sessions.faults.active  # they would hide a partition
         self.certificates = _create_certificate_manager(settings, worker, gateway)
         drain = self.drain = NodeDrain(live, plane.sessions, gateway, rooms, partial(tasks.start, name="drain"))
         plane.diagnostics.drain = drain.fail_health_checks_for

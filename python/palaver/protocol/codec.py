@@ -21,6 +21,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from palaver.native import json_shape, replace_lone_surrogates
+from palaver.protocol.close_codes import KEEPALIVE_METHOD
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.events import Event
 from palaver.protocol.request import (
@@ -515,3 +516,8 @@ MSGPACK: Final = MsgpackCodec()
 def codec_of(frame: bytes) -> Codec:
     """Return the codec of a WebSocket frame that this node has built: MessagePack if the frame is binary, otherwise JSON."""
     return MSGPACK if frame[0] & 0x0F == BINARY else JSON
+
+
+_KEEPALIVE: Final = {"jsonrpc": "2.0", "method": KEEPALIVE_METHOD, "params": {}}
+KEEPALIVE_FRAMES: Final = JSON.frame(msgspec.json.encode(_KEEPALIVE)), MSGPACK.frame(msgspec.msgpack.encode(_KEEPALIVE))
+"""Frames of the keepalive notification, indexed by whether the client's frames are binary."""

@@ -472,12 +472,13 @@ def restore_in_steps(
     room.knocks = KnockThrottle(
         {identity: when + clock_offset for identity, when in record.knocks.announced_at.items()}
     )
-    room.speakers = record.speakers.shift_clock(room.opened_at, clock_offset)
+    room.speakers = record.speakers.after_takeover(room.opened_at)
     room.leases = record.leases.shift_clock(clock_offset)
     room.messages.retained = RetainedMessages(snapshot.messages)
     restorer.register_sessions()
     for kind, when in record.timer_deadlines.items():
         manager.room_timers.set(room, kind, when + clock_offset)
+    manager.room_timers.set(room, "speakers", room.speakers.next_expiry)
     return room
 
 

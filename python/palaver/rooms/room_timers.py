@@ -40,14 +40,21 @@ class RoomTimers:
             case "leases":
                 self.expire_leases(room)
 
-    def report_audio_level(self, room: Room, peer: str, level: float) -> None:
-        """Process the audio level that a participant reports while speaking, and announce changes of the active speakers."""
-        room.mark_changed("")
-        if room.speakers.report_level(peer, level, self.context.clock()):
+    def report_audio_level(self, room: Room, peer: str, level: float, seconds: float) -> None:
+        """Count a participant as speaking for `seconds`, and announce changes of the active speakers."""
+        now = self.context.clock()
+        if room.speakers.report_level(peer, level, now, seconds):
             room.announce_speakers()
         else:
             self.announce_audio_levels(room)
-        if "speakers" not in room.timers:
+        if "speakers" not in room.timers or now + seconds < room.timers["speakers"].when:
+            self._update_speakers(room)
+
+    def limit_speech(self, room: Room, peer: str, seconds: float) -> None:
+        """Let a participant's reported audio level, if there is one, expire within `seconds`."""
+        if peer in room.speakers.levels:
+            level, until = room.speakers.levels[peer]
+            room.speakers.levels[peer] = level, min(until, self.context.clock() + seconds)
             self._update_speakers(room)
 
     def announce_audio_levels(self, room: Room) -> None:

@@ -34,6 +34,7 @@ from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
 from palaver.rooms.rule_values import PreparedRoomSettings, Values
 from palaver.rooms.rules.room_rules import NO_RULES, RoomRules, RuleViews
 from palaver.rooms.session import REJOINED, IdentityIndex, MessageSink, RoomLog, SignalingSession
+from palaver.rooms.speakers import HOLD_SECONDS
 from palaver.rooms.term_history import is_unreplicated
 from palaver.rooms.timers import Timer, TimerQueue
 from palaver.rooms.turns import Steps, TurnScheduler, in_steps
@@ -558,6 +559,8 @@ class SessionManager:
         """Suspend a session that has lost its socket. Return the end of its grace period, at most `max_seconds` after `now`."""
         session.sink = None
         session.transition("lose")
+        if session.room is not None and session.participant is not None:  # the client cannot report the end
+            self.room_timers.limit_speech(session.room, session.participant.peer, HOLD_SECONDS)
         return self.start_grace_period(session, now, max_seconds)
 
     def failure_noticed_by(self) -> float:
@@ -821,14 +824,19 @@ class SessionManager:
         self.undelivered.clear()
 
     def acknowledge(self, session: SignalingSession, seq: int) -> None:
-        """Process a client's acknowledgment of all events up to `seq`, and drop events that all clients have acknowledged."""
+        """Process a client's acknowledgment of all events up to `seq`, and drop events that all clients have acknowledged.
+
+        Most acknowledgments are replicated only with the participant's next change, because a resume repeats them.
+        """
         room, participant = session.room, session.participant
         if room is None or participant is None or not session.seq_seen <= seq <= session.last_seq:
             return
         if seq > session.seq_seen:
+            if participant.data_client is not None and not participant.is_unlisted:
+                newest = next(reversed(room.participants.values()))
+                if newest.session.joined_seq > session.seq_seen:
+                    session.mark_changed()  # the replay of LiveKit's packets depends on the joins that a client has seen
             session.seq_seen = seq
-            if not participant.is_unlisted:
-                session.mark_changed()
         room.deliver()
         room.dispatcher.catch_up(participant)
         if session.is_up_to_date:
@@ -836,9 +844,10 @@ class SessionManager:
         if seq > session.seq_done:
             if room.jobs and (job := room.jobs.get(session.client_id or "")) is not None:
                 keep_messages(room, job, seq)
+                session.mark_changed()  # a successor would keep the same messages again
             session.seq_done = seq
             # A client tells a successor which events it has received, but not which later ones had other recipients.
-            if not participant.is_unlisted or seq > session.last_seq:
+            if seq > session.last_seq:
                 session.mark_changed()
             room.dispatcher.trim_log()
 

@@ -1,4 +1,4 @@
-"""Active speakers of a room, as detected by the media node or reported by clients about once a second."""
+"""Active speakers of a room, as detected by the media node or reported by clients."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from msgspec import Struct
 from palaver.protocol.events import ActiveSpeakers
 
 HOLD_SECONDS: Final = 2.0
-"""Time that a participant counts as speaking after reporting an audio level, in seconds. Bridges short pauses."""
+"""Default time that a participant counts as speaking after reporting an audio level, in seconds. Bridges short pauses."""
 MAX_SPEAKERS: Final = 16
 """Maximum number of announced speakers. The loudest come first."""
 LEVEL_INTERVAL: Final = 0.4
@@ -38,6 +38,10 @@ def merge_speakers(
     return [*merge(others, reported, key=lambda peer: -levels.get(peer, 0.0) * bonus.get(peer, 1.0))]
 
 
+def _is_similar(level: float, other: float) -> bool:
+    return level <= LEVEL_CHANGE * other and other <= LEVEL_CHANGE * level
+
+
 class SpeakerTracker(
     Struct, omit_defaults=True, rename={"levels": "heard", "detected": "named", "heard_by_node": "known"}
 ):
@@ -53,14 +57,25 @@ class SpeakerTracker(
     """Audio levels in the latest event."""
     levels_updated_at: float | None = None
     """Time of the latest event that only updated audio levels, or None if there was none."""
+    longest_hold: float = HOLD_SECONDS
+    """Longest time for which a report has been valid since `levels` was last empty, in seconds."""
 
-    def report_level(self, peer: str, level: float, now: float) -> bool:
-        """Process a report that a participant is speaking. Return whether they have just started."""
-        if peer in self.heard_by_node:
-            return False
+    def report_level(self, peer: str, level: float, now: float, seconds: float = HOLD_SECONDS) -> bool:
+        """Count a participant outside `heard_by_node` as speaking for `seconds`. Return whether they have just started."""
         has_started = peer not in self.levels
-        self.levels[peer] = level, now + HOLD_SECONDS
+        self.longest_hold = max(seconds, self.longest_hold if self.levels else HOLD_SECONDS)
+        self.levels[peer] = level, now + seconds
         return has_started
+
+    def extend_steady(self, peer: str, level: float, now: float) -> bool:
+        """Do what `report_level` does if `peer` is the only speaker, and needs no event or earlier timer. Return whether so."""
+        if peer not in self.levels or self.detected or not len(self.levels) == len(self.announced_levels) == 1:
+            return False
+        until = now + HOLD_SECONDS
+        if until < self.levels[peer][1] or not _is_similar(round(level, LEVEL_DIGITS), self.announced_levels[0]):
+            return False
+        self.levels[peer] = level, until
+        return True
 
     def set_detected(self, peers: Sequence[str], levels: Mapping[str, float], elsewhere: Collection[str] = ()) -> bool:
         """Set the speakers that a media node has detected, and their levels. Return whether the announced list has changed.
@@ -87,9 +102,7 @@ class SpeakerTracker(
         if self.levels_updated_at is not None and now < self.levels_updated_at + interval:
             return False
         current, announced = self._current_levels(), self.announced_levels
-        if len(current) == len(announced) and all(
-            max(pair) <= LEVEL_CHANGE * min(pair) for pair in zip(current, announced, strict=True)
-        ):
+        if len(current) == len(announced) and all(map(_is_similar, current, announced)):
             return False
         self.levels_updated_at = now
         return True
@@ -117,14 +130,14 @@ class SpeakerTracker(
             self.detected = [speaker for speaker in self.detected if speaker != peer]
         return was_speaking
 
-    def shift_clock(self, now: float, offset: float) -> SpeakerTracker:
-        """Return a copy for the node that takes the room over, with `offset` seconds added to the expiry times.
+    def after_takeover(self, now: float) -> SpeakerTracker:
+        """Return a copy for the node that takes the room over. Repeated reports are not replicated, so all start anew.
 
         Speakers that the old media node had detected are kept for HOLD_SECONDS, until the new media node reports its own.
         """
-        levels = {peer: (level, until + offset) for peer, (level, until) in self.levels.items()}
+        levels = {peer: (level, now + self.longest_hold) for peer, (level, _) in self.levels.items()}
         detected = {peer: (self.detected_levels.get(peer, 1.0), now + HOLD_SECONDS) for peer in self.detected}
-        return SpeakerTracker(levels | detected, announced_levels=self.announced_levels)
+        return SpeakerTracker(levels | detected, announced_levels=self.announced_levels, longest_hold=self.longest_hold)
 
     @property
     def loudest(self) -> list[str]:

@@ -17,8 +17,8 @@ from msgspec import UNSET, Raw, Struct
 from palaver.observe import Histogram
 from palaver.observe.histogram import JOIN_SECONDS
 from palaver.observe.logs import trace_context
-from palaver.protocol.close_codes import KEEPALIVE_METHOD, CloseCode
-from palaver.protocol.codec import JSON, MSGPACK, Codec
+from palaver.protocol.close_codes import CloseCode
+from palaver.protocol.codec import JSON, KEEPALIVE_FRAMES, MSGPACK, Codec
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import SendMessage
 from palaver.protocol.methods.session import Join
@@ -77,9 +77,6 @@ WAITING_JOINS: Final = "\0joins"
 KEEPALIVE_SECONDS: Final = 0.75
 """Interval between two keepalive notifications to a client whose socket is not read, in seconds. Clients suspect a node that
 sends nothing for 1.5 s after a heartbeat."""
-_KEEPALIVE: Final = {"jsonrpc": "2.0", "method": KEEPALIVE_METHOD, "params": {}}
-_KEEPALIVE_JSON: Final = msgspec.json.encode(_KEEPALIVE)
-_KEEPALIVE_MSGPACK: Final = msgspec.msgpack.encode(_KEEPALIVE)
 _WAITING_OUTCOMES: Final = frozenset({Wait, Forward, CoroutineType})
 _NOT_CONNECTED: Final = "its socket has closed, was not passed to connected(), or belongs to a room of another node"
 _DICT_KEYS: Final = ("sender", "method", "params", "jsonrpc", "id")
@@ -382,7 +379,7 @@ class SignalingMessageHandler:
         now, keepalives = self.clock(), self._keepalives
         while keepalives and next(iter(keepalives.values())) <= now:
             caller, _ = keepalives.popitem(last=False)
-            caller.connection.send(_KEEPALIVE_MSGPACK if caller.connection.binary else _KEEPALIVE_JSON)
+            caller.connection.send_frame(KEEPALIVE_FRAMES[caller.connection.binary])
             if caller.backlog is not None:
                 keepalives[caller] = now + KEEPALIVE_SECONDS
 

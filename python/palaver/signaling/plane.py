@@ -232,13 +232,14 @@ class SignalingPlane:
             clock=clock,
             wall=wall,
         )
+        media_control = MediaControlHandler(self.sessions, self.streams, live, self.peer_outcomes)
         handlers = (
             auth,
             joins,
             ProducerHandler(publishing),
             ConsumerHandler(self.sessions, self.streams, publishing, live),
             TransportHandler(self.streams, publishing, negotiation, live),
-            MediaControlHandler(self.sessions, self.streams, live, self.peer_outcomes),
+            media_control,
             conversation,
             LeaseHandler(self.sessions, self.reservations, forwarding),
             AgentHandler(self.sessions),
@@ -264,6 +265,7 @@ class SignalingPlane:
             refused_joins=self.refused_joins,
         )
         self.messages.fast_paths.send_messages(conversation.accept_ordinary)
+        self.messages.fast_paths.take_audio_levels(media_control.accept_steady_level)
         self.media_reports = MediaEventHandler(self.sessions, self.streams, self.messages.received_lossy)
         auth.token_expiry.set_media_blocked = self.media_reports.set_blocked
 

@@ -30,6 +30,7 @@ HandlerMethod = Callable[[Message, Any], Outcome]
 AcceptedMessage = tuple[str, str, str, int, list[SignalingSession]]
 """Chat message that the fast path may send: the sender's peer id and identity, the message's id and time, and the recipients."""
 MessageAcceptor = Callable[[SignalingSession, str, str | None], AcceptedMessage | None]
+LevelAcceptor = Callable[[SignalingSession, float, float], bool]
 
 
 class Handler(Protocol):
@@ -120,7 +121,7 @@ class SignalingRouter:
 
 
 class FastPathFactory:
-    """Factory of the native fast path of each connection, which handles SDP, ICE candidates, heartbeats and chat messages.
+    """Factory of the native fast path of each connection, for SDP, ICE candidates, heartbeats, audio levels and chat messages.
 
     `calls` and `seconds` are the request counters and histograms of the slow path, by method. A heartbeat takes the slow path if
     `has_outdated_nodes` returns True, because its reply must then list other nodes.
@@ -141,7 +142,9 @@ class FastPathFactory:
         self._admission = admission
         self._settings = settings
         self._seconds = seconds
+        self._sessions = sessions
         self._turns = sessions.turns
+        self._accept_level: LevelAcceptor | None = None
         self._accept_message: MessageAcceptor | None = None
         self._shared = FastPathContext(clock, calls, seconds, unless=[sessions.faults.active, sessions.undelivered])
         self._wall = wall
@@ -164,6 +167,10 @@ class FastPathFactory:
             wall=self._wall,
             seconds=self._seconds["heartbeat"],
             has_news=self._has_outdated_nodes,
+            acknowledge=self._acknowledge,
+        )
+        self._shared.take_audio_levels(
+            rate=rate_of("audioLevel"), seconds=self._seconds["audioLevel"], accept=self._take_level
         )
         if self._accept_message is not None:
             self._shared.send_messages(
@@ -178,6 +185,28 @@ class FastPathFactory:
         """Let the fast paths send the chat messages for which `accept(session, topic, id)` does not return None."""
         self._accept_message = accept
         self.configure()
+
+    def take_audio_levels(self, accept: LevelAcceptor) -> None:
+        """Let the fast paths answer the audio levels for which `accept(session, level, now)` returns True."""
+        self._accept_level = accept
+
+    def _take_level(self, session: SignalingSession, level: float, now: float) -> bool:
+        if self._accept_level is None or self._admission.shedding or not self._may_change_room(session):
+            return False
+        return self._accept_level(session, level, now)
+
+    def _acknowledge(self, session: SignalingSession, seq: int) -> bool:
+        if not self._may_change_room(session):
+            return False
+        self._sessions.acknowledge(session, seq)
+        return True
+
+    def _may_change_room(self, session: SignalingSession) -> bool:
+        """Return whether the slow path would pass a request of this session straight to its handler."""
+        room = session.room
+        return not (
+            room is None or session.previous_ticket or session.has_foreign_seq or self._turns.must_wait(room.id)
+        )
 
     def set_behind(self, is_behind: bool) -> None:
         """Set whether heartbeats stay on the fast path. Their acknowledgments and lists of nodes then wait for a later one."""

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `upgrade`, `frame_parser`, `client_frames`, `frame_queue` | a client's WebSocket: handshake, incoming frames, outgoing queue |
 //! | `fast_path_parser`, `json`, `msgpack`, `shape`, `lone_surrogates`, `request`, `value` | parsing of messages in both encodings |
-//! | `fast_path`, `heartbeat`, `relay`, `relay_frames`, `room_message`, `frame_writer` | messages that are answered or relayed on the fast path |
+//! | `fast_path`, `heartbeat`, `audio_level`, `relay`, `relay_frames`, `room_message`, `frame_writer` | messages of the fast path |
 //! | `sdp`, `sdp_media`, `sdp_sections`, `offer_answer` | session descriptions, and the negotiation of two peers |
 //! | `jws`, `rate_limit`, `histogram` | tokens, rate limits, and request durations |
 //! | `log_tail` | the log of a room |
@@ -14,6 +14,7 @@
 //! Python then handles. This file only re-exports.
 #![forbid(unsafe_code)]
 
+mod audio_level;
 mod chat_replication;
 mod client_frames;
 mod fast_path;
@@ -45,6 +46,7 @@ mod shape;
 mod upgrade;
 mod value;
 
+pub use audio_level::AudioLevel;
 pub use chat_replication::ReplicatedEvent;
 pub use client_frames::{ClientFrame, ProcessedFrameTotals, is_plain, process_frames};
 pub use fast_path::{AcknowledgedPosition, FastPathOutcome, PeerNegotiationState, negotiation_key};

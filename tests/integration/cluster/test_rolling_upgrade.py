@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator
@@ -19,9 +20,10 @@ from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import aiohttp
 import pytest
 
-from harness import caller
+from harness import caller, listener
 from harness.cluster import ClusterNode, ProcessCluster, kill_together, process_cluster
 from harness.command import palaver, run
 from harness.earlier_release import (
@@ -42,7 +44,7 @@ from harness.suites import for_release
 from harness.video_measurements import joined_client, longest_freeze, send_video, without_ice_timeout
 from harness.waiting import poll_until
 from palaver.cli.local_node import OLDER_RELEASE
-from palaver.client import Client
+from palaver.client import Client, connect
 
 FROM = chosen_release()
 TODAY = Path(sys.executable)
@@ -109,9 +111,11 @@ class Site:
         self._started.append((node, python))
         return node
 
-    def call(self, node: ClusterNode, identity: str, python: Path) -> subprocess.Popen[str]:
+    def call(
+        self, node: ClusterNode, identity: str, python: Path, program: str = caller.__file__
+    ) -> subprocess.Popen[str]:
         """Start a client of the given release that joins a call at the node."""
-        command = (str(python), "-P", caller.__file__, node.running.url, node.running.token(identity), "call")
+        command = (str(python), "-P", program, node.running.url, node.running.token(identity), "call")
         process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         self._stack.callback(process.wait)
         self._stack.callback(process.kill)
@@ -173,6 +177,38 @@ def test_a_rolling_upgrade_keeps_calls_running(site: Site, earlier: Path) -> Non
         assert met["refused"] == []
         assert met["afresh"] == 0, "no client has lost its session"
     assert site.said == []
+
+
+@pytest.mark.release
+@needs_shared_rooms
+async def test_quiet_clients_of_both_releases_get_keepalives_and_leave_a_frozen_node(site: Site, earlier: Path) -> None:
+    owner = site.invite("a", earlier)
+    site.invite(
+        "c", TODAY
+    )  # the successor, because a frozen one would delay the resumes by the long link timeout of tests
+    async with connect(owner.running.url, owner.running.token("speaker")) as speaker, aiohttp.ClientSession() as http:
+        await speaker.join("call")
+        home = await asyncio.to_thread(site.invite, "b", TODAY)
+        listeners = [
+            await asyncio.to_thread(site.call, home, name, python, listener.__file__)
+            for name, python in (("old", earlier), ("new", TODAY))
+        ]
+        async with http.ws_connect(home.running.url, protocols=["palaver.v1", "palaver.reset"]) as socket:
+            join = {"room": "call", "token": home.running.token("witness")}
+            await socket.send_json({"jsonrpc": "2.0", "id": 1, "method": "join", "params": join})
+            assert "result" in await socket.receive_json(timeout=30)
+            for _ in range(2):
+                assert (await socket.receive_json(timeout=30))["method"] == "socketKeepalive"
+        await speaker.call("audioLevel", level=0.2, holdMs=1000)
+        home.running.process.send_signal(signal.SIGSTOP)
+        try:
+            for process in listeners:
+                for count in ("1\n", "0\n"):
+                    assert await asyncio.wait_for(asyncio.to_thread(process.stdout.readline), 30) == count
+        finally:
+            home.running.process.send_signal(signal.SIGCONT)
+            for process in listeners:
+                process.kill()  # ends a thread that still reads
 
 
 @asynccontextmanager

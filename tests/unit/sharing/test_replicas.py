@@ -281,14 +281,39 @@ def test_read_only_request_does_not_replicate_the_participant_record(method: str
     copy_is_whole(cluster)
 
 
-def test_event_sequence_number_acknowledged_in_a_heartbeat_is_replicated() -> None:
+def test_event_sequence_number_acknowledged_in_a_heartbeat_is_replicated_with_the_next_change() -> None:
     cluster = Cluster("a", "b")
     alice, bob = cluster.enter_at("a", "alice"), cluster.enter_at("b", "bob")
     bob.call("updatePeer", name="Bob")
     seq = alice.call("heartbeat", t=0)["seq"]
-    alice.call("heartbeat", t=0, seqSeen=seq)
     copy = cluster.nodes[cluster.successor()].router.replicas["room"]
+    before = copy.participants[alice.peer]
+    alice.call("heartbeat", t=0, seqSeen=seq)
+    assert copy.participants[alice.peer] is before
+    alice.call("updatePeer", name="Alice")
     assert {each.peer: each.session for each in copy.snapshot().participants}[alice.peer].seq_seen == seq
+
+
+def test_acknowledgment_that_extends_to_events_for_others_is_replicated_at_once() -> None:
+    cluster = Cluster("a", "b")
+    alice, bob = cluster.enter_at("a", "alice"), cluster.enter_at("b", "bob")
+    alice.call("updatePeer", name="Alice")
+    alice.call("heartbeat", t=0, seqSeen=alice.seq)
+    copy = cluster.nodes[cluster.successor()].router.replicas["room"]
+    sessions = {participant.peer: participant.session for participant in copy.snapshot().participants}
+    assert sessions[alice.peer].seq_done == bob.seq > alice.seq
+
+
+def test_continued_speech_is_not_replicated() -> None:
+    cluster = Cluster("a", "b")
+    alice = cluster.enter_at("a", "alice")
+    alice.call("audioLevel", level=0.2)
+    copy = cluster.nodes[cluster.successor()].router.replicas["room"]
+    before = copy.room
+    for level in (0.2, 0.9, 0.2):
+        cluster.advance(1.0)
+        alice.call("audioLevel", level=level)
+    assert copy.room is before
 
 
 def replication_of_a_join(

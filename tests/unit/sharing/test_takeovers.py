@@ -165,6 +165,20 @@ def test_room_lock_and_mute_set_by_an_operator_survive_a_takeover(takeover: Take
 
 
 @pytest.mark.parametrize("fault", KNOWN)
+def test_speaker_with_a_long_hold_is_shown_without_interruption_through_a_room_takeover(fault: str) -> None:
+    takeover = Takeover(fault)
+    speaker, listener, _ = takeover.away
+    for seconds in (5.0, 5.0, 0.1):
+        speaker.call("audioLevel", level=0.5, holdMs=7000)
+        takeover.cluster.advance(seconds)
+    takeover.cause_failure()
+    takeover.cluster.advance(5.0)
+    assert [event["peers"] for event in listener.take("activeSpeakers")] == [[speaker.peer]]
+    speaker.call("audioLevel", level=0, holdMs=0)
+    assert [event["peers"] for event in listener.take("activeSpeakers")] == [[]]
+
+
+@pytest.mark.parametrize("fault", KNOWN)
 def test_active_speaker_who_falls_silent_still_expires_after_a_room_takeover(fault: str) -> None:
     takeover = Takeover(fault)
     speaker, listener, _ = takeover.away

@@ -40,19 +40,30 @@ def test_native_fast_path_answers_a_heartbeat_that_acknowledges_no_new_events(st
     assert (reply["t"], reply["seq"], sorted(reply)) == (7, client.seq, ["seq", "serverTime", "t"])
 
 
-def test_heartbeat_leaves_the_fast_path_if_it_acknowledges_events_or_failover_nodes_changed(
+def test_heartbeat_acknowledges_events_on_the_fast_path_and_leaves_it_if_failover_nodes_changed(
     stage: Stage, alice: Client, bob: Client
 ) -> None:
     alice.call("heartbeat", t=0)
-    seen = {"t": 7, "seqSeen": alice.seq}
-    assert not answers(alice, **seen)
-    alice.call("heartbeat", **seen)
-    assert answers(alice, **seen)
     bob.call("updatePeer", name="Bob")
-    assert not answers(alice, t=7, seqSeen=alice.seq)
+    assert answers(alice, t=7, seqSeen=alice.seq)
+    assert stage.plane.sessions.rooms["room"].participants[alice.peer].session.seq_seen == alice.seq
     assert answers(alice, t=7), "it says nothing of what it has seen"
     stage.directory.others.append("wss://b.example/ws")
     assert not answers(alice, t=7), "it has to be told of the other node"
+
+
+def test_fast_path_takes_only_audio_levels_that_cause_no_event_or_refusal(stage: Stage, alice: Client) -> None:
+    def takes(level: float) -> bool:
+        return alice.fast_path.pass_on(b'{"jsonrpc":"2.0","method":"audioLevel","params":{"level":%a}}' % level)
+
+    alice.call("heartbeat", t=0)
+    assert not takes(0.2)
+    alice.call("audioLevel", level=0.2)
+    assert (takes(0.21234567890123456), takes(0.9)) == (True, False)
+    stage.plane.media_reports.speakers("room", [alice.peer])
+    assert takes(0.9)
+    stage.plane.admission.shedding = 1
+    assert not takes(0.9)
 
 
 def test_fast_path_accepts_a_heartbeat_notification_without_replying(alice: Client) -> None:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 
 from harness.plane import Client, Stage
+from harness.relay_scenario import RelayScenario
 
 
 def speakers(client: Client) -> list[list[str]]:
@@ -81,3 +84,47 @@ def test_larger_room_gets_fewer_audio_level_updates(stage: Stage, size: int, upd
         stage.plane.media_reports.speakers("room", [speaker.peer], [0.5 ** (1 + step % 3)])
         stage.advance(0.5)
     assert len(levels(listener)) == updates
+
+
+@pytest.mark.parametrize(("end", "seconds"), [("reported", 0.0), ("socket lost", 2.1), ("none", 4.1)])
+def test_speaker_with_a_long_hold_is_shown_until_the_end_of_the_speech(
+    stage: Stage, alice: Client, bob: Client, end: str, seconds: float
+) -> None:
+    assert alice.call("audioLevel", level=0.2, holdMs=7000) == {"holdMs": 7000}
+    stage.advance(3.0)
+    assert speakers(bob) == [[alice.peer]]
+    if end == "reported":
+        alice.call("audioLevel", level=0, holdMs=0)
+    elif end == "socket lost":
+        alice.lose()
+    stage.advance(seconds)
+    assert speakers(bob) == [[alice.peer], []]
+
+
+def test_default_hold_expires_during_the_long_hold_of_another_speaker(stage: Stage, alice: Client, bob: Client) -> None:
+    alice.call("audioLevel", level=0.2, holdMs=7000)
+    assert bob.call("audioLevel", level=0.1) == {}
+    stage.advance(2.1)
+    assert speakers(bob) == [[alice.peer], [alice.peer, bob.peer], [alice.peer]]
+
+
+def test_client_learns_that_the_media_node_detects_its_speech(stage: Stage, alice: Client) -> None:
+    stage.plane.media_reports.speakers("room", [alice.peer])
+    assert alice.call("audioLevel", level=0.2, holdMs=7000) == {"holdMs": 0}
+    alice.call("audioLevel", level=0, holdMs=0)
+    assert speakers(alice) == [[alice.peer]]
+
+
+@pytest.mark.parametrize("binary", [False, True], ids=["JSON", "MessagePack"])
+def test_fast_path_and_slow_path_treat_audio_levels_alike(binary: bool) -> None:
+    rng = random.Random(1)
+    scenarios = [RelayScenario(is_fast, (binary,) * 3) for is_fast in (True, False)]
+    for _ in range(300):
+        number, seconds = int(rng.random() < 0.05), rng.choice([0.0, 0.3, 1.0, 1.0, 1.0, 2.5])
+        params = rng.choice([*[{"level": 0.2}, {"level": 0.25}] * 8, {"level": 0.9}, {"level": 0.0}, {"level": 1.5}])
+        params = params | ({"holdMs": rng.choice([0, 7000])} if rng.random() < 0.1 else {})
+        for scenario in scenarios:
+            scenario.clients[number].request("audioLevel", **params)
+            scenario.stage.advance(seconds)
+    assert len(speakers(scenarios[0].clients[2])) > 50
+    assert scenarios[0].state() == scenarios[1].state()

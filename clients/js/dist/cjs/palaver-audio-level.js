@@ -1,12 +1,14 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
+exports.SpeechReporter = void 0;
 exports.watchLevel = watchLevel;
-exports.detectSpeech = detectSpeech;
 exports.createMeter = createMeter;
 const palaver_dom_js_1 = require("./palaver-dom.js");
 const MEASURE_MS = 100;
 const SAMPLES = 8192;
-const REPORT_MS = 1000;
+const REPORT_MS = { unconfirmed: 1000, held: 5000, detected: 60_000 };
+const HOLD_MS = 7000;
+const PAUSE_MS = 1500;
 const SPEECH_LEVEL = 0.02;
 const GAIN = 8;
 let context;
@@ -45,15 +47,42 @@ function measure(track, onLevel) {
     }, MEASURE_MS);
     return end;
 }
-function detectSpeech(onSpeech) {
-    let reportedAt = -REPORT_MS;
-    return (level) => {
-        if (level <= SPEECH_LEVEL || performance.now() - reportedAt < REPORT_MS)
+class SpeechReporter {
+    send;
+    #latest = { at: 0, intervalMs: 0 };
+    #needsEnd = false;
+    #endTimer;
+    constructor(send) {
+        this.send = send;
+    }
+    onLevel(level) {
+        if (level <= SPEECH_LEVEL)
             return;
-        reportedAt = performance.now();
-        onSpeech(level);
-    };
+        clearTimeout(this.#endTimer);
+        this.#endTimer = setTimeout(() => this.#end(), PAUSE_MS);
+        if (performance.now() - this.#latest.at < this.#latest.intervalMs)
+            return;
+        const report = (this.#latest = { at: performance.now(), intervalMs: REPORT_MS.unconfirmed });
+        this.#needsEnd = true;
+        this.send({ level, holdMs: HOLD_MS }).then(({ holdMs }) => {
+            if (report !== this.#latest)
+                return;
+            this.#needsEnd = Boolean(holdMs);
+            if (holdMs !== undefined)
+                report.intervalMs = holdMs ? REPORT_MS.held : REPORT_MS.detected;
+        }, () => { });
+    }
+    reset() {
+        this.#latest = { at: 0, intervalMs: 0 };
+    }
+    #end() {
+        if (!this.#needsEnd)
+            return;
+        this.reset();
+        this.send({ level: 0, holdMs: 0 }).catch(() => { });
+    }
 }
+exports.SpeechReporter = SpeechReporter;
 function createMeter(element) {
     let current;
     let stop;

@@ -16,6 +16,7 @@ class DevicePublisher {
     cleanups;
     #screenTracks = {};
     #isEnded = false;
+    #speech = new palaver_audio_level_js_1.SpeechReporter((params) => this.call.client.call("audioLevel", params));
     #queues = new Map();
     constructor(call, devices) {
         this.call = call;
@@ -32,6 +33,8 @@ class DevicePublisher {
             }),
             call.on("unpublished", ({ source }) => this.#stopTrack(source)),
             call.on("state", () => this.#adoptReplacements()),
+            call.on("connection", () => this.#speech.reset()),
+            call.client.on("state", () => this.#speech.reset()),
         ];
     }
     async open(sources) {
@@ -174,11 +177,11 @@ class DevicePublisher {
     #reportSpeech() {
         if (this.#isEnded)
             return;
-        const onLevel = (0, palaver_audio_level_js_1.detectSpeech)((level) => {
+        const onLevel = (level) => {
             const local = this.call.local.get("microphone");
             if (local && !local.muted && !local.held && !this.#isEnded)
-                void this.call.client.call("audioLevel", { level }).catch(() => { });
-        });
+                this.#speech.onLevel(level);
+        };
         if (this.devices.tracks.microphone)
             (0, palaver_audio_level_js_1.watchLevel)(this.devices.tracks.microphone, onLevel);
     }

@@ -497,6 +497,8 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
                 if (!this.#isInUse(socket))
                     return;
+                if (message.method === "socketKeepalive")
+                    continue;
                 if (message.method === "socketReset")
                     this.#onReset(socket, message.params.reason);
                 else if (message.method === "socketClosing")

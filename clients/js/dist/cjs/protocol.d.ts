@@ -46,6 +46,12 @@ export interface AudienceSize {
 export interface AudioLevel {
     /** Level of the microphone, from 0 (silence) to 1 (maximum). */
     level: number;
+    /** Time for which you count as speaking, by default 2000. 0 ends your speech. */
+    holdMs?: number | null | undefined;
+}
+export interface AudioLevelResult {
+    /** Your `holdMs` if it applies, or 0 if the media node detects your speech itself. */
+    holdMs?: number | null | undefined;
 }
 export interface Auth {
     token?: string | null | undefined;
@@ -1878,10 +1884,10 @@ export interface Verbs {
         params: NetworkQualityParams;
         result: NetworkQualityResult;
     };
-    /** Report your audio level, once a second while you speak. */
+    /** Report your audio level while you speak: once a second, or before `holdMs` is over. */
     audioLevel: {
         params: AudioLevel;
-        result: Empty;
+        result: AudioLevelResult;
     };
     /** Upload or fetch video statistics of a producer or consumer. */
     videoStats: {

@@ -1,5 +1,5 @@
 /** Publishing, muting and switching of the local microphone, camera and screen during a call. */
-import { watchLevel, detectSpeech } from "./palaver-audio-level.js";
+import { SpeechReporter, watchLevel } from "./palaver-audio-level.js";
 import { DEVICES, mediaDevices } from "./palaver-devices.js";
 import { PalaverError } from "./palaver-errors.js";
 /** `getDisplayMedia` constraints: a low frame rate in favour of sharp text, and stereo audio without speech processing. */
@@ -17,6 +17,7 @@ export class DevicePublisher {
     cleanups;
     #screenTracks = {};
     #isEnded = false;
+    #speech = new SpeechReporter((params) => this.call.client.call("audioLevel", params));
     /** Queue of operations by source, so that quick clicks run one after the other. */
     #queues = new Map();
     /** Create a publisher of `devices` in `call`. After the call, the caller must close `devices` or use them for the next call. */
@@ -35,6 +36,8 @@ export class DevicePublisher {
             }),
             call.on("unpublished", ({ source }) => this.#stopTrack(source)),
             call.on("state", () => this.#adoptReplacements()),
+            call.on("connection", () => this.#speech.reset()),
+            call.client.on("state", () => this.#speech.reset()),
         ];
     }
     /** Open devices that are not open yet, and publish their tracks. */
@@ -192,11 +195,11 @@ export class DevicePublisher {
     #reportSpeech() {
         if (this.#isEnded)
             return;
-        const onLevel = detectSpeech((level) => {
+        const onLevel = (level) => {
             const local = this.call.local.get("microphone");
             if (local && !local.muted && !local.held && !this.#isEnded)
-                void this.call.client.call("audioLevel", { level }).catch(() => { });
-        });
+                this.#speech.onLevel(level);
+        };
         if (this.devices.tracks.microphone)
             watchLevel(this.devices.tracks.microphone, onLevel);
     }

@@ -584,6 +584,8 @@ export class Palaver extends Emitter {
             for (const message of Array.isArray(parsed) ? parsed : [parsed]) {
                 if (!this.#isInUse(socket))
                     return; // the previous message has closed the socket
+                if (message.method === "socketKeepalive")
+                    continue;
                 if (message.method === "socketReset")
                     this.#onReset(socket, message.params.reason);
                 else if (message.method === "socketClosing")

@@ -69,6 +69,16 @@ Sample = Annotated[
 
 class AudioLevel(Params):
     level: Annotated[Ratio, Meta(description="Level of the microphone, from 0 (silence) to 1 (maximum).")]
+    hold_ms: Annotated[
+        Annotated[int, Meta(ge=0, le=10_000)] | None,
+        Meta(description="Time for which you count as speaking, by default 2000. 0 ends your speech."),
+    ] = None
+
+
+class AudioLevelResult(Result):
+    hold_ms: Annotated[
+        int | None, Meta(description="Your `holdMs` if it applies, or 0 if the media node detects your speech itself.")
+    ] = None
 
 
 class StatsParams(Params):

@@ -149,8 +149,8 @@ METHODS: dict[str, Method] = {
         "Report the quality of your connection, or get that of another participant.", "stats", copied="never",
     ),
     "audioLevel": Method(
-        "MediaControlHandler", media_control.AudioLevel, session.Empty,
-        "Report your audio level, once a second while you speak.", "stats", copied="never",
+        "MediaControlHandler", media_control.AudioLevel, media_control.AudioLevelResult,
+        "Report your audio level while you speak: once a second, or before `holdMs` is over.", "stats", copied="never",
     ),
     "videoStats": Method(
         "MediaControlHandler", media_control.StatsParams, session.Empty | media_control.StatsResult,

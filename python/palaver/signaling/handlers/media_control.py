@@ -13,6 +13,7 @@ from palaver.observe.logs import remove_secrets
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.media_control import (
     AudioLevel,
+    AudioLevelResult,
     MediaErrorReport,
     MediaErrorResult,
     Mute,
@@ -27,7 +28,9 @@ from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.rooms.participant import Consumer, Participant, Producer, StatsSubject
 from palaver.rooms.rights import token_identity
 from palaver.rooms.room import Room
+from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.speakers import HOLD_SECONDS
 from palaver.settings import LiveSettings
 from palaver.signaling.administration import mute_as, participant_as_principal, unmute_as
 from palaver.signaling.admission import require_publishing
@@ -119,16 +122,36 @@ class MediaControlHandler:
             room.rate_connection(participant)
         return NetworkQualityResult(participant.quality.score, participant.quality.trend)
 
-    def audio_level(self, message: Message, params: AudioLevel) -> Empty:
+    def audio_level(self, message: Message, params: AudioLevel) -> AudioLevelResult:
         """Update the active speakers from a client's audio level. Muted participants are ignored."""
         room, participant = message.room_and_participant
+        peer, hold_ms, timers = participant.peer, params.hold_ms, self.sessions.room_timers
+        if hold_ms == 0:  # needs no right, which the speaker may just have lost
+            timers.limit_speech(room, peer, 0.0)
+            return AudioLevelResult(0)
         require_publishing(participant.grants, participant.role, "microphone")
-        if params.level and not room.mutes.covers(participant.identity, "microphone"):
-            self.sessions.capacity.check_listing(room, participant)
-            room.list_participant(participant)
-            self.sessions.room_timers.report_audio_level(room, participant.peer, params.level)
-            message.work = len(room.speakers.levels)
-        return EMPTY
+        if not params.level or room.mutes.covers(participant.identity, "microphone"):
+            return AudioLevelResult()
+        self.sessions.capacity.check_listing(room, participant)
+        room.list_participant(participant)
+        if peer in room.speakers.heard_by_node:
+            return AudioLevelResult(None if hold_ms is None else 0)
+        timers.report_audio_level(room, peer, params.level, HOLD_SECONDS if hold_ms is None else hold_ms / 1000)
+        message.work = len(room.speakers.levels)
+        return AudioLevelResult(hold_ms)
+
+    def accept_steady_level(self, session: SignalingSession, level: float, now: float) -> bool:
+        """Record an audio level for the fast path. Return False, with nothing changed, if `audio_level` might do more."""
+        room, participant = session.room, session.participant
+        if room is None or participant is None or participant.is_unlisted or participant.is_listed_for_chat:
+            return False
+        try:
+            require_publishing(participant.grants, participant.role, "microphone")
+        except ProtocolError:  # `audio_level` reports the refusal
+            return False
+        if participant.peer in room.speakers.heard_by_node or room.mutes.covers(participant.identity, "microphone"):
+            return True
+        return room.speakers.extend_steady(participant.peer, level, now)
 
     def video_stats(self, message: Message, params: StatsParams) -> Empty | StatsResult:
         return self._store_or_read_stats("video", message, params)

@@ -1,11 +1,12 @@
-//! Fast path of a client at the room's owner: relay of SDP and ICE candidates, messages to the room, and answers to heartbeats.
+//! Fast path of a client at the room's owner: relay of SDP and ICE candidates, messages to the room, heartbeats and audio levels.
 
 use std::cell::Cell;
 use std::sync::atomic::AtomicU64;
 
 use palaver_signaling::{
-    AcknowledgedPosition, BINARY, BucketStates, Encoding, EventPosition, FastPathOutcome, GlareRole, Heartbeat,
-    PeerNegotiationState, RelayMethod, RelayRequest, RoomMessage, TEXT, negotiation_key, process_frames, read_relay,
+    AcknowledgedPosition, AudioLevel, BINARY, BucketStates, Encoding, EventPosition, FastPathOutcome, GlareRole,
+    Heartbeat, PeerNegotiationState, RelayMethod, RelayRequest, RoomMessage, TEXT, negotiation_key, process_frames,
+    read_relay,
 };
 use pyo3::buffer::PyBuffer;
 use pyo3::gc::PyVisit;
@@ -44,6 +45,7 @@ pub(crate) struct FastPathContext {
     limits: Option<RelayLimits>,
     heartbeats: Option<HeartbeatContext>,
     messages: Option<RoomMessageContext>,
+    levels: Option<AudioLevelContext>,
     /// Whether heartbeats are answered even if they acknowledge events, or if the client's list of nodes is outdated.
     is_behind: bool,
 }
@@ -62,6 +64,16 @@ struct HeartbeatContext {
     seconds: Py<Histogram>,
     /// Callable that returns whether a client needs a new list of nodes to reconnect to.
     has_news: Py<PyAny>,
+    /// Callable that processes a session's acknowledgment of new events, or returns false to leave the heartbeat to the slow path.
+    acknowledge: Option<Py<PyAny>>,
+}
+
+/// Rate limit and duration histogram for the audio levels of a node's clients.
+struct AudioLevelContext {
+    rate: IndexedLimit,
+    seconds: Py<Histogram>,
+    /// Callable that records a session's level, or returns false to leave the request to the slow path.
+    accept: Py<PyAny>,
 }
 
 #[pymethods]
@@ -72,7 +84,17 @@ impl FastPathContext {
             Ok(seconds.get_item(name_of(seconds.py(), method))?.cast_into()?.unbind())
         };
         let seconds = [of(RelayMethod::Offer)?, of(RelayMethod::Answer)?, of(RelayMethod::Candidates)?];
-        Ok(Self { clock, calls, seconds, unless, limits: None, heartbeats: None, messages: None, is_behind: false })
+        Ok(Self {
+            clock,
+            calls,
+            seconds,
+            unless,
+            limits: None,
+            heartbeats: None,
+            messages: None,
+            levels: None,
+            is_behind: false,
+        })
     }
 
     const fn set_behind(&mut self, is_behind: bool) {
@@ -93,9 +115,21 @@ impl FastPathContext {
         self.limits = Some(RelayLimits { sdp_bytes, rates, large_bytes, large });
     }
 
-    #[pyo3(signature = (*, rate, wall, seconds, has_news))]
-    fn answer_heartbeats(&mut self, rate: IndexedLimit, wall: Py<PyAny>, seconds: Py<Histogram>, has_news: Py<PyAny>) {
-        self.heartbeats = Some(HeartbeatContext { rate, wall, seconds, has_news });
+    #[pyo3(signature = (*, rate, wall, seconds, has_news, acknowledge = None))]
+    fn answer_heartbeats(
+        &mut self,
+        rate: IndexedLimit,
+        wall: Py<PyAny>,
+        seconds: Py<Histogram>,
+        has_news: Py<PyAny>,
+        acknowledge: Option<Py<PyAny>>,
+    ) {
+        self.heartbeats = Some(HeartbeatContext { rate, wall, seconds, has_news, acknowledge });
+    }
+
+    #[pyo3(signature = (*, rate, seconds, accept))]
+    fn take_audio_levels(&mut self, rate: IndexedLimit, seconds: Py<Histogram>, accept: Py<PyAny>) {
+        self.levels = Some(AudioLevelContext { rate, seconds, accept });
     }
 
     #[pyo3(signature = (*, rate, byte_rate, seconds, accept, turns))]
@@ -114,10 +148,15 @@ impl FastPathContext {
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.clock)?;
         visit.call(&self.calls)?;
-        if let Some(HeartbeatContext { wall, seconds, has_news, .. }) = &self.heartbeats {
+        if let Some(HeartbeatContext { wall, seconds, has_news, acknowledge, .. }) = &self.heartbeats {
             visit.call(wall)?;
             visit.call(seconds)?;
             visit.call(has_news)?;
+            visit.call(acknowledge)?;
+        }
+        if let Some(AudioLevelContext { seconds, accept, .. }) = &self.levels {
+            visit.call(seconds)?;
+            visit.call(accept)?;
         }
         self.messages.iter().try_for_each(|messages| messages.traverse(&visit))?;
         self.seconds.iter().try_for_each(|histogram| visit.call(histogram))?;
@@ -321,7 +360,10 @@ impl FastPath {
         let Some(context) = &shared.messages else { return SLOW_PATH };
         let began = if entry == Entry::Direct { Some(context.work_clock(py)?) } else { None };
         let outcome = self.send_message(py, shared, context, &request, now)?;
-        if let Some(began) = began.filter(|_| outcome != FastPathOutcome::SlowPath) {
+        if outcome == FastPathOutcome::SlowPath {
+            return self.take_audio_level(py, shared, &request, now);
+        }
+        if let Some(began) = began {
             context.charge_turn(self.sender.bind(py), began)?;
         }
         Ok(outcome)
@@ -368,7 +410,29 @@ impl FastPath {
         Ok(outcome)
     }
 
-    /// Answer a heartbeat, unless it acknowledges new events or otherwise needs the slow path. The checks run in the slow path's order.
+    /// Record an audio level, if the rate limits and `MediaControlHandler.accept_steady_level` allow it.
+    fn take_audio_level(
+        &self,
+        py: Python<'_>,
+        shared: &FastPathContext,
+        request: &Admitted<'_>,
+        now: &mut f64,
+    ) -> PyResult<FastPathOutcome> {
+        let Some(AudioLevelContext { rate: (limit, index), seconds, accept }) = &shared.levels else {
+            return SLOW_PATH;
+        };
+        let Some(report) = AudioLevel::read(request.bytes, self.encoding) else { return SLOW_PATH };
+        let Some(due) = limit.get().check(py, *now, 1, *index, &self.meters)? else { return SLOW_PATH };
+        if !accept.call1(py, (&self.sender, report.level, *now))?.is_truthy(py)? {
+            return SLOW_PATH;
+        }
+        request.charge(py, &due, *index, &self.meters)?;
+        let outcome = send_reply(self.sink.bind(py), report.reply())?;
+        shared.count(py, intern!(py, "audioLevel"), seconds, now)?;
+        Ok(outcome)
+    }
+
+    /// Answer a heartbeat, unless it needs the slow path.
     fn answer_heartbeat(
         &self,
         py: Python<'_>,
@@ -377,31 +441,37 @@ impl FastPath {
         heartbeat: &Heartbeat<'_>,
         now: &mut f64,
     ) -> PyResult<FastPathOutcome> {
-        let RoomEventListener { last_seq, corked, .. } = *self.sender.borrow(py);
-        if corked
-            || !shared.is_behind
-                && (!self.is_acknowledged(py, heartbeat.seq_seen, last_seq)?
-                    || context.has_news.call1(py, (&self.sink,))?.is_truthy(py)?)
-        {
+        let corked = self.sender.borrow(py).corked;
+        if corked || !shared.is_behind && context.has_news.call1(py, (&self.sink,))?.is_truthy(py)? {
             return SLOW_PATH;
         }
         let (limit, index) = &context.rate;
         let Some(due) = limit.get().check(py, *now, 1, *index, &self.meters)? else { return SLOW_PATH };
+        if !shared.is_behind && !self.acknowledge(py, context, heartbeat.seq_seen)? {
+            return SLOW_PATH;
+        }
         charge(py, &due, *index, &self.meters)?;
+        let last_seq = self.sender.borrow(py).last_seq; // the acknowledgment may have sent the events that waited for an audience
         let outcome = send_reply(self.sink.bind(py), heartbeat.reply(unix_millis(py, &context.wall)?, last_seq))?;
         shared.count(py, intern!(py, "heartbeat"), &context.seconds, now)?;
         Ok(outcome)
     }
 
-    /// Return whether the room already knows that the client has received the events up to `seen` (see `SessionManager.acknowledge`).
-    fn is_acknowledged(&self, py: Python<'_>, seen: Option<u64>, last_seq: u64) -> PyResult<bool> {
+    /// Acknowledge the events up to `seen`, unless the room knows that position already. Return false if that needs the slow path.
+    fn acknowledge(&self, py: Python<'_>, context: &HeartbeatContext, seen: Option<u64>) -> PyResult<bool> {
         let Some(seen) = seen else { return Ok(true) };
         let sender = self.sender.bind(py);
         let position = AcknowledgedPosition {
             seen: sender.getattr(intern!(py, "seq_seen"))?.extract()?,
             done: sender.getattr(intern!(py, "seq_done"))?.extract()?,
         };
-        Ok(position.covers(seen, last_seq, self.log.borrow(py).tail.seq()))
+        if position.covers(seen, sender.borrow().last_seq, self.log.borrow(py).tail.seq()) {
+            return Ok(true);
+        }
+        context
+            .acknowledge
+            .as_ref()
+            .map_or(Ok(false), |acknowledge| acknowledge.call1(py, (sender, seen))?.is_truthy(py))
     }
 
     /// Relay a client's offer, answer or ICE candidates to another peer, or return `SlowPath` to leave the message to Python. The checks

@@ -1,5 +1,6 @@
 //! Queues of outgoing WebSocket frames, one per client, which are flushed in batched socket writes.
 
+use std::collections::BTreeMap;
 use std::mem;
 use std::ops::Range;
 use std::os::fd::RawFd;
@@ -18,6 +19,8 @@ use crate::tls::stream::TlsStream;
 
 /// Size of the concatenated or encrypted frames at which a batch of socket writes ends, in bytes.
 const JOINED_BYTES: usize = 1 << 20;
+/// Maximum number of keepalives that one call queues: about 5 ms of writes. Spreads the clients that have fallen quiet together.
+const MAX_KEEPALIVES: usize = 1024;
 
 /// Base class for the queue of outgoing WebSocket frames of one client, which are joined into few writes.
 #[pyclass(subclass, module = "palaver.core")]
@@ -36,6 +39,12 @@ pub(crate) struct Outbox {
     binary: bool,
     /// Whether this outbox is in the list that the next `Outboxes.flush` writes.
     is_due: bool,
+    /// Whether the client gets keepalives.
+    is_kept_alive: bool,
+    /// Whether this outbox is in `Outboxes::kept_alive`.
+    is_scheduled: bool,
+    /// Value of `Outboxes::now_ms` at the latest message or keepalive.
+    sent_at_ms: u64,
 }
 
 impl Outbox {
@@ -136,6 +145,9 @@ impl Outbox {
             is_slow: false,
             binary: false,
             is_due: false,
+            is_kept_alive: false,
+            is_scheduled: false,
+            sent_at_ms: 0,
         }
     }
 
@@ -154,8 +166,22 @@ impl Outbox {
             return Ok(false);
         }
         Self::push_frame(slf, frame)?;
-        slf.borrow().shared.borrow_mut(py).messages_out += 1;
+        let Self { shared, sent_at_ms, .. } = &mut *slf.borrow_mut();
+        let mut outboxes = shared.borrow_mut(py);
+        outboxes.messages_out += 1;
+        *sent_at_ms = outboxes.now_ms;
         Ok(true)
+    }
+
+    #[pyo3(signature = (is_enabled, /))]
+    fn set_keepalives(slf: &Bound<'_, Self>, is_enabled: bool) {
+        let mut outbox = slf.borrow_mut();
+        outbox.is_kept_alive = is_enabled;
+        if is_enabled && !mem::replace(&mut outbox.is_scheduled, true) {
+            let mut outboxes = outbox.shared.borrow_mut(slf.py());
+            let now_ms = outboxes.now_ms;
+            outboxes.kept_alive.entry(now_ms).or_default().push(slf.clone().unbind());
+        }
     }
 
     #[pyo3(signature = (size, droppable, /))]
@@ -218,6 +244,10 @@ pub(crate) struct Outboxes {
     #[pyo3(get)]
     bytes_out: u64,
     due: Vec<Py<Outbox>>,
+    /// Time of the latest `send_keepalives`, which saves each message a call of the clock.
+    now_ms: u64,
+    /// Outboxes that get keepalives, by the time since which they may be quiet. A message moves no entry until that entry is due.
+    kept_alive: BTreeMap<u64, Vec<Py<Outbox>>>,
     /// Reusable buffer for the bytes of a batch. It keeps its size, because growing again would fault in new pages in every turn.
     joined: Vec<u8>,
     /// Reusable buffer in which the frames of one outbox are concatenated before their encryption.
@@ -226,6 +256,30 @@ pub(crate) struct Outboxes {
 }
 
 impl Outboxes {
+    /// Return the outboxes without a message for `quiet_ms`, and schedule their next checks. Closed outboxes are returned for the last time.
+    fn take_quiet(&mut self, py: Python<'_>, quiet_ms: u64) -> Vec<Py<Outbox>> {
+        let mut quiet = Vec::new();
+        while quiet.len() < MAX_KEEPALIVES
+            && let Some(mut oldest) = self.kept_alive.first_entry()
+            && self.now_ms.saturating_sub(*oldest.key()) >= quiet_ms
+        {
+            let Some(handle) = oldest.get_mut().pop() else {
+                oldest.remove();
+                continue;
+            };
+            let mut outbox = handle.borrow_mut(py);
+            outbox.is_scheduled = outbox.is_kept_alive;
+            if !outbox.is_scheduled || self.now_ms.saturating_sub(outbox.sent_at_ms) >= quiet_ms {
+                outbox.sent_at_ms = self.now_ms;
+                quiet.push(handle.clone_ref(py));
+            }
+            if outbox.is_scheduled {
+                self.kept_alive.entry(outbox.sent_at_ms).or_default().push(handle.clone_ref(py));
+            }
+        }
+        quiet
+    }
+
     /// Write one batch of the outboxes in `due` to their sockets. Append to `unwritten` the outboxes that an asyncio transport must take
     /// over, each with the bytes that its socket did not accept.
     fn write_batch<'py>(
@@ -281,10 +335,32 @@ impl Outboxes {
             messages_out: 0,
             bytes_out: 0,
             due: Vec::new(),
+            now_ms: 0,
+            kept_alive: BTreeMap::new(),
             joined: Vec::new(),
             plaintext: Vec::new(),
             sender: BatchSender::default(),
         }
+    }
+
+    #[pyo3(signature = (now, quiet_seconds, frames, /))]
+    fn send_keepalives(
+        slf: &Bound<'_, Self>,
+        now: f64,
+        quiet_seconds: f64,
+        frames: Option<[Bound<'_, PyBytes>; 2]>,
+    ) -> PyResult<()> {
+        let py = slf.py();
+        slf.borrow_mut().now_ms = (now * 1000.0) as u64;
+        let quiet = slf.borrow_mut().take_quiet(py, (quiet_seconds * 1000.0) as u64);
+        let Some(frames) = frames else { return Ok(()) };
+        for handle in quiet {
+            let Outbox { is_kept_alive, is_clear, is_due, binary, .. } = *handle.borrow(py);
+            if is_kept_alive && is_clear && !is_due {
+                Outbox::push_frame(handle.bind(py), &frames[usize::from(binary)])?;
+            }
+        }
+        Ok(())
     }
 
     fn flush<'py>(slf: &Bound<'py, Self>) -> Vec<(Py<Outbox>, Bound<'py, PyBytes>)> {
@@ -300,10 +376,11 @@ impl Outboxes {
 
     fn __traverse__(&self, visit: PyVisit<'_>) -> Result<(), PyTraverseError> {
         visit.call(&self.wake)?;
-        self.due.iter().try_for_each(|outbox| visit.call(outbox))
+        self.due.iter().chain(self.kept_alive.values().flatten()).try_for_each(|outbox| visit.call(outbox))
     }
 
     fn __clear__(&mut self) {
         self.due.clear();
+        self.kept_alive.clear();
     }
 }
