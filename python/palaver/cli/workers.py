@@ -16,7 +16,7 @@ import socket
 import sys
 from asyncio.subprocess import Process
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -33,7 +33,8 @@ from palaver.net.listening import bind_shared_port, explain_bind_error, reserve_
 from palaver.net.platform import IS_LINUX
 from palaver.node.state_lock import StateLock
 from palaver.settings import Settings, Worker
-from palaver.settings.workers import GOSSIP_HOST, gossip_port, rulings_file, side_port, worker_port
+from palaver.settings.rules import listen_addresses
+from palaver.settings.workers import GOSSIP_HOST, MAX_PORT, gossip_port, rulings_file, side_port, worker_port
 
 log = logging.getLogger(__name__)
 
@@ -90,13 +91,12 @@ def _prepare_workers(settings: Settings, listeners: Sequence[socket.socket], sta
 
     Closing `stack` releases all ports and sockets.
     """
-    gateway, http, cluster = settings.gateway, settings.http, settings.cluster
+    gateway, cluster = settings.gateway, settings.cluster
     numbers = range(1, gateway.workers + 1)
     descriptors = tuple(listener.fileno() for listener in listeners)
     bound = [] if listeners else bind_shared_port(stack, "gateway", gateway.host, gateway.port, gateway.workers)
     shared, shared_sockets = (listeners or bound)[0].getsockname()[1], tuple(sock.fileno() for sock in bound)
-    own = tuple(reserve_port(stack, "gateway", gateway.host, worker_port(settings, number)) for number in numbers)
-    side = tuple(reserve_port(stack, "http", http.host, side_port(settings, number)) for number in numbers)
+    own, side = _reserve_worker_ports(settings, stack)
     if cluster.enabled:
         gossip = tuple(reserve_gossip_port(stack, cluster.host, gossip_port(cluster, number)) for number in numbers)
         invitations = [""] * gateway.workers
@@ -109,6 +109,34 @@ def _prepare_workers(settings: Settings, listeners: Sequence[socket.socket], sta
         Worker(number, shared, own, side, gossip, invitation, inboxes, descriptors, shared_sockets)
         for number, invitation, inboxes in per_worker
     ]
+
+
+def _reserve_worker_ports(settings: Settings, stack: ExitStack) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    """Return each worker's own gateway port and side port. Free ports replace taken ones that no setting names."""
+    gateway, http = settings.gateway, settings.http
+    configured = {address.port for address in listen_addresses(settings)} | {settings.media.port, settings.turn.port}
+
+    def reserve_optional(group: str, host: str, port: int, number: int) -> int:
+        if port not in configured and port <= MAX_PORT:
+            with suppress(StartError):
+                return reserve_port(stack, group, host, port)
+        free = reserve_port(stack, group, host, 0)
+        if port:
+            log.warning("%s port %d is not available, so worker %d listens at %d", group, port, number, free)
+        return free
+
+    def reserve_own(number: int) -> int:
+        if not gateway.worker_url:
+            return reserve_optional("gateway", gateway.host, worker_port(settings, number), number)
+        try:
+            return reserve_port(stack, "gateway", gateway.host, worker_port(settings, number))
+        except StartError as error:
+            raise StartError(f"gateway.worker_url needs the own port of worker {number}: {error}") from error
+
+    numbers = range(1, gateway.workers + 1)
+    first = reserve_port(stack, "http", http.host, http.port)
+    further = [reserve_optional("http", http.host, side_port(settings, number), number) for number in numbers[1:]]
+    return tuple(map(reserve_own, numbers)), (first, *further)
 
 
 MAX_TRIES: Final = 32

@@ -40,7 +40,7 @@ from palaver.settings.groups import (
 from palaver.settings.keys import MIN_SECRET_BYTES, is_other_key, is_pem, pem_of, public_key, why_no_secret
 from palaver.settings.nats import broken_nats_rules
 from palaver.settings.tls import load_or_explain
-from palaver.settings.workers import broken_worker_rules, gossip_port, side_port, worker_port
+from palaver.settings.workers import broken_worker_rules, gossip_port, worker_port
 
 MAX_ALTERNATIVES_BYTES = 110
 """Maximum length of a URL in gateway.alternatives, in bytes. A draining node sends these URLs in the reason of a CLOSE frame.
@@ -420,15 +420,15 @@ class ListenAddress(Struct, frozen=True):
 
 
 def listen_addresses(settings: Settings) -> Iterator[ListenAddress]:
-    """Yield the fixed ports of the gateway, side port and gossip, for all workers. Ports set to 0 are omitted."""
+    """Yield the ports of the gateway, side port and gossip that must be free, for all workers. Ports set to 0 are omitted."""
     gateway, http, cluster = settings.gateway, settings.http, settings.cluster
     workers = range(1, gateway.workers + 1)
     found = [ListenAddress("gateway", gateway.host, gateway.port, gateway.port)]
-    if gateway.workers > 1:
+    if gateway.workers > 1 and gateway.worker_url:
         found += [
             ListenAddress("gateway", gateway.host, worker_port(settings, number), gateway.port) for number in workers
         ]
-    found += [ListenAddress("http", http.host, side_port(settings, number), http.port) for number in workers]
+    found.append(ListenAddress("http", http.host, http.port, http.port))
     if cluster.enabled and not cluster.nats:
         found += [
             ListenAddress("cluster", cluster.host, gossip_port(cluster, number), cluster.port) for number in workers

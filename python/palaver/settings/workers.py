@@ -71,7 +71,7 @@ def broken_worker_rules(settings: Settings) -> Iterator[InvalidSetting]:
         yield invalid_value("gateway.worker_url", "a ws:// or wss:// URL with {worker} or {port} in it", url)
     if workers == 1:
         return
-    ports = [("gateway.port", settings.gateway.port, workers), ("http.port", settings.http.port, workers - 1)]
+    ports = [("gateway.port", settings.gateway.port, workers)] if url else []
     if settings.cluster.enabled:
         _, advertised_port = parse_advertised(settings.cluster.advertise) or ("", 0)
         ports.append(("cluster.port", settings.cluster.port, workers - 1))

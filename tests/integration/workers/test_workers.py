@@ -30,6 +30,7 @@ from harness.counters import Above, assert_metrics
 from harness.formation import poll_until_formed
 from harness.livekit import raw_client as livekit
 from harness.operator import ADMIN_SETTINGS, ADMIN_TOKEN, ask
+from harness.ports import free_port
 from harness.process import NodeProcess, serving_process
 from harness.raw_client import RawClient, connected_client
 from harness.settings import KEY_ID, SECRET
@@ -562,7 +563,7 @@ def test_one_invitation_admits_any_number_of_workers_through_a_key_rotation_unti
     [
         (("--workers", "0"), "gateway.workers"),
         (("--workers", "65"), "gateway.workers"),
-        (("--workers", "2", "--port", "65530"), "leaves no room for 2 workers"),
+        (("--workers=2", "--port=65530", "--set=gateway.worker_url=ws://a:{port}"), "leaves no room for 2 workers"),
         (("--workers", "2", "--set", "gateway.worker_url=http://x"), "gateway.worker_url must be"),
         (("--workers=2", "--set=cluster.enabled=true", "--set=cluster.admission=authorities"), "none of its 2 workers"),
     ],
@@ -592,5 +593,21 @@ def test_supervisor_reports_a_port_in_use_before_it_starts_a_worker(tmp_path: Pa
         with (
             pytest.raises(ChildProcessError, match=f"cannot listen on 127.0.0.1:{port}"),
             serving_process(other, "", "--workers", "2", "--port", port),
+        ):
+            pass
+
+
+def test_workers_start_beside_a_program_at_a_port_that_no_setting_names(tmp_path: Path) -> None:
+    ports = {free_port() for _ in range(60)}
+    port = min(port for port in ports if {port + 1, port + 10, port + 11, port + 20} <= ports)
+    flags = "--workers", "2", f"--port={port}", f"--http-port={port + 1}"
+    with socket.create_server(("127.0.0.1", port + 20)), socket.create_server(("127.0.0.1", port + 11)):
+        with serving_process(tmp_path, "", *flags) as node:
+            assert 'worker="2"' in ask(node.http, "/metrics?workers=all").text
+            socket.create_connection(("127.0.0.1", port + 10)).close()
+            assert f"port {port + 20} is not available, so worker 2" in str(node.logs)
+        with (
+            pytest.raises(ChildProcessError, match="worker_url needs the own port of worker 2"),
+            serving_process(tmp_path, "", *flags, "--set=gateway.worker_url=ws://127.0.0.1:{port}"),
         ):
             pass

@@ -81,7 +81,7 @@ def test_stun_server_requires_the_native_engine() -> None:
         ({"gateway.host": "0.0.0.0", "http.port": 7880}, "http.port must differ from gateway.port (7880)"),
         ({"http.host": "::", "http.port": 7880}, "http.port must differ from gateway.port (7880)"),
         (
-            {"gateway.workers": 2, "http.port": 7890},
+            {"gateway.workers": 2, "gateway.worker_url": "ws://a:{port}", "http.port": 7890},
             "http.port must differ from gateway.port + 10 (7890) on the same host",
         ),
         (
@@ -90,7 +90,12 @@ def test_stun_server_requires_the_native_engine() -> None:
         ),
         ({"media.engine": "native", "media.port": 7881}, "media.port must differ from http.port (7881)"),
         (
-            {"cluster.enabled": True, "gateway.workers": 4, "cluster.port": 7900},
+            {
+                "cluster.enabled": True,
+                "gateway.workers": 4,
+                "gateway.worker_url": "ws://a:{port}",
+                "cluster.port": 7900,
+            },
             "cluster.port must differ from gateway.port + 20 (7900) on the same host",
         ),
     ],
