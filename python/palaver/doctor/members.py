@@ -19,6 +19,7 @@ from palaver.doctor.cluster import (
 from palaver.doctor.finding import Finding, warning
 from palaver.gossip.bootstrap import BootstrapConfig, other_nodes
 from palaver.gossip.manager import format_address
+from palaver.rooms.event_ids import SLOTS
 from palaver.settings import ClusterSettings
 from palaver.tasks import run_in_daemon_thread
 
@@ -81,6 +82,7 @@ async def check(target: CheckTarget) -> list[Finding]:
     if reachability["members"] == 1 and view["admission"] == "keys":
         findings += check_own_key(cluster.keys, view["publicKey"])
     findings += check_refused_nodes(recent["events"], time.time())
+    findings += check_size(reachability["members"])
     if not running.reports_issues:
         findings += check_ticket(view["ticketEnds"], time.time())
     if not is_reachable:
@@ -140,6 +142,15 @@ def check_membership(state: str) -> Iterator[Finding]:
         )
     elif state == "left":
         yield warning("this node has left its cluster, and serves alone: restart it to join again")
+
+
+def check_size(members: int) -> Iterator[Finding]:
+    """Warn about a cluster with more processes than there are slots for event ids."""
+    if members > SLOTS:
+        yield warning(
+            f"the cluster has {members} members, counting each worker, but at most {SLOTS} are supported, so event ids "
+            "may repeat after a partition: lower gateway.workers, or divide the rooms among several clusters"
+        )
 
 
 def check_duplicate_identity(events: Iterable[dict[str, Any]], now: float) -> Iterator[Finding]:

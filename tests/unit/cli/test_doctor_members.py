@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from palaver.doctor.members import _query_members
+from palaver.doctor.members import _query_members, check_size
 
 
 async def test_doctor_command_retries_its_query_until_a_new_cluster_member_is_connected() -> None:
@@ -17,3 +17,9 @@ async def test_doctor_command_retries_its_query_until_a_new_cluster_member_is_co
 
     assert await _query_members(ask, has_joined=True) == ({}, {"silent": []})
     assert looks == ["/v1/rooms", "/v1/rooms", "/v1/nodes"]
+
+
+def test_doctor_warns_beyond_the_supported_size() -> None:
+    assert not [*check_size(256)]
+    (finding,) = check_size(257)
+    assert "257 members" in finding.message and not finding.is_wrong
