@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import math
+from bisect import bisect_right
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any, Final, TypeVar
+
+from msgspec.structs import replace
 
 from palaver.admin.audit_log import log_operation
 from palaver.admin.cluster_client import ClusterAdminClient
@@ -102,15 +107,33 @@ class RequestForwarder:
             return await self._nodes.ask_owner(call.path["room"], request.encode(), is_wanted=operation.opens_room)
         if not (isinstance(call.query, ListQuery) and call.query.cluster):
             return None
-        pages, unresponsive = [(self._nodes.this_node(), await operation.execute(call))], []
-        for node, response in await self._nodes.ask_others(request.encode()):
-            page = decode_response(response, operation.result, operation.status)
-            if page is None:
-                unresponsive.append(node)
-            else:
-                pages.append((node, page))
+        return encode_result(operation, await self._collect_page(operation, request, call))
+
+    async def _collect_page(self, operation: Operation, request: AdminRequest, call: OperationCall) -> Any:
+        """Return a page of a cluster-wide list. Nodes send their likely shares of the page, and then what it still lacks."""
+        limit: int = call.query.limit
         order: Order = getattr(call.query, "order", "name")
-        return encode_result(operation, merge_pages(pages, unresponsive, call.query.limit, order))
+        is_spread = operation.result in (RoomPage, SessionPage) and order == "name"
+        share = _likely_share(limit, 1 + len(self._nodes.other_nodes())) if is_spread else limit
+        own = self._nodes.this_node(), await operation.execute(call)
+        responses = await self._nodes.ask_others(_with_query(request, limit=str(share)))
+        pages: list[Any] = [decode_response(response, operation.result, operation.status) for _, response in responses]
+        nodes = [node for node, _ in responses]
+        if share < limit:
+            ids = sorted({entry.id for page in (own[1], *pages) if page is not None for entry in _entries(page)})
+            pages = await asyncio.gather(*map(partial(self._extend_page, request, ids, limit), nodes, pages))
+        answers = [own, *zip(nodes, pages, strict=True)]
+        unresponsive = [node for node, page in answers if page is None]
+        return merge_pages([(node, page) for node, page in answers if page is not None], unresponsive, limit, order)
+
+    async def _extend_page(self, request: AdminRequest, ids: list[str], limit: int, node: NodeRef, page: Any) -> Any:
+        """Return a node's page with all entries that may be among the first `limit`, or None. `ids` are the known entries."""
+        if page is None or page.cursor is None or (missing := limit - bisect_right(ids, page.cursor)) <= 0:
+            return page
+        response = await self._nodes.ask_node(node.id, _with_query(request, limit=str(missing), cursor=page.cursor))
+        if (rest := decode_response(response, type(page))) is not None:
+            _entries(rest)[:0] = _entries(page)
+        return rest
 
     async def wait_until_replicated(self, call: OperationCall) -> None:
         """Wait until a change to a room has been replicated. Must be awaited before the reply to the operator."""
@@ -120,13 +143,27 @@ class RequestForwarder:
             await confirmed
 
 
+def _likely_share(limit: int, nodes: int) -> int:
+    """Return the number of entries of a page that one node rarely exceeds: the mean and two standard deviations."""
+    mean = limit / nodes
+    return min(limit, math.ceil(mean + 2 * math.sqrt(mean)))
+
+
+def _with_query(request: AdminRequest, **parameters: str) -> bytes:
+    return replace(request, query=request.query | parameters).encode()
+
+
+def _entries(page: Page) -> list[Any]:
+    entries: list[Any] = getattr(page, page.__struct_fields__[0])
+    return entries
+
+
 def merge_pages(
     pages: list[tuple[NodeRef, Page]], unresponsive: list[NodeRef], limit: int, order: Order = "name"
 ) -> Page:
     """Merge the pages of several nodes into one. Each node must have returned its first entries after the same cursor."""
     kind = type(pages[0][1])
-    list_field = kind.__struct_fields__[0]
-    all_entries: list[Any] = [entry for _, page in pages for entry in getattr(page, list_field)]
+    all_entries: list[Any] = [entry for _, page in pages for entry in _entries(page)]
     # After a partition, two nodes may own the same room. The one with the greater term keeps it.
     # Of a mix that several nodes know, the latest retry counts, and of that the final or else the latest status.
     all_entries.sort(key=lambda entry: [getattr(entry, field, 0) for field in ("term", "retries", "ended", "updated")])

@@ -47,5 +47,14 @@ class ClusterAdminClient(Protocol):
         With `is_wanted`, the cluster assigns an owner if the room has none. Raises ProtocolError unavailable.
         """
 
+    def other_nodes(self) -> list[NodeRef]:
+        """Return the other nodes that may own rooms. A majority omits unreachable nodes, whose rooms it has taken over."""
+
+    def moving_rooms(self) -> list[str]:
+        """Return the rooms that this node has just handed over, is restoring, or has a lost owner's replica of."""
+
+    async def ask_node(self, node: str, request: bytes) -> AdminResponse | None:
+        """Send an encoded request to one node. Return its response, or None after a timeout of two seconds."""
+
     async def ask_others(self, request: bytes) -> list[tuple[NodeRef, AdminResponse | None]]:
         """Send an encoded request to all other nodes. Return each node's response, or None after a timeout of two seconds."""

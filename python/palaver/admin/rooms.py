@@ -54,6 +54,8 @@ from palaver.signaling.write_queue import Deferred, then
 
 SEARCH_BATCH: Final = 1000
 """Number of room names that a search compares before it yields to the event loop."""
+ONLY_OPEN: Final = "onlyOpen"
+"""Door argument of `listRooms` that omits prepared rooms which are not open."""
 
 
 async def search_names(text: str, names: Iterable[str]) -> list[str]:
@@ -130,7 +132,9 @@ class RoomsApi:
         query: RoomQuery = call.query
         rooms, prepared = self._sessions.rooms, self._administration.prepared
         names, total = self._names(query, query.cursor), len(rooms)
-        if query.search:
+        if ONLY_OPEN in call.door_arguments:
+            names = self._sessions.index.in_order(query.order, query.cursor)
+        elif query.search:
             matches = await search_names(query.search, self._names(query, ""))
             begin = bisect_right(matches, query.cursor) if query.order == "name" else 0
             names, total = iter(matches[begin:]), sum(name in rooms for name in matches)

@@ -9,6 +9,7 @@ from urllib.parse import quote
 from palaver.cli.columns import TableLayout
 from palaver.cli.local_node import AdminToken, LocalNodeClient, Url, find_node
 from palaver.cli.options import Every, Json, StateDir, Verbose, Watch
+from palaver.cli.rooms import describe_silent_nodes
 from palaver.cli.view import TableView, show_or_watch
 
 REGISTRY: Final = "agents:"
@@ -45,7 +46,8 @@ def agents(
 
 
 def _fetch_view(node: LocalNodeClient) -> TableView:
-    rooms = [room for page in node.pages("/v1/rooms", cluster="true") for room in page["rooms"]]
+    pages = list(node.pages("/v1/rooms", cluster="true"))
+    rooms = [room for page in pages for room in page["rooms"]]
     jobs = [{"room": room["id"], **job} for room in rooms for job in room.get("agents", ())]
     workers = [
         {"agent": room["id"].removeprefix(REGISTRY), "identity": person["identity"], **person["worker"]}
@@ -61,7 +63,7 @@ def _fetch_view(node: LocalNodeClient) -> TableView:
         [_format_row(job) for job in jobs],
         title=f"{len(jobs)} agents",
         head=_summarize(workers),
-        remark="" if jobs else "no room has requested an agent",
+        remark=describe_silent_nodes(pages) or ("" if jobs else "no room has requested an agent"),
     )
 
 

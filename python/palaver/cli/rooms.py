@@ -57,16 +57,18 @@ def rooms(
     show_or_watch(query, live=watch, every=every, json=json)
 
 
+def describe_silent_nodes(pages: list[dict[str, Any]]) -> str:
+    """Return a remark about the nodes whose rooms these pages lack, or an empty string."""
+    silent = {member["id"]: member["name"] or member["id"] for page in pages for member in page.get("silent", ())}
+    names = ", ".join(silent.values())
+    return names and f"{names} did not answer: rooms that no other node has taken over are not shown"
+
+
 def _all_rooms(node: LocalNodeClient) -> TableView:
     pages = list(node.pages("/v1/rooms", cluster="true"))
     room_list = [room for page in pages for room in page["rooms"]]
     nodes = pages[-1].get("nodes", ())
-    unresponsive = {member["id"]: member["name"] or member["id"] for page in pages for member in page.get("silent", ())}
-    remarks = []
-    if unresponsive:
-        remarks.append(
-            f"{', '.join(unresponsive.values())} did not answer: rooms that no other node has taken over are not shown"
-        )
+    remarks = [remark] if (remark := describe_silent_nodes(pages)) else []
     if not room_list:
         remarks.append("no room is open")
     if not nodes:

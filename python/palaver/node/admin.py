@@ -19,6 +19,7 @@ from palaver.admin import (
     RequestExecutor,
     RoomsApi,
 )
+from palaver.admin.open_rooms import OpenRoomsApi
 from palaver.admin.room_state import RoomStateApi
 from palaver.node.cluster_admin import GossipClusterAdmin, MajoritySource, NatsClusterAdmin, StatusSource
 from palaver.node.gossip_membership import GossipMembership
@@ -57,6 +58,7 @@ def create_admin(node: NodeParts) -> NodeAdminService:
         *finished.internal_operations,
         *finished.operations,
         *RoomStateApi(administration, nodes).operations,
+        *OpenRoomsApi(door_api.execute, nodes).operations,
         room_api.send_operation,
     )
     events = EventsApi(sessions.rooms, webhooks, nodes)

@@ -83,8 +83,19 @@ class LinkedClusterAdminClient:
             )
         return AdminResponse(reply.status, reply.body)
 
+    def other_nodes(self) -> list[NodeRef]:
+        if not self._rooms.has_started:
+            return []
+        router = self._rooms.router
+        statuses = LINKABLE_STATUSES if router.majority.is_minority else LINKABLE_STATUSES - {"unreachable"}
+        nodes = {member.node_id for member in self._membership.members() if member.status in statuses}
+        nodes.update(member.node for member in router.roster.members)
+        return [self._ref(node) for node in sorted(nodes) if node != self._membership.node_id]
+
+    def moving_rooms(self) -> list[str]:
+        return self._rooms.router.rooms.moving_rooms() if self._rooms.has_started else []
+
     async def ask_node(self, node: str, request: bytes) -> AdminResponse | None:
-        """Return the reply of one node, or None if it does not reply within two seconds."""
         members = self._rooms.router.roster.members if self._rooms.has_started else ()
         return await self._ask(next((member for member in members if member.node == node), None), request)
 

@@ -185,6 +185,12 @@ class LocalRooms:
         sessions = self.plane.sessions
         return sessions.rooms | sessions.turns.operations
 
+    def moving_rooms(self) -> list[str]:
+        """Return the rooms that this node has just handed over, is restoring, or has a lost owner's replica of."""
+        members = self.roster.members
+        orphans = (room for room, replica in self.replicas.items() if replica.owner not in members)
+        return [*self.ownership.handed_over, *self.plane.sessions.turns.operations, *orphans]
+
     def hand_over(self, room: str, target: NodeIncarnation | None = None, reason: ReleaseReason = "drain") -> bool:
         """Transfer a room to `target`, by default its successor, and redirect its participants. Return False if there is none.
 

@@ -183,6 +183,11 @@ class Ownership:
         """Number of rooms that this node has won but not opened yet."""
         return len(self._unopened)
 
+    @property
+    def handed_over(self) -> Iterable[str]:
+        """Rooms that this node has handed over within the last FIND_TIMEOUT_SECONDS."""
+        return self._handovers.keys()
+
     def is_first(self, room: str) -> bool:
         """Return whether this node is the room's first member, which gets a new room unless regions or load decide otherwise."""
         return self._first_member(room) == self._me

@@ -126,6 +126,9 @@ class EgressService:
         while cursor is not None and len(mixes) < PAGE_ITEMS:
             query = {"cluster": "true", "room": room, "cursor": cursor, "limit": str(PAGE_ITEMS - len(mixes))}
             page = await self._call("listMixes", MixPage, query=query)
+            if page.silent:
+                nodes = ", ".join(node.name or node.id for node in page.silent)
+                raise TwirpError("unavailable", f"the list would be incomplete without an answer of {nodes}")
             mixes += [mix for mix in page.mixes if not (only_active and mix.is_final)]
             cursor = page.cursor
         return mixes, cursor

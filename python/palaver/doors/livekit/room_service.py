@@ -170,15 +170,11 @@ class RoomService:
 
     async def list_rooms(self, request: api.ListRoomsRequest, claims: Claims) -> api.ListRoomsResponse:
         _require(claims.grants.room_list, "roomList")
-        names, response = set(request.names), api.ListRoomsResponse()
-        cursor: str | None = ""
-        while cursor is not None:
-            query = {"cluster": "true", "limit": str(MAX_PAGE), "cursor": cursor}
-            page = await self._call("listRooms", RoomPage, query=query)
-            rooms = (room for room in page.rooms if room.epoch and not room.id.startswith(REGISTRY))
-            response.rooms.extend(describe_room(room) for room in rooms if not names or room.id in names)
-            cursor = page.cursor
-            await asyncio.sleep(0)  # A single node answers without yielding to the event loop.
+        page = await self._call("listOpenRooms", RoomPage, body={"names": [*request.names]})
+        rooms, response = [room for room in page.rooms if not room.id.startswith(REGISTRY)], api.ListRoomsResponse()
+        for start in range(0, len(rooms), MAX_PAGE):
+            response.rooms.extend(map(describe_room, rooms[start : start + MAX_PAGE]))
+            await asyncio.sleep(0)
         return response
 
     async def delete_room(self, request: api.DeleteRoomRequest, claims: Claims) -> api.DeleteRoomResponse:

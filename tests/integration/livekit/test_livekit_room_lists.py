@@ -1,0 +1,77 @@
+"""Lists of rooms in a cluster: what they move between nodes, and that they are complete or fail."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from itertools import count, islice
+
+import pytest
+from livekit.protocol.egress import ListEgressRequest
+from livekit.protocol.room import CreateRoomRequest, ListRoomsRequest, ListRoomsResponse
+
+from harness.livekit.server_api import call_api, server_token, two_nodes
+from harness.node import RunningNode
+from palaver.admin import open_rooms
+from palaver.admin.requests import AdminRequest, decode_response
+from palaver.admin.schemas import RoomPage
+from palaver.sharing import owner_requests
+
+
+class Pair:
+    """Two nodes, of which `owner` has all rooms and `asked` gets the requests."""
+
+    def __init__(self, asked: RunningNode, owner: RunningNode) -> None:
+        self.asked, self.owner = asked, owner.node.rooms.router
+        self.token = server_token(roomCreate=True, roomList=True, roomRecord=True)
+        self.rooms = sorted(islice(filter(self.owner.ownership.is_first, map("room-{}".format, count())), 30))
+        self.answer = self.owner.owner_requests.answer_admin
+
+    async def list_rooms(self, *names: str) -> list[str] | str:
+        """Return the names in the reply of ListRooms, or its error code."""
+        code, body = await call_api(self.asked, self.token, "ListRooms", ListRoomsRequest(names=names))
+        return [room.name for room in ListRoomsResponse.FromString(body).rooms] if code == "ok" else code
+
+
+@pytest.fixture
+async def pair() -> AsyncIterator[Pair]:
+    async with two_nodes() as nodes:
+        pair = Pair(*nodes)
+        for name in pair.rooms:
+            assert (await call_api(pair.asked, pair.token, "CreateRoom", CreateRoomRequest(name=name))).code == "ok"
+        yield pair
+
+
+async def test_list_moves_only_the_requested_rooms_and_each_once(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(open_rooms, "MAX_PAGE", 7)
+    sent = bytearray()
+    pair.owner.owner_requests.answer_admin = lambda request, reply: pair.answer(
+        request, lambda status, body: sent.extend(body) or reply(status, body)
+    )
+    assert await pair.list_rooms(pair.rooms[3], "unknown", "", "x" * 500, pair.rooms[3]) == [pair.rooms[3]]
+    assert sent.count(b'"room-') == 1
+    assert await pair.list_rooms() == pair.rooms
+    assert sent.count(b'"id":"room-') == 1 + len(pair.rooms)
+    assert await pair.list_rooms(*map(str, range(200)), pair.rooms[5]) == [pair.rooms[5]]
+
+
+async def test_page_is_full_although_one_node_has_more_than_its_share(pair: Pair) -> None:
+    request = AdminRequest("listRooms", {}, {"cluster": "true", "limit": "28"})
+    page = decode_response(await pair.asked.node.admin_service.door_api.execute(request), RoomPage)
+    assert ([room.id for room in page.rooms], page.cursor, page.total) == (pair.rooms[:28], pair.rooms[27], 30)
+
+
+async def test_list_has_a_room_that_moves_to_a_node_which_has_already_answered(pair: Pair) -> None:
+    def hand_over_and_answer(request: bytes, reply) -> None:
+        if b"listRooms" in request:
+            assert pair.owner.rooms.hand_over(pair.rooms[0])
+        pair.answer(request, reply)
+
+    pair.owner.owner_requests.answer_admin = hand_over_and_answer
+    assert await pair.list_rooms() == pair.rooms
+
+
+async def test_lists_fail_while_an_owner_does_not_answer(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(owner_requests, "ANSWER_SECONDS", 0.01)
+    pair.owner.owner_requests.answer_admin = lambda request, reply: None
+    assert await pair.list_rooms() == await pair.list_rooms(pair.rooms[0]) == "unavailable"
+    assert (await call_api(pair.asked, pair.token, "ListEgress", ListEgressRequest())).code == "unavailable"
