@@ -12,7 +12,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-records bench-regions bench-rooms bench-senders bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn bench-web fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-operations soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-growth bench-records bench-regions bench-rooms bench-senders bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn bench-web fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-operations soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -259,6 +259,9 @@ bench-core: $(VENV)/.release ## compare the native core with memberlist, plain P
 	$(MEASURE)
 
 bench-records: $(VENV)/.release ## count the bytes, writes and memory that old attributes and records cost (EARLIER=…/bin/python adds an earlier release)
+	$(MEASURE)
+
+bench-growth: $(VENV)/.release ## count how the bytes and messages of lists, idle links and stops grow with a cluster
 	$(MEASURE)
 
 bench-node: $(VENV)/.release ## measure the operations of a ProductionNode with 100 and 10,000 members (EARLIER=…/bin/python adds an earlier release)

@@ -61,6 +61,7 @@ BENCHMARKS: Final = {
     "bench-core": Benchmark("-m benches.gossip.compare_core", 1, "--write"),
     "bench-calls": Benchmark("-m benches.calls.call_setup", 2, quick=None),
     "bench-gateway": Benchmark("-m benches.gateway.compare_gateway", 12),
+    "bench-growth": Benchmark("-m benches.rooms.growth_costs", 5),
     "bench-node": Benchmark("-m benches.gossip.node_operations", 1, quick=None),
     "bench-records": Benchmark("-m benches.rooms.record_costs", 1),
     "bench-regions": Benchmark("-m benches.networks.regions", 3, quick=_WITH_CALLERS),

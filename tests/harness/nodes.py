@@ -90,6 +90,7 @@ class Node:
                 lambda: self.runs and self.forwarding.may_read(),
             ),
         )
+        siblings = {*map(_id, stage.workers_with(name))}
         self.router = RoomRouter(
             plane=self.plane,
             links=links,
@@ -105,7 +106,7 @@ class Node:
             write=self.write,
             answer=lambda request, reply: self.answer(request, reply),
             hand_off=self._hand_over if name in stage.workers else None,
-            is_sibling=lambda member: name in stage.workers and member.node in map(_id, stage.workers),
+            is_sibling=lambda member: member.node in siblings,
             is_routed=lambda connection: stage.is_routed(connection),
             is_running=lambda member: stage.gives_sign_of_life(member, name),
             name=name,
@@ -130,7 +131,7 @@ class Node:
         self._tick()
 
     def _load_voter(self, stage: Cluster) -> Voter:
-        name, is_worker = self.name, self.name in stage.workers
+        name, workers = self.name, stage.workers_with(self.name)
         disk = stage.votes.setdefault(name, {})
         voter = random.Random(f"voter {name} {self.member.life}").getrandbits(53)
         disk.setdefault(RECORD_ROW, msgspec.msgpack.encode(VoterRecord(_id(name), voter, stage.is_one_machine)))
@@ -143,12 +144,12 @@ class Node:
 
         return Voter(
             name=name,
-            machine="one" if is_worker else _id(name),
+            machine="one" if name in stage.workers else _id(workers[0] if workers else name),
             record=msgspec.msgpack.decode(disk[RECORD_ROW], type=VoterRecord),
             rows=dict(disk),
             write=write,
             uses_consensus=not stage.is_one_machine,
-            is_first_worker=not is_worker or name == stage.workers[0],
+            is_first_worker=not workers or name == workers[0],
             expected_machines=stage.expected_machines,
         )
 
@@ -351,6 +352,10 @@ class Cluster(Stage):
             self.start(name)
         self.clock.run(1.0)
         self.plane = self.nodes[names[0]].plane
+
+    def workers_with(self, name: str) -> tuple[str, ...]:
+        """Return all workers of a node's machine, or nothing if the node is no worker."""
+        return self.workers if name in self.workers else ()
 
     def clock_at(self, name: str) -> VirtualTime | Processor:
         """Return the clock and scheduler for a node's next process. With the cluster's own, work takes no time."""

@@ -88,6 +88,8 @@ class IndirectLinks:
         self._links = links
         self._later = later
         self._clock = clock
+        self.is_stopping: Callable[[NodeIncarnation], bool] = lambda member: False
+        """Function that returns whether a linked member has announced the end of its process."""
         self._numbers = count(1)
         self._linked: dict[str, NodeIncarnation] = {}
         """Members with a direct or indirect link, as reported to the listener, by node id."""
@@ -254,8 +256,12 @@ class IndirectLinks:
             self._report_unlinked(node, False)
 
     def _handle_loss(self, node: str, is_complete: bool) -> None:
-        """Search for a relay after a link was lost. If the member's process has exited, report the end of the link first."""
-        may_relay = bool(self._direct) and node not in self._refused
+        """Search for a relay after a link was lost. If the member's process has exited, report the end of the link first.
+
+        An announced exit needs no search. If a proxy has closed that link instead, the stopping member searches.
+        """
+        has_exited = is_complete and node in self._linked and self.is_stopping(self._linked[node])
+        may_relay = bool(self._direct) and node not in self._refused and not has_exited
         if is_complete or not may_relay:
             self._report_unlinked(node, is_complete)
         if may_relay:

@@ -8,6 +8,9 @@ A *round* of the census is a claim for all names in advance, taken like a snapsh
 3. A node that has the reports of all members knows every name in use for which it is the first member.
 
 The result may have too many names, but never too few. Only a later round removes names.
+
+A round costs as much as one claim to all by each member. A large cluster therefore *postpones* the round after a drain or
+loss until it has made that many claims, or its view has been stable for a while. Claims ask all members meanwhile.
 """
 
 from __future__ import annotations
@@ -29,6 +32,12 @@ REFRESH_SECONDS: Final = 60.0
 """Minimum interval between the rounds that remove the names of closed rooms, in seconds."""
 REFRESH_SECONDS_PER_NAME: Final = 0.003
 """Minimum interval between rounds for each name in use, in seconds. Bounds the share of the CPU that rounds take."""
+FEW_MEMBERS: Final = 8
+"""Number of other members up to which messages to all are so cheap that rounds and claims do not wait for further changes."""
+POSTPONE_SECONDS_PER_LINK: Final = 0.004
+"""Time for which a round is postponed, for each link of the cluster, in seconds."""
+MAX_POSTPONE_SECONDS: Final = 45.0
+"""Maximum time for which a round is postponed, in seconds: longer than a drain, and shorter than REFRESH_SECONDS."""
 
 
 @dataclass(eq=False, repr=False)
@@ -39,6 +48,7 @@ class _Round:
     names: set[str] = field(default_factory=set)
     """Names that were reported to this node, or that this node has recorded since the round began."""
     is_announced: bool = False
+    postponed_until: float = -math.inf
     agreed: set[NodeIncarnation] = field(default_factory=set)
     """Other members whose marker has this node's digest."""
     unreported: list[str] | None = None
@@ -72,6 +82,8 @@ class RoomCensus:
         """Names of the last complete round and all names recorded since; None if a member's view has changed since that round."""
         self._marker_senders: set[NodeIncarnation] = set()
         """Members that have sent a marker over their current link."""
+        self._claims_to_all = 0
+        """Number of claims to all members that this node has received while the next round was postponed."""
         self._refresh_at = math.inf
         self._ticked_at = -math.inf
 
@@ -105,11 +117,28 @@ class RoomCensus:
         digest = _digest(members | {self.links.me}, weights) if can_complete else b""
         if (members, digest) == (self._members, self._digest):
             return False
+        # A new member may bring rooms, so the members that have no link with it yet must discard their census at once.
+        may_postpone = members <= self._members and digest and self._digest and len(members) > FEW_MEMBERS
+        was_announced, was_postponed = self._round.is_announced, self._is_postponed
         self._members, self._digest = members, digest
         self._marker_senders &= members
         generation, _ = self._round.number
-        self._start_round((generation + 1, 0))
+        # No marker has the number of a postponed round. Reusing the number keeps the members' generations equal.
+        self._start_round(self._round.number if was_postponed else (generation + 1, 0))
+        if may_postpone and (was_announced or was_postponed):
+            seconds = POSTPONE_SECONDS_PER_LINK * math.comb(len(members) + 1, 2)
+            self._round.postponed_until = self.clock() + min(seconds, MAX_POSTPONE_SECONDS)
         return True
+
+    def count_claim(self) -> None:
+        """Count a received claim to all members, which a complete census might have saved."""
+        self._claims_to_all += self._is_postponed
+
+    @property
+    def _is_postponed(self) -> bool:
+        current = self._round
+        is_due = self.clock() >= current.postponed_until or self._claims_to_all > len(self._members)
+        return not (current.is_announced or is_due)
 
     def tick(self) -> None:
         """Advance the round. Call this regularly, after the check for a stall.
@@ -121,13 +150,14 @@ class RoomCensus:
             generation, refreshes = self._round.number
             self._start_round((generation, refreshes + 1))
         current = self._round
-        if not current.is_announced:
+        if not (current.is_announced or self._is_postponed):
             self._send_markers()
         if self.links.me not in current.reported and self._digest and current.agreed >= self._members:
             self._report_slice()
 
     def handle_marker(self, member: NodeIncarnation, marker: wire.CensusMarker) -> None:
         self._marker_senders.add(member)
+        self._round.postponed_until = -math.inf
         if marker.round > self._round.number:
             self._start_round(marker.round)
         if marker.round == self._round.number and marker.digest == self._digest:
@@ -153,7 +183,7 @@ class RoomCensus:
         self._refresh_at = self.clock() + REFRESH_SECONDS
 
     def _send_markers(self) -> None:
-        self._round.is_announced = True
+        self._round.is_announced, self._claims_to_all = True, 0
         marker = wire.encode(wire.CensusMarker(self._round.number, self._digest))
         for member in self._members:
             if self.roster.supports(member, wire.CENSUS):

@@ -26,7 +26,7 @@ from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
 from palaver.rooms.replica import Snapshot
 from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import placement, wire
-from palaver.sharing.census import RoomCensus
+from palaver.sharing.census import FEW_MEMBERS, RoomCensus
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
 from palaver.sharing.roster import NodeRoster
 
@@ -40,6 +40,8 @@ MAX_PASSES: Final = 16
 """Maximum number of times that claimants pass a room on. Ends a cycle of nodes that disagree about each other's status."""
 MAX_CLAIM_NUMBER: Final = 0xFFFF
 """Number after which the numbers of claims start again at 1, which keeps them short."""
+MAX_CLAIM_ROOMS: Final = 100
+"""Maximum number of rooms in one claim, which bounds the work that one answer causes."""
 MAX_CACHED_OWNERS: Final = 100_000
 """Maximum number of cached owners. The oldest are dropped first."""
 
@@ -149,6 +151,8 @@ class Ownership:
         self._cached_owners: dict[str, NodeIncarnation] = {}
         self._claims: dict[str, _Claim] = {}
         self._last_claim_number = 0
+        self._batch: dict[str, _Claim] = {}
+        """Claims to all members that wait for the end of this loop iteration, by room. All have `_last_claim_number`."""
         self._handovers: dict[str, NodeIncarnation] = {}
         """Receivers of the rooms that this node has handed over within the lifetime of a claim, by room."""
         self.moving: set[str] = set()
@@ -312,6 +316,10 @@ class Ownership:
         self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool, is_cut_off: bool
     ) -> None:
         """Apply a membership change: forget departed owners, announce rooms to new members, and continue searches."""
+        if (
+            not members <= self._members
+        ):  # `_exchange_rooms` sends the claims to new members, which must answer only once
+            self._send_batch()
         before, self._members = self._members, members
         self._weights, self._is_settled, self.is_cut_off = weights, is_settled, is_cut_off
         self._members_by_node = {member.node: member for member in (*members, self._me)}
@@ -391,6 +399,8 @@ class Ownership:
         # Every member records a claim, because after its answer it must not get the same room by asking only the first member.
         for room in claim.rooms if claim.scope != "query" else ():
             self.census.record(room)
+        if claim.scope == "all":
+            self.census.count_claim()
         known = {room: self._answer_claim(member, room) for room in claim.rooms}
         self._send(member, wire.ClaimReply(known, self.sessions.epoch, claim.number, is_unused))
 
@@ -548,6 +558,7 @@ class Ownership:
         return member == self._me or member in self._members
 
     def _send(self, member: NodeIncarnation, message: wire.Message) -> None:
+        self._send_batch()  # An answer to a rival must not overtake this node's own claim.
         self.links.send(member, wire.encode(message))
 
     def _is_wanted(self, room: str) -> bool:
@@ -595,12 +606,29 @@ class Ownership:
     def _start_claim(self, room: str, scope: wire.ClaimScope, members: Collection[NodeIncarnation]) -> None:
         """Send a claim to `members`, in place of any pending claim of the room."""
         self.claim_counts["all" if scope == "all" else "one"] += 1
-        self._last_claim_number = number = self._last_claim_number % MAX_CLAIM_NUMBER + 1
-        self._claims[room] = _Claim(number, set(members), scope)
-        claim = wire.encode(wire.OwnershipClaim([room], number, scope))
+        is_batched = scope == "all" and len(members) > FEW_MEMBERS
+        if not is_batched or len(self._batch) >= MAX_CLAIM_ROOMS:
+            self._send_batch()
+        if not self._batch:
+            self._last_claim_number = self._last_claim_number % MAX_CLAIM_NUMBER + 1
+        claim = self._claims[room] = _Claim(self._last_claim_number, set(members), scope)
+        if is_batched:
+            if not self._batch:
+                self.later(0.0, self._send_batch)
+            self._batch[room] = claim
+        else:
+            self._send_claim([room], scope, members)
+            self._complete_claim(room)
+
+    def _send_batch(self) -> None:
+        batch, self._batch = self._batch, {}
+        if rooms := [room for room, claim in batch.items() if self._claims.get(room) is claim]:
+            self._send_claim(rooms, "all", self._members)
+
+    def _send_claim(self, rooms: list[str], scope: wire.ClaimScope, members: Iterable[NodeIncarnation]) -> None:
+        claim = wire.encode(wire.OwnershipClaim(rooms, self._last_claim_number, scope))
         for member in members:
             self.links.send(member, claim)
-        self._complete_claim(room)
 
     def _search_again_later(self, room: str) -> None:
         self.later(RETRY_SECONDS, lambda: self._search_owner(room))

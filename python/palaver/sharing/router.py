@@ -161,6 +161,7 @@ class RoomRouter:
             on_change=self.roster.report_change,
             give_up_leases=lambda: self.rooms.give_up_leases(),
         )
+        links.is_stopping = self.majority.is_stopping
         self.ownership = Ownership(links, plane.sessions, self.replicas, later, clock, self.roster, is_sibling)
         self.client_links = ClientTrafficLinks(links, self.replicas)
         self.replica_sender = ReplicaSender(

@@ -149,9 +149,14 @@ class Majority:
         """Ask the others to take over this machine's vote and leadership, because this process is about to stop."""
         if not self.consensus.is_leaving:
             self.consensus.is_leaving = self._earlier.is_leaving = True
-            if self._is_mixed:
+            if self._is_unanimous:
                 self._earlier.send_status(self._earlier.statuses, with_reservations=False)
             self._update()
+
+    def is_stopping(self, member: NodeIncarnation) -> bool:
+        """Return whether a linked member has announced that its process is about to stop."""
+        status = self.consensus.statuses.get(member) or self._earlier.statuses.get(member)
+        return status is not None and status.is_leaving
 
     @property
     def awaits_handover(self) -> bool:

@@ -1,0 +1,55 @@
+"""Messages of a bystander when a machine of a large cluster stops or is killed."""
+
+from __future__ import annotations
+
+from harness.machine_stop import Machines
+
+
+def messages_of_bystander(machines: int) -> int:
+    """Return the messages of a worker without rooms or a vote during a stop, beside those of one round of the census."""
+    cluster = Machines(machines, 3)
+    cluster.stop_machine()
+    cluster.complete_census()
+    sent = cluster.sent["1-1"]
+    assert sent.pop("CensusMarker") == sent.pop("CensusReport") == len(cluster.others("1-1"))
+    return sent.total()
+
+
+def test_stop_costs_a_bystander_one_census_round_and_nothing_else_that_grows_with_the_cluster() -> None:
+    assert messages_of_bystander(8) <= messages_of_bystander(4)
+
+
+def test_claims_for_the_rooms_of_a_killed_node_travel_in_batches() -> None:
+    cluster = Machines(11, 1)
+    (victim,) = cluster.ending
+    victim.router.roster.set_status(weight=100)
+    cluster.advance(1.0)
+    cluster.open_rooms(100)
+    lost = len(victim.plane.sessions.rooms)
+    cluster.kill(victim.name)
+    cluster.advance(0.1)
+    assert cluster.room_count == 100
+    assert cluster.sent["1-0"]["ClaimReply"] < lost / 3
+
+
+def test_new_rooms_end_the_postponement_of_the_census() -> None:
+    cluster = Machines(16, 1)
+    census = cluster.nodes["0-0"].router.ownership.census
+    cluster.kill("15-0")
+    cluster.advance(0.15)
+    assert not census.is_complete
+    cluster.open_rooms(20)
+    cluster.advance(0.05)
+    assert census.is_complete
+
+
+def test_stopping_member_stays_reachable_when_a_proxy_closes_its_link() -> None:
+    cluster = Machines(3, 1)
+    staying, stopping = cluster.nodes["0-0"], cluster.nodes["2-0"]
+    stopping.router.majority.leave()
+    cluster.advance(0.1)
+    stopping.memory_links.close(staying.member, "a proxy has closed the link")
+    cluster.pump()
+    cluster.network.cut(staying.member, stopping.member)
+    cluster.advance(0.1)
+    assert stopping.member in staying.router.roster.members
