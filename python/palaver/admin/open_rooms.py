@@ -6,14 +6,13 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final, TypeVar
 
-from msgspec import Struct
-
 from palaver.admin.cluster_client import ClusterAdminClient
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response
 from palaver.admin.rooms import ONLY_OPEN
 from palaver.admin.schemas import MAX_PAGE, NodeRef, RoomPage, RoomView
 from palaver.protocol.errors import ProtocolError
+from palaver.protocol.types import Params
 
 T = TypeVar("T")
 
@@ -21,7 +20,7 @@ MAX_LOOKUPS: Final = 100
 """Maximum number of rooms that are requested from their owners at once. More names are picked from the full list."""
 
 
-class RoomNames(Struct):
+class RoomNames(Params):
     names: list[str] = []
 
 
@@ -38,7 +37,7 @@ class OpenRoomsApi:
             Operation("GET", "", "listOpenRooms", "List the open rooms with these names, or all.",
                       self._list, RoomPage, body=RoomNames),
             Operation("GET", "", "listMovingRooms", "List the rooms that are moving to or from this node.",
-                      lambda call: RoomNames(nodes.moving_rooms() if nodes else []), RoomNames),
+                      lambda call: RoomNames(names=nodes.moving_rooms() if nodes else []), RoomNames),
         )  # fmt: skip
 
     async def _list(self, call: OperationCall) -> RoomPage:
