@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from heapq import merge
+from operator import itemgetter
 from typing import Final
 
 from msgspec import Struct
@@ -93,25 +94,24 @@ class SpeakerTracker(
 
     def announce(self) -> ActiveSpeakers:
         """Return the event with the current speakers, and record their levels as announced."""
-        self.announced_levels = self._current_levels()
-        return ActiveSpeakers(self.loudest, self.announced_levels)
+        loudest = self.loudest
+        self.announced_levels = self._levels_of(loudest)
+        return ActiveSpeakers(loudest, self.announced_levels)
 
     def claim_level_update(self, participants: int, now: float) -> bool:
         """Return whether an event with new audio levels is due in a room of this size. If so, the caller must send the event."""
         interval = max(LEVEL_INTERVAL, participants / LEVEL_DELIVERIES_PER_SECOND)
         if self.levels_updated_at is not None and now < self.levels_updated_at + interval:
             return False
-        current, announced = self._current_levels(), self.announced_levels
+        current, announced = self._levels_of(self.loudest), self.announced_levels
         if len(current) == len(announced) and all(map(_is_similar, current, announced)):
             return False
         self.levels_updated_at = now
         return True
 
-    def _current_levels(self) -> list[float]:
-        """Return the audio level of each of `loudest`, or an empty list if one of the levels is unknown."""
-        known = [
-            self.levels[peer][0] if peer in self.levels else self.detected_levels.get(peer) for peer in self.loudest
-        ]
+    def _levels_of(self, peers: list[str]) -> list[float]:
+        """Return the audio level of each of `peers`, or an empty list if one of the levels is unknown."""
+        known = [self.levels[peer][0] if peer in self.levels else self.detected_levels.get(peer) for peer in peers]
         return [] if None in known else [round(level or 0.0, LEVEL_DIGITS) for level in known]
 
     def expire(self, now: float) -> bool:
@@ -145,4 +145,4 @@ class SpeakerTracker(
 
     @property
     def next_expiry(self) -> float | None:
-        return min((until for _, until in self.levels.values()), default=None)
+        return min(map(itemgetter(1), self.levels.values()), default=None)
