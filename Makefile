@@ -238,7 +238,7 @@ bench-rooms: $(VENV)/.release ## measure the pause after a killed or frozen node
 
 bench-claims: bench-rooms ## the same as bench-rooms
 
-bench-people: $(VENV)/.release ## measure the signaling of 15,000 people in calls, at one node and at four; ARGS=--write writes docs/load-testing.md
+bench-people: $(VENV)/.release ## measure the signaling of whole calls: joining, staying and leaving; ARGS=--write writes docs/load-testing.md
 	$(MEASURE)
 
 bench-overload: $(VENV)/.release ## measure the loss of a busy node and a rush of calls (needs root, node, npm; ARGS=--help lists more cases); ARGS=--write writes docs/benchmarks/

@@ -52,7 +52,7 @@ BENCHMARKS: Final = {
     "bench-media": Benchmark("-m benches.media.compare_media", 3, "--write", f"{_WITH_CALLERS} --alone --only killed"),
     "bench-small-calls": Benchmark("-m benches.calls.small_calls", 1, "--write", f"{_WITH_CALLERS} --all"),
     "bench-recording": Benchmark("-m benches.calls.recorded_calls", 1, "--write"),
-    "bench-people": Benchmark("-m benches.rooms.people", 2, "--write"),
+    "bench-people": Benchmark("-m benches.rooms.people", 10),
     "bench-turn": Benchmark("-m benches.media.turn_relay", 1, "--write"),
     "bench-networks": Benchmark("-m benches.networks.real_networks", 5, "--write", "--quick --only drop,network"),
     "bench-senders": Benchmark("-m benches.networks.poor_senders", 11, quick="--quick --conditions loss1"),

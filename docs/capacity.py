@@ -1,4 +1,4 @@
-"""Calculation of the tables in docs/load-testing.md from its measured figures, so that no figure is stored twice."""
+"""Calculation of the video table in docs/load-testing.md from its measured figures, so that no figure is stored twice."""
 
 from __future__ import annotations
 
@@ -7,12 +7,7 @@ from math import ceil
 from pathlib import Path
 
 PAGE = Path(__file__).with_name("load-testing.md")
-PEOPLE = 100_000
 PEOPLE_WITH_VIDEO = 1_000
-AT_ONE_PROCESS = 15_000
-"""Participants per process, the number for which the preset `people-15k` measures the cost."""
-STAY_SECONDS = 1800
-HEAD = ["people", "processes", "joins a second", "cores busy"]
 VIDEO_HEAD = ["received video", "cores busy", "cores to plan", "memory", "incoming", "outgoing"]
 PLANNED_LOAD = 0.6
 
@@ -27,13 +22,6 @@ def rounded(number: float) -> str:
     """Format a number with two significant digits, since the measurements are no more precise."""
     exact = float(f"{number:.2g}")
     return f"{exact:,.0f}" if exact >= 10 else f"{exact:g}"
-
-
-def table() -> str:
-    processes = PEOPLE / AT_ONE_PROCESS
-    (cores,) = figures(f"{AT_ONE_PROCESS:,} people at a cluster")
-    row = [f"{PEOPLE:,}", str(ceil(processes)), rounded(PEOPLE / STAY_SECONDS), rounded(processes * cores)]
-    return markdown([HEAD, row])
 
 
 def video_table() -> str:

@@ -108,7 +108,6 @@ def example_marks() -> list[tuple[str, str]]:
 
 GENERATED: Final[dict[tuple[str, str], Callable[[], str]]] = {
     ("protocol.md", "tables"): tables,
-    ("load-testing.md", "table"): capacity.table,
     ("load-testing.md", "video"): capacity.video_table,
     ("../README.md", "figures"): headlines.readme_figures,
     ("../README.md", "comparisons"): headlines.readme_comparisons,

@@ -7,14 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.program_import import import_program
 from palaver.bench.scenario import HeartbeatStage, JoinsStage, RelayStage, TrickleStage, load_preset
 from palaver.settings import ClusterSettings, GatewaySettings
 
 pytestmark = pytest.mark.quick
 
 DOCS = Path(__file__).parent.parent / "docs"
-capacity = import_program("capacity", "docs")
+STAY_SECONDS = 1800
 
 
 def sentences(page: str) -> str:
@@ -41,6 +40,6 @@ def test_load_test_presets_match_the_documented_user_behaviour(name: str, people
     assert beats.sessions + 2 * (offers.pairs + candidates.pairs) == people
     assert (beats.room_size, joins.room_size, candidates.burst) == (4, 4, 10)
     assert beats.rate == people / (GatewaySettings().ping_ms / 1000)
-    coming = people / capacity.STAY_SECONDS
+    coming = people / STAY_SECONDS
     assert joins.rate == pytest.approx(coming, rel=0.05) == candidates.rate
     assert offers.rate == pytest.approx(4 * coming, rel=0.05)

@@ -1,71 +1,283 @@
-"""Benchmark of participants who are mostly silent: their cost for one node, and for a cluster whose rooms span nodes.
+"""Benchmark of whole calls without media: the CPU time for a person who joins and negotiates, stays, and leaves.
 
-    make bench-people                    # some minutes; prints the table
-    make bench-people ARGS="--write"     # and writes docs/load-testing.md
+    make bench-people                                            # prints the table; --write puts it into docs/load-testing.md
+    make bench-people ARGS="--earlier ../old/.venv/bin/python"   # in turns with the nodes and the client of 0.6
+    make bench-people ARGS="--hold 100000"                       # holds so many people for five minutes, then kills a worker
 
-The workloads are presets of `palaver bench`, with TLS. Real processes communicate over loopback: nodes share core 0,
-clients are on core 1.
+The load is the scenario `calls` of `palaver bench`, over loopback, with TLS, the admin API and default replicas. Nodes share one
+core and clients have another, except with --hold, where all processes use all cores. Calls cannot pause, so the sides of a
+comparison take turns with new nodes.
 """
 
 from __future__ import annotations
 
+import argparse
+import math
 import os
+import signal
 import sys
+import time
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack
+from pathlib import Path
+from statistics import geometric_mean, median
+from typing import Any, Final, NamedTuple
 
-from benches.common.loaded_node import LoadedNode, print_progress, require_delivery, run_to_end
-from benches.common.page import Row, Section, describe_origin, options, report
-from benches.common.pairs import LOAD_CORE
-from benches.rooms.room_nodes import LoadedCluster, RedirectServer
-from palaver.bench.load_test import LoadTestRun, raise_file_limit
-from palaver.bench.plan import PhaseDurations
-from palaver.bench.results import LoadTestResults, results_of
-from palaver.bench.scenario import Scenario, load_preset, with_options
+from msgspec.structs import replace
+
+from benches.common.loaded_node import PROGRAM, LoadedNode, print_progress
+from benches.common.page import (
+    Row,
+    Section,
+    add_part_options,
+    check_bars,
+    check_condition,
+    describe_origin,
+    format_ratio,
+    options,
+    report,
+)
+from benches.common.pairs import LOAD_CORE, describe_losses
+from benches.common.server import PEERS, SERVER_CORE
+from benches.media.media_doors import NATIVE
+from benches.overload.overload_lab import wait_until_linked
+from benches.program import WorkMissing
+from benches.rooms.call_load import CallLoad
+from palaver.bench.call_script import HEARTBEAT_SECONDS, RECONNECT_SECONDS
+from palaver.bench.load_test import Buckets, LoadGeneratorReport
+from palaver.bench.results import latency_of
+from palaver.bench.scenario import CallsStage
 from palaver.bench.server_process import ServerProcess
 
-CLUSTER_SIZE = 4
-"""Number of nodes in the cluster.
-
-Clients connect to all nodes equally, so three in four are not connected to their room's owner.
-"""
-
-
-def measure_one_node(stack: ExitStack, name: str, scenario: Scenario, is_strict: bool) -> LoadTestResults:
-    return LoadedNode(stack, tls=True).measure(name, scenario, is_strict=is_strict)[0]
-
-
-def measure_cluster(stack: ExitStack, name: str, scenario: Scenario, is_strict: bool) -> LoadTestResults:
-    nodes = LoadedCluster(stack, CLUSTER_SIZE, tls=True)
-    door, pids = RedirectServer(stack, nodes), [node.pid for node in nodes.all]
-    timing = PhaseDurations(scenario.connect_seconds, warm_up=scenario.warm_up, measure=scenario.seconds)
-    plan = door.plan(scenario, timing, lambda client, owner: client % CLUSTER_SIZE)
-    measured = run_to_end(LoadTestRun(plan, ServerProcess(*pids)))
-    return require_delivery(results_of(name, door.url, scenario, measured, pids), is_strict=is_strict)
+PEOPLE: Final = 6_000
+"""Number of people in a comparison. Two workers of 0.6 need half a core for them."""
+PLANNED_PEOPLE: Final = 100_000
+CALL_SECONDS: Final = 1800
+"""Duration of the calls for which the cores of PLANNED_PEOPLE are calculated."""
+PEOPLE_PER_WORKER: Final = 12_500
+"""Default for --hold, which leaves room for the clients of a killed worker below a limit of 20,000 open files."""
+HOLD_SECONDS: Final = 300
+RECOVERY_SECONDS: Final = 3 * RECONNECT_SECONDS
+"""Time from the kill until seats are counted. Longer than a node keeps the seat of an absent client."""
 
 
-WORKLOADS = (
-    ("1,000 people at one node", "people-1k", measure_one_node),
-    ("15,000 people at one node", "people-15k", measure_one_node),
-    (f"15,000 people at a cluster of {CLUSTER_SIZE} nodes", "people-15k", measure_cluster),
-)
-QUICK_WORKLOADS = (WORKLOADS[0], (f"1,000 people at a cluster of {CLUSTER_SIZE} nodes", "people-1k", measure_cluster))
+class Workload(NamedTuple):
+    calls: CallsStage
+    workers: int = 2
+    program: Path = PROGRAM
+
+    def at_earlier_release(self, python: Path) -> Workload:
+        calls = replace(self.calls, client="0.6") if self.calls.client == "current" else self.calls
+        return Workload(calls, self.workers, python.absolute().with_name("palaver"))
+
+
+class Part(NamedTuple):
+    what: str
+    workload: Workload
+    phases: Sequence[str] = ("staying",)
+    """Fields of `Costs` that get a row."""
+    bars: tuple[float, float] | None = None
+    """Bar and goal for the cost of staying, divided by that of 0.6."""
+
+
+PARTS: Final = {
+    "current": Part(
+        "two workers", Workload(CallsStage(sessions=PEOPLE)), ("staying", "joining", "leaving"), (0.25, 0.1)
+    ),
+    "0.6": Part("two workers, client of 0.6", Workload(CallsStage(sessions=PEOPLE, client="0.6")), bars=(0.5, 0.1)),
+    "livekit": Part("two workers, LiveKit's client", Workload(CallsStage(sessions=PEOPLE, client="livekit"))),
+    "alone": Part("one process", Workload(CallsStage(sessions=PEOPLE), workers=1), ("staying", "joining")),
+    "sfu": Part("one process, through the SFU", Workload(CallsStage(sessions=400, call="node"), 1), ("joining",)),
+}
+PHASE_LABELS: Final = {"staying": "a second in a call", "joining": "join and negotiation", "leaving": "leave"}
+
+
+class Costs(NamedTuple):
+    """CPU time of all processes of a node for one person, in µs."""
+
+    joining: float
+    staying: float
+    """CPU time for each second."""
+    leaving: float
+
+
+class CallNode:
+    """New node for a workload, which ends with the stack."""
+
+    def __init__(self, stack: ExitStack, workload: Workload, cores: Collection[int]) -> None:
+        flags = [f"--workers={workload.workers}"]
+        if workload.calls.client == "livekit":
+            flags += [*NATIVE, "--set=doors.livekit=true"]
+        elif workload.calls.call == "node":
+            flags += NATIVE
+        self.node = LoadedNode(stack, *flags, log=PEERS / "people.log", cores=cores, tls=True, program=workload.program)
+        workers: Any = self.node.where.get("workers", [])
+        wait_until_linked([worker["http"] for worker in workers])
+        self.worker_pids: list[int] = [worker["pid"] for worker in workers]
+        self.processes = ServerProcess(self.node.pid, *self.worker_pids)
+        self._cpu = self._time = 0.0
+
+    def lap(self) -> tuple[float, float]:
+        """Return the CPU time of all processes and the elapsed time since the previous call, in seconds."""
+        cpu, now = self.processes.cpu_seconds(), time.monotonic()
+        if cpu is None:
+            raise WorkMissing("a process of the node has ended")
+        used = cpu - self._cpu, now - self._time
+        self._cpu, self._time = cpu, now
+        return used
+
+
+def losses_of(reports: Sequence[LoadGeneratorReport]) -> str:
+    return "; ".join(filter(None, map(describe_losses, reports)))
+
+
+def measure_costs(workload: Workload, warm_up: float, seconds: float) -> Costs:
+    """Run whole calls at a new node. Raise WorkMissing if anything was refused or lost."""
+    with ExitStack() as stack:
+        server = CallNode(stack, workload, [SERVER_CORE])
+        load = CallLoad(stack, server.node, workload.calls, seconds)
+        server.lap()
+        load.join()
+        joining, _ = server.lap()
+        time.sleep(warm_up)
+        server.lap()
+        reports = load.measure()
+        staying, elapsed = server.lap()
+        load.leave()
+        leaving, _ = server.lap()
+    if losses := losses_of(reports):
+        raise WorkMissing(losses)
+    people = workload.calls.sessions
+    costs = Costs(*(cpu / people * 1e6 for cpu in (joining, staying / elapsed, leaving)))
+    requests = sum(generator.stages[0].sent for generator in reports) / people / seconds
+    figures = ", ".join(f"{phase} {cost:,.1f} µs" for phase, cost in costs._asdict().items())
+    print_progress(f"{workload.program}, client {workload.calls.client}: {figures}, {requests:.2f} requests a second")
+    return costs
+
+
+def cost_rows(part: Part, ours: Sequence[Costs], earlier: Sequence[Costs]) -> Iterator[Row]:
+    for phase in part.phases:
+        own, other = ([getattr(costs, phase) for costs in side] for side in (ours, earlier))
+        digits = 1 if phase == "staying" else 0
+        what = f"{PHASE_LABELS[phase]}; {part.workload.calls.sessions:,} people, {part.what}"
+        row = Row(what, f"{median(own):,.{digits}f} µs")
+        yield row
+        if other:
+            ratios = [new / old for new, old in zip(own, other, strict=True)]
+            yield row._replace(
+                is_published=False,
+                baseline=f"earlier release: {median(other):,.{digits}f} µs",
+                ratio=format_ratio(geometric_mean(ratios), (min(ratios), max(ratios)) if len(ratios) > 1 else None),
+                check=check_bars(geometric_mean(ratios), part.bars if phase == "staying" else None),
+            )
+    if "leaving" in part.phases:
+        micros = median(costs.staying + (costs.joining + costs.leaving) / CALL_SECONDS for costs in ours)
+        what = f"**extrapolated** to {PLANNED_PEOPLE:,} people in calls of {CALL_SECONDS // 60} minutes"
+        yield Row(what, f"{micros * PLANNED_PEOPLE / 1e6:.1f} cores busy")
+
+
+def resized(part: Part, people: int | None) -> Part:
+    calls = replace(part.workload.calls, sessions=people or part.workload.calls.sessions)
+    return part._replace(workload=part.workload._replace(calls=calls))
+
+
+def compare(chosen: argparse.Namespace) -> Iterator[Row]:
+    """Measure the chosen parts and their baselines in rounds of alternating order."""
+    os.sched_setaffinity(0, {LOAD_CORE})
+    parts = [resized(PARTS[name], 8 if chosen.quick else chosen.people) for name in chosen.parts]
+    baselines = {part: chosen.earlier and part.workload.at_earlier_release(chosen.earlier) for part in parts}
+    workloads = [*dict.fromkeys(side for part in parts for side in (part.workload, baselines[part]) if side)]
+    costs: dict[Workload, list[Costs]] = defaultdict(list)
+    for turn in range(1 if chosen.quick else chosen.rounds):
+        for workload in workloads[:: -1 if turn % 2 else 1]:
+            is_brief = chosen.quick or workload.calls.call == "node"  # without media, only the SFU's setup is realistic
+            warm_up, seconds = (0, 1) if is_brief else (HEARTBEAT_SECONDS, chosen.seconds or HEARTBEAT_SECONDS)
+            costs[workload].append(measure_costs(workload, warm_up, seconds))
+    for part in parts:
+        yield from cost_rows(part, costs[part.workload], costs[baselines[part]])
+
+
+def describe_durations(histograms: Iterator[Buckets]) -> str:
+    durations = latency_of(sorted(bucket for histogram in histograms for bucket in histogram))
+    return "none" if durations is None else f"{durations.p50:,.1f}; {durations.p99:,.0f}; {durations.max:,.0f} ms"
+
+
+def hold(chosen: argparse.Namespace) -> Iterator[Row]:
+    """Keep people in calls, and then kill a worker. Raise WorkMissing if somebody cannot join."""
+    people, seconds = chosen.hold, 1 if chosen.quick else chosen.seconds or HOLD_SECONDS
+    workers = chosen.workers or max(3, math.ceil(people / PEOPLE_PER_WORKER))
+    workload = Workload(CallsStage(sessions=people), workers)
+    round_seconds = min(seconds, HEARTBEAT_SECONDS)
+    with ExitStack() as stack:
+        server = CallNode(stack, workload, os.sched_getaffinity(0))
+        load = CallLoad(stack, server.node, workload.calls, round_seconds)
+        server.lap()
+        load.join()
+        yield Row(f"{people:,} people join and negotiate at {workers} workers", f"{server.lap()[1]:.0f} s")
+        generators_before = load.count("cpu")
+        reports: list[LoadGeneratorReport] = []
+        for _ in range(math.ceil(seconds / round_seconds)):
+            reports += (latest := load.measure())
+            if losses := losses_of(latest):
+                print_progress(f"  {losses}")
+        cpu, elapsed = server.lap()
+        generators = (load.count("cpu") - generators_before) / 1e9
+        yield Row(f"cores busy for {elapsed:.0f} s: node; clients", f"{cpu / elapsed:.2f}; {generators / elapsed:.2f}")
+        yield Row("memory of the node", f"{(server.processes.memory() or 0) / 2**30:.1f} GiB")
+        yield Row(
+            "replies: median; p99; longest", describe_durations(generator.stages[0].latency for generator in reports)
+        )
+        unanswered = sum(generator.stages[0].undrained for generator in reports)
+        faults = load.count("errors") + unanswered, load.count("closed")
+        check = check_condition("0; 0", not any(faults))
+        yield Row("requests refused or unanswered; connections ended", "{:,}; {:,}".format(*faults), check=check)
+        os.kill(server.worker_pids[-1], signal.SIGKILL)
+        time.sleep(RECONNECT_SECONDS if chosen.quick else RECOVERY_SECONDS - round_seconds)
+        yield from recovery_rows(people, load.measure())
+        load.leave()
+
+
+def recovery_rows(people: int, reports: Sequence[LoadGeneratorReport]) -> Iterator[Row]:
+    print_progress(f"  after the kill: {losses_of(reports)}")
+    closed = sum(count for generator in reports for _, count in generator.closes)
+    yield Row("connections that end after a worker is killed", f"{closed:,}")
+    yield Row(
+        "time until they resume: median; p99; longest", describe_durations(generator.pauses for generator in reports)
+    )
+    lost = people - sum(generator.ready - generator.anew for generator in reports)
+    yield Row("seats lost", f"{lost:,}", check=check_condition("0", lost == 0))
+
+
+def parse_options() -> argparse.Namespace:
+    parser = options(__doc__)
+    add_part_options(parser, PARTS, [*PARTS])
+    parser.add_argument("--earlier", type=Path, metavar="PYTHON", help="Python of release 0.6, which takes turns")
+    parser.add_argument("--rounds", type=int, default=3, help="number of measurements of each side (3)")
+    parser.add_argument("--people", type=int, help=f"number of people in each part ({PEOPLE:,})")
+    parser.add_argument("--seconds", type=float, help=f"duration of a measurement (10; {HOLD_SECONDS} with --hold)")
+    parser.add_argument("--hold", type=int, metavar="PEOPLE", help="hold so many people, and then kill a worker")
+    parser.add_argument("--workers", type=int, help=f"for --hold (one for {PEOPLE_PER_WORKER:,} people, at least 3)")
+    chosen = parser.parse_args()
+    if (chosen.hold or chosen.people or 0) % CallsStage().room_size:
+        parser.error("the number of people must fill calls of four")
+    if chosen.hold and (chosen.earlier or chosen.people):
+        parser.error("--hold excludes --earlier and --people")
+    if chosen.workers is not None and (chosen.workers < 2 or not chosen.hold):
+        parser.error("--workers needs --hold, and at least two workers")
+    return chosen
 
 
 def main() -> int:
-    chosen = options("Measure the cost of participants who are mostly silent.").parse_args()
-    os.sched_setaffinity(0, {LOAD_CORE})
-    raise_file_limit(17_000)
+    chosen = parse_options()
+    if not chosen.hold:
+        section = Section("people", describe_origin("bench-people"), [*compare(chosen)])
+        return report(section, chosen, is_complete="current" in chosen.parts)
     rows = []
-    for what, name, measure in QUICK_WORKLOADS if chosen.quick else WORKLOADS:
-        scenario = load_preset(name)
-        if chosen.quick:
-            scenario = with_options(scenario, name, warm_up=0.5, seconds=2)
-        with ExitStack() as stack:
-            server = measure(stack, name, scenario, is_strict=not chosen.quick).server
-        assert server is not None and server.cpu_share is not None, "the nodes are on this machine"
-        rows.append(Row(what, f"{server.cpu_share:.3f} cores"))
-        print_progress(" | ".join(rows[-1].cells))
-    return report(Section("people", describe_origin("bench-people"), rows), chosen)
+    for row in hold(chosen):
+        print_progress(f"{row.what}: {row.figure}")
+        rows.append(row)
+    return report(Section("held-people", describe_origin(f"bench-people ARGS=--hold={chosen.hold}"), rows), chosen)
 
 
 if __name__ == "__main__":

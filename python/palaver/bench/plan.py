@@ -113,6 +113,46 @@ class MessageFlow(Struct, frozen=True):
     """Requests that find out whether an overdue message was dropped. None: the flow keeps waiting for the message."""
 
 
+class Request(Struct, frozen=True):
+    """Request of one seat in a call. ``...`` counts the client's requests, and a number stands for a seat of the same call."""
+
+    seat: int
+    message: Message
+    reply: Message | None
+    """First bytes of the reply. None for a notification."""
+
+
+class Routine(Struct, frozen=True):
+    """Request that a client repeats from its join until it leaves. Times are in seconds."""
+
+    request: Request
+    period: float
+    times: tuple[float, ...]
+    """Times within the period at which the request is sent. Each call has its own phase."""
+    silence: float | None = None
+    """Time without a received message after which the request is sent early. If set, each request restarts the period."""
+    requires: int = 0
+    """Bits of the `Script.markers` that the client must have received on its connection."""
+    excludes: int = 0
+    """Bits of the markers that the client must not have received."""
+
+
+class Script(Struct, frozen=True):
+    """Behaviour of the clients in all calls of a stage."""
+
+    stage: int
+    calls: tuple[int, ...]
+    """Index of each call's first client. The clients of its other seats follow."""
+    seats: int
+    setup: tuple[Request, ...]
+    """Requests to send once all clients of a call have joined, each after the reply to the previous one."""
+    routines: tuple[Routine, ...]
+    markers: tuple[bytes, ...]
+    """Texts in the server's messages that switch routines on or off."""
+    reconnect_timeout: float
+    """Time limit of an attempt to reconnect, in seconds."""
+
+
 class Tls(Struct, frozen=True):
     """TLS options with which the simulated clients verify the server."""
 
@@ -186,3 +226,4 @@ class Plan(Struct, frozen=True):
     """Further IP addresses of the server's name. The clients are spread evenly over all addresses."""
     first_clients: tuple[int, ...] = ()
     """Indexes of the clients that join before all others, for example to configure a room."""
+    scripts: tuple[Script, ...] = ()

@@ -2,25 +2,23 @@
 
 from __future__ import annotations
 
-import json
 import math
-import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from palaver.bench.call_script import SUBPROTOCOLS, call_script, livekit_client
+from palaver.bench.message_template import NUMBER, RESUME_TICKET, SEEN_NUMBER, TEXT_NUMBER, TOKEN, peer_id, template
 from palaver.bench.plan import (
-    TICKET,
-    WORD,
     Client,
     JoinStep,
     LossProbe,
     Message,
     MessageFlow,
-    Part,
     PhaseDurations,
     Plan,
+    Script,
     SessionResumePlan,
     Stage,
     Tls,
@@ -29,6 +27,7 @@ from palaver.bench.sample_sdp import candidate, offer
 from palaver.bench.scenario import (
     LISTED_PEERS,
     AudienceStage,
+    CallsStage,
     FanoutStage,
     HeartbeatStage,
     IdleStage,
@@ -106,6 +105,7 @@ def build_plan(
     for stage in scenario.stage:
         builder.add(stage)
     storm = scenario.is_storm
+    settle = AUDIENCE_SETTLE_SECONDS if builder.first_clients else PhaseDurations().settle
     return Plan(
         host=target.host,
         port=target.port,
@@ -113,9 +113,10 @@ def build_plan(
         clients=tuple(builder.clients),
         stages=tuple(builder.stages),
         flows=tuple(builder.flows),
+        scripts=tuple(builder.scripts),
         timing=PhaseDurations(
             connect=scenario.connect_seconds,
-            settle=AUDIENCE_SETTLE_SECONDS if builder.first_clients else PhaseDurations().settle,
+            settle=0.0 if builder.scripts else settle,  # calls never fall silent
             warm_up=0.0 if storm else scenario.warm_up,
             measure=0.0 if storm else scenario.seconds,
         ),
@@ -141,6 +142,7 @@ class _PlanBuilder:
         self.clients: list[Client] = []
         self.stages: list[Stage] = []
         self.flows: list[MessageFlow] = []
+        self.scripts: list[Script] = []
         self.first_clients: list[int] = []
         self._scenario = scenario
         self._target = target
@@ -191,8 +193,30 @@ class _PlanBuilder:
                     self._add_room(size, same_room=stage.audience > 0, churns=len(self.stages) - 1, tokens=tokens)
             case JoinStormStage():
                 self._add_room(stage.sessions)
+            case CallsStage():
+                self._add_calls(stage)
             case _:
                 raise AssertionError(f"{stage} is an unknown kind of stage")
+
+    def _add_calls(self, stage: CallsStage) -> None:
+        first_clients = [self._add_call(stage) for _ in range(stage.sessions // stage.room_size)]
+        self.scripts.append(call_script(stage, len(self.stages) - 1, first_clients))
+
+    def _add_call(self, stage: CallsStage) -> int:
+        """Add the clients of one call, and return the index of the first one."""
+        seats = self._add_room(stage.room_size)
+        opening = (join_step(self._latest_room, call=stage.call),)
+        for index in seats:
+            client = self.clients[index]
+            if stage.client == "livekit":
+                self.clients[index] = livekit_client(client.words[0].decode(), client.source)
+            else:
+                self.clients[index] = replace(client, headers=SUBPROTOCOLS, opening=opening)
+        return seats[0]
+
+    @property
+    def _latest_room(self) -> str:
+        return f"{self._run}-{self._rooms}"
 
     def _add_flow(self, flow: MessageFlow) -> None:
         self.flows.append(replace(flow, stage=len(self.stages) - 1))
@@ -213,7 +237,7 @@ class _PlanBuilder:
         the clients ask a load balancer for any node, as an audience does.
         """
         self._rooms += not same_room
-        room = f"{self._run}-{self._rooms}"
+        room = self._latest_room
         first = len(self.clients)
         for index in range(first, first + size):
             role = "moderator" if index == first and not same_room else "participant"
@@ -239,9 +263,7 @@ class _PlanBuilder:
         """Add a room whose moderator sets `listedPeers` before the other clients join. Return the clients' indexes."""
         room = self._add_room(size, spreads=True)
         moderator = self.clients[room[0]]
-        update = JoinStep(
-            b'"id":"listed","result"', _template("updateRoom", {"listedPeers": listed_peers}, id="listed")
-        )
+        update = JoinStep(b'"id":"listed","result"', template("updateRoom", {"listedPeers": listed_peers}, id="listed"))
         self.clients[room[0]] = replace(moderator, opening=(*moderator.opening, update))
         self.first_clients.append(room[0])
         return room
@@ -259,16 +281,16 @@ class _PlanBuilder:
         return f"127.0.0.{address_index + 1}" if address_index and self._target.is_loopback else None
 
 
-def join_step(room: str) -> JoinStep:
+def join_step(room: str, **params: str) -> JoinStep:
     """Return the step with which a simulated client authenticates and joins in one message, and captures its peer id."""
-    request = _template("join", {"room": room, "token": _TOKEN}, id=1)
+    request = template("join", {**params, "room": room, "token": TOKEN}, id=1)
     return JoinStep(b'"result":{"session"', request, capture=b'"you":{"peer":"')
 
 
 def resume_step(room: str) -> JoinStep:
     """Return the step that resumes a session after the last received event."""
-    resume = {"ticket": _TICKET, "lastSeq": _SEEN_NUMBER}
-    request = _template("join", {"room": room, "token": _TOKEN, "resume": resume}, id=1)
+    resume = {"ticket": RESUME_TICKET, "lastSeq": SEEN_NUMBER}
+    request = template("join", {"room": room, "token": TOKEN, "resume": resume}, id=1)
     return replace(join_step(room), send=request)
 
 
@@ -278,12 +300,12 @@ def relay_flow(pair: Sequence[int], size: int, replies: bool) -> MessageFlow:
     Each offer has a new `generation` number. With `replies`, offers are requests, which the node answers.
     """
     sender, receiver = pair
-    params = {"transport": "t", "direction": "p2p", "to": _PEER, "sdp": offer(size), "generation": _NUMBER}
-    request = _template("sdpOffer", params, receiver, id=_NUMBER)
+    params = {"transport": "t", "direction": "p2p", "to": peer_id(receiver), "sdp": offer(size), "generation": NUMBER}
+    request = template("sdpOffer", params, id=NUMBER)
     return MessageFlow(
         sender=sender,
         receivers=(receiver,),
-        messages=(request if replies else _template("sdpOffer", params, receiver),),
+        messages=(request if replies else template("sdpOffer", params),),
         arrival=b'"method":"transportOffer"',
         reply=b'"result"' if replies else None,
         inquiry=LossProbe(FENCE_REQUEST, FENCE_REPLY, () if replies else (request,)),
@@ -293,35 +315,35 @@ def relay_flow(pair: Sequence[int], size: int, replies: bool) -> MessageFlow:
 def trickle_flow(pair: Sequence[int], size: int, burst: int) -> MessageFlow:
     """Return a flow in which one client of `pair` sends the other an offer, then bursts of ICE candidates of `size` bytes."""
     sender, receiver = pair
-    base = {"transport": "c", "to": _PEER, "generation": 1}
+    base = {"transport": "c", "to": peer_id(receiver), "generation": 1}
     line = {"candidate": candidate(size), "sdpMid": "0", "sdpMLineIndex": 0}
     params: dict[str, Any] = {**base, "candidates": [line]}
     return MessageFlow(
         sender=sender,
         receivers=(receiver,),
-        messages=(_template("iceCandidate", params, receiver),),
+        messages=(template("iceCandidate", params),),
         arrival=b'"method":"transportIce"',
-        prologue=_template("sdpOffer", {**base, "direction": "p2p", "sdp": offer(2048)}, receiver),
+        prologue=template("sdpOffer", {**base, "direction": "p2p", "sdp": offer(2048)}),
         burst=burst,
-        inquiry=LossProbe(FENCE_REQUEST, FENCE_REPLY, (_template("iceCandidate", params, receiver, id=_NUMBER),)),
+        inquiry=LossProbe(FENCE_REQUEST, FENCE_REPLY, (template("iceCandidate", params, id=NUMBER),)),
     )
 
 
 def heartbeat_flow(client: int) -> MessageFlow:
     """Return a flow in which one client sends heartbeats. Each reply of the node counts as a delivered message."""
-    request = _template("heartbeat", {"t": _NUMBER}, id=_NUMBER)
+    request = template("heartbeat", {"t": NUMBER}, id=NUMBER)
     return MessageFlow(sender=client, receivers=(client,), messages=(request,), arrival=b'"serverTime"')
 
 
 def lock_flow(room: Sequence[int], size: int) -> MessageFlow:
     """Return a flow in which a moderator repeatedly locks the room with different messages. All participants get the events."""
-    params = {"mode": "closed", "message": _TEXT_NUMBER + TWO_BYTE_LETTER * ((size - 10) // 2)}
+    params = {"mode": "closed", "message": TEXT_NUMBER + TWO_BYTE_LETTER * ((size - 10) // 2)}
     return _broadcast_flow(room, "lockRoom", params, b'"method":"roomLocked"')
 
 
 def message_flow(room: Sequence[int], size: int) -> MessageFlow:
     """Return a flow of chat messages to all participants."""
-    params = {"topic": "chat", "data": _TEXT_NUMBER + "m" * (size - 10)}
+    params = {"topic": "chat", "data": TEXT_NUMBER + "m" * (size - 10)}
     return _broadcast_flow(room, "sendMessage", params, b'"method":"message"')
 
 
@@ -344,25 +366,7 @@ def _broadcast_flow(room: Sequence[int], verb: str, params: dict[str, Any], arri
     return MessageFlow(
         sender=sender,
         receivers=tuple(receivers),
-        messages=(_template(verb, params),),
+        messages=(template(verb, params),),
         arrival=arrival,
-        inquiry=LossProbe(FENCE_REQUEST, FENCE_REPLY, (_template(verb, params, id=_NUMBER),)),
+        inquiry=LossProbe(FENCE_REQUEST, FENCE_REPLY, (template(verb, params, id=NUMBER),)),
     )
-
-
-_NUMBER, _TEXT_NUMBER, _PEER, _TOKEN = "\x00number", "\x00text", "\x00peer", "\x00token"
-_TICKET, _SEEN_NUMBER = "\x00ticket", "\x00seen"
-"""Markers for values that the load generator fills into a request. Each starts with NUL, which the JSON has nowhere else."""
-
-
-def _template(method: str, params: dict[str, Any], peer: int | None = None, id: int | str | None = None) -> Message:
-    """Return a JSON-RPC message template, split at the placeholders. `peer` is the client whose peer id replaces _PEER."""
-    head: dict[str, Any] = {"jsonrpc": "2.0"} if id is None else {"jsonrpc": "2.0", "id": id}
-    message = {**head, "method": method, "params": params}
-    text = json.dumps(message, separators=(",", ":"), ensure_ascii=False).encode()
-    placeholders: dict[bytes, Part] = {b'"\\u0000number"': ..., b"\\u0000text": ..., b"\\u0000token": WORD}
-    placeholders |= {b"\\u0000ticket": TICKET, b'"\\u0000seen"': None}
-    if peer is not None:
-        placeholders[b"\\u0000peer"] = peer
-    pieces = re.split(b"(" + b"|".join(map(re.escape, placeholders)) + b")", text)
-    return Message(tuple(placeholders.get(piece, piece) for piece in pieces))

@@ -10,8 +10,10 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
+from palaver.bench.call_script import HEARTBEAT_SECONDS
 from palaver.bench.scenario import (
     AudienceStage,
+    CallsStage,
     FanoutStage,
     IdleStage,
     JoinsStage,
@@ -146,6 +148,8 @@ def _late_loss_advice(stage: StageResults, results: LoadTestResults) -> str:
 
 def _expects_arrivals(scenario: Scenario, results: LoadTestResults, load: StageOptions) -> bool:
     """Return whether a stage had something to deliver during the measurement. At a low rate, no message may have been due."""
+    if isinstance(load, CallsStage):
+        return results.seconds > HEARTBEAT_SECONDS
     return not (scenario.is_storm or isinstance(load, IdleStage)) and (
         load.rate is None or load.rate * results.seconds >= 2
     )

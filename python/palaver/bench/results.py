@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from palaver.bench.load_test import Buckets, RunMeasurement, ServerSample, StageReport
 from palaver.bench.result_warnings import errors_of, warnings_of
-from palaver.bench.scenario import JoinsStage, Scenario, SlowReaderStage, StageOptions, TrickleStage
+from palaver.bench.scenario import CallsStage, JoinsStage, Scenario, SlowReaderStage, StageOptions, TrickleStage
 from palaver.bench.server_process import ServerProcess
 
 MIN_RATE_SECONDS: Final = 0.2
@@ -73,6 +73,8 @@ class ServerUsage(Struct, frozen=True, rename="camel"):
     """CPU time until all clients that stay had joined, divided by their number. None if there are none."""
     bytes_per_join: float | None = None
     """Bytes that all clients had received by the end of the setup, divided by the number of clients."""
+    cpu_micros_per_person_second: float | None = None
+    """CPU time for each person who stays in a call for a second. None unless all stages are calls."""
 
 
 class RejectionSummary(Struct, frozen=True, rename="camel"):
@@ -227,6 +229,7 @@ def server_usage(scenario: Scenario, measurement: RunMeasurement, pids: Sequence
     wall, cpu = last.time - first.time, last.cpu - first.cpu
     messages = measurement.report.ready if scenario.is_storm else last.messages - first.messages
     settled, joins = measurement.settled, measurement.report.ready
+    person_seconds = joins * wall if all(isinstance(stage, CallsStage) for stage in scenario.stage) else 0
     return ServerUsage(
         pids=list(pids),
         cpu_share=cpu / wall if wall > 0 else None,
@@ -237,6 +240,7 @@ def server_usage(scenario: Scenario, measurement: RunMeasurement, pids: Sequence
         memory_per_session=_memory_per_session(scenario, measurement, before, last),
         file_limit=ServerProcess(*pids).file_limit(),
         cpu_micros_per_join=(settled.cpu - before.cpu) / joins * 1e6 if settled and joins else None,
+        cpu_micros_per_person_second=cpu / person_seconds * 1e6 if person_seconds else None,
         bytes_per_join=settled.received_bytes / joins if settled and settled.received_bytes and joins else None,
     )
 

@@ -26,6 +26,7 @@ PRESETS: Final = (
     "idle",
     "slow-reader",
     "mixed",
+    "calls",
     "people-1k",
     "people-15k",
     "large-room",
@@ -150,6 +151,17 @@ class SlowReaderStage(StageOptions, frozen=True, tag="slow-reader"):
     bytes: MessageBytes = 2048
 
 
+class CallsStage(StageOptions, frozen=True, tag="calls"):
+    """Stage of whole calls without media: people join, negotiate, speak in turns, and leave."""
+
+    sessions: Count = 1000
+    room_size: Annotated[int, Meta(ge=2, le=12)] = 4
+    call: Literal["p2p", "node"] = "p2p"
+    """Whether Palaver's clients negotiate with each other or with the media node."""
+    client: Literal["current", "0.6", "livekit"] = "current"
+    """Client to imitate: the browser client of this release or of 0.6, or LiveKit's JavaScript SDK."""
+
+
 AnyStage = (
     RelayStage
     | TrickleStage
@@ -161,6 +173,7 @@ AnyStage = (
     | SlowReaderStage
     | AudienceStage
     | MediaStage
+    | CallsStage
 )
 
 

@@ -127,7 +127,9 @@ def _server_observations(server: ServerUsage, stages: list[StageResults]) -> Ite
     yield f"process{'es' if len(server.pids) > 1 else ''} {', '.join(map(str, server.pids))}"
     if server.cpu_share is not None:
         yield f"{server.cpu_share:.0%} of a core"
-    if server.cpu_micros_per_message is not None and len(stages) == 1:
+    if server.cpu_micros_per_person_second is not None:
+        yield f"{server.cpu_micros_per_person_second:.1f} µs CPU per person and second"
+    elif server.cpu_micros_per_message is not None and len(stages) == 1:
         yield f"{server.cpu_micros_per_message:.2f} µs CPU per message"
     yield f"memory {_mib(server.memory_before)} before, {_mib(server.memory_after)} after, {_mib(server.memory_peak)} at most"
     if server.memory_per_session is not None:

@@ -39,7 +39,7 @@ def bench(
         typer.Argument(
             metavar="SCENARIO",
             help="relay, trickle, fanout, messages, joins, storm, idle, slow-reader, mixed, people-1k, people-15k, "
-            "large-room, media, or a file.",
+            "calls, large-room, media, or a file.",
         ),
     ] = "relay",
     url: Annotated[str, typer.Option(help="URL of the node's gateway.")] = "ws://127.0.0.1:7880/v1",
@@ -55,7 +55,8 @@ def bench(
         typer.Option(help="Duration of the warm-up before the measurement. Default: from the scenario, usually 2 s."),
     ] = None,
     sessions: Annotated[
-        int | None, typer.Option(help="Number of sessions, for idle (5,000), large-room (5,000) and storm (300).")
+        int | None,
+        typer.Option(help="Number of sessions, for calls (1,000), idle (5,000), large-room (5,000) and storm (300)."),
     ] = None,
     pairs: Annotated[
         int | None, typer.Option(help="Number of rooms with two participants, for relay and trickle (64).")
@@ -66,7 +67,9 @@ def bench(
     rooms: Annotated[int | None, typer.Option(help="Number of rooms, for fanout, messages and media (1).")] = None,
     room_size: Annotated[
         int | None,
-        typer.Option(help="Number of participants per room, for fanout and messages (100), media (6) and joins (1)."),
+        typer.Option(
+            help="Number of participants per room, for fanout and messages (100), media (6), calls (4) and joins (1)."
+        ),
     ] = None,
     listed_peers: Annotated[
         int | None, typer.Option(help="Number of participants that the room lists, for large-room (50). 0: everybody.")
@@ -228,7 +231,7 @@ def _find_scenario(name: str) -> Scenario:
 
 def _check_options(scenario: Scenario, config: Path | None, key: str | None, plot: Path | None) -> None:
     """Raise BadParameter for options that contradict each other or the scenario, before the test starts."""
-    from palaver.bench.scenario import IdleStage, JoinsStage, JoinStormStage, MediaStage
+    from palaver.bench.scenario import CallsStage, IdleStage, JoinsStage, JoinStormStage, MediaStage
 
     if key is not None and config is None:
         raise typer.BadParameter("names a key of a settings file: add the file with --config", param_hint="--token-key")
@@ -240,12 +243,16 @@ def _check_options(scenario: Scenario, config: Path | None, key: str | None, plo
                 f"{stage.label} has a rate, which sends regardless of messages in flight: leave out the window",
                 param_hint="--window",
             )
-        if isinstance(stage, IdleStage | JoinsStage | JoinStormStage | MediaStage) and stage.window > 1:
+        if isinstance(stage, CallsStage | IdleStage | JoinsStage | JoinStormStage | MediaStage) and stage.window > 1:
             raise typer.BadParameter(f"{stage.label} has no window", param_hint="--window")
-        if isinstance(stage, IdleStage | JoinStormStage | MediaStage) and stage.rate is not None:
+        if isinstance(stage, CallsStage | IdleStage | JoinStormStage | MediaStage) and stage.rate is not None:
             raise typer.BadParameter(f"{stage.label} has no rate", param_hint="--rate")
         if isinstance(stage, MediaStage) and stage.publishers > stage.room_size:
             raise typer.BadParameter(f"a room has only {stage.room_size} participants", param_hint="--publishers")
+        if isinstance(stage, CallsStage) and stage.sessions % stage.room_size:
+            raise typer.BadParameter(
+                f"{stage.sessions} sessions do not fill calls of {stage.room_size}", param_hint="--sessions"
+            )
         if isinstance(stage, IdleStage) and stage.sessions % 2:
             raise typer.BadParameter(
                 f"{stage.sessions} sessions of {stage.label}: every room has two participants, so the number must "
@@ -256,10 +263,10 @@ def _check_options(scenario: Scenario, config: Path | None, key: str | None, plo
 
 def _check_ramp(scenario: Scenario) -> None:
     """Raise BadParameter unless the scenario has a single rate that a ramp can change."""
-    from palaver.bench.scenario import IdleStage, JoinStormStage, MediaStage
+    from palaver.bench.scenario import CallsStage, IdleStage, JoinStormStage, MediaStage
 
     stage, *other_stages = scenario.stage
-    if other_stages or isinstance(stage, IdleStage | JoinStormStage | MediaStage):
+    if other_stages or isinstance(stage, CallsStage | IdleStage | JoinStormStage | MediaStage):
         raise typer.BadParameter(
             "needs a scenario of one stage with a rate, such as relay or joins", param_hint="--ramp"
         )

@@ -19,6 +19,7 @@ from palaver.bench.plan_builder import build_plan
 from palaver.bench.plot import latency_plot
 from palaver.bench.results import LoadTestResults, results_of
 from palaver.bench.scenario import (
+    CallsStage,
     FanoutStage,
     IdleStage,
     JoinStormStage,
@@ -68,6 +69,19 @@ def told(figures: LoadTestResults) -> list[str]:
 
 def short(name: str, **changes: Any) -> Scenario:
     return with_options(load_preset(name), name, seconds=0.4, warm_up=0.1, **changes)
+
+
+@pytest.mark.parametrize("options", [{}, {"call": "node"}, {"client": "0.6"}, {"client": "livekit"}], ids=str)
+async def test_whole_calls_get_a_reply_to_every_request(options: dict[str, Any]) -> None:
+    async with running_node(doors={"livekit": True}, media={"engine": "native"}) as node:
+        scenario = Scenario([CallsStage(sessions=8, **options)], warm_up=0, seconds=0.5)
+        plan = build_plan(scenario, parse_target(node.url), node.token, "c")
+        (script,) = plan.scripts
+        hurried = tuple(replace(routine, period=0.4, times=(0,), silence=None) for routine in script.routines)
+        plan = replace(plan, scripts=(replace(script, routines=hurried),), timing=replace(plan.timing, drain=30))
+        report = (await asyncio.to_thread(LoadTestRun(plan, None).finish)).report
+    assert (report.ready, report.errors, report.closes) == (8, [], [])
+    assert report.stages[0].arrived == report.stages[0].sent > 0
 
 
 async def test_load_generator_reuses_its_clients_across_measurement_rounds(node: RunningNode) -> None:

@@ -269,3 +269,10 @@ def test_benchmark_skips_a_competitor_that_cannot_be_installed_and_gives_the_rea
     with skipped.unless_possible("rival"):
         install(*command, folder=tmp_path)
     assert str(skipped) == f"Skipped: rival ({reason})."
+
+
+@pytest.mark.release
+def test_benchmark_of_held_people_counts_the_seats_after_a_worker_is_killed() -> None:
+    output = run_benchmark("benches.rooms.people", "--quick", "--hold=200")
+    assert "| seats lost | 0 |" in output
+    assert "| connections that end after a worker is killed | 0 |" not in output

@@ -238,6 +238,7 @@ async def test_bench_command_requires_the_token_key_flag_if_several_signing_keys
         pytest.param(("relay", "--duration", "soon"), "--duration", marks=pytest.mark.release),
         pytest.param(("relay", "--token-key", "k"), "add the file with --config", marks=pytest.mark.release),
         pytest.param(("idle", "--sessions", "5"), "the number must be even", marks=pytest.mark.release),
+        pytest.param(("calls", "--sessions", "5"), "do not fill calls of 4", marks=pytest.mark.release),
         pytest.param(("joins", "--window", "2"), "joins has no window", marks=pytest.mark.release),
         pytest.param(("storm", "--rate", "2"), "storm has no rate", marks=pytest.mark.release),
         pytest.param(("mixed", "--ramp"), "one stage with a rate", marks=pytest.mark.release),

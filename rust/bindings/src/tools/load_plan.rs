@@ -47,7 +47,10 @@ read_by_name! {
     Flow { stage, sender, receivers, messages, prologue, epilogue, arrival, reply, burst, limit, inquiry }
     Inquiry { fence, fenced, requests }
     Message { parts, binary }
+    Request { seat, message, reply }
     Returns { codes, ticket, never }
+    Routine { request, period, times, silence, requires, excludes }
+    Script { stage, calls, seats, setup, routines, markers, reconnect_timeout }
     Step { send, expect, capture }
     Timing { connect, settle, warm_up, measure, drain, rounds }
     Tls { name, roots, verified, resumes }
@@ -137,6 +140,7 @@ pub(super) fn plan(given: &Bound<'_, PyAny>) -> PyResult<load::Plan> {
         clients: field(given, "clients")?,
         stages: field(given, "stages")?,
         flows: field(given, "flows")?,
+        scripts: field(given, "scripts")?,
         connecting: field(given, "connecting")?,
         first_clients: field(given, "first_clients")?,
         error: field(given, "error")?,

@@ -207,6 +207,7 @@ impl Driver {
 
     fn on_message(&mut self, index: usize, payload: &[u8]) {
         let plan = self.plan.clone();
+        self.observe_message(index, payload);
         let is_in = self.clients[index].state == State::Ready;
         if let Some(before) = &plan.numbered
             && let Some(number) = word_after(if is_in { head(payload) } else { payload }, before)
@@ -233,10 +234,10 @@ impl Driver {
                         self.count_missed(index, payload);
                     }
                 } else if !plan.error.is_empty() && memmem::find(payload, &plan.error).is_some() {
-                    if way == JoinKind::First {
-                        self.fail(index, &reason_of(payload, &plan.reason), payload);
-                    } else {
+                    if way != JoinKind::First {
                         self.handle_refused_resume(index, payload);
+                    } else if !self.postpone_join(index, step, payload) {
+                        self.fail(index, &reason_of(payload, &plan.reason), payload);
                     }
                 }
             }
@@ -277,6 +278,7 @@ impl Driver {
             self.progress.ready += 1;
             self.notes.ready_after.add(took);
             self.notes.ready_since_start.add(self.now);
+            self.enter_call(index);
         }
     }
 
@@ -343,6 +345,7 @@ impl Driver {
                 self.progress.ready -= 1;
                 let code = code.unwrap_or(ABNORMAL);
                 self.notes.closed(code);
+                self.cut_requests(index);
                 self.reconnect(index, code);
             }
         }

@@ -11,6 +11,7 @@ use mio::{Events, Interest, Poll, Token};
 use palaver_platform::Timer;
 
 use crate::addresses::ServerAddresses;
+use crate::calls::Calls;
 use crate::client::{Client, Role, State};
 use crate::cpu_usage::{CpuUsage, cpu_time, cpu_usage};
 use crate::flow::Flow;
@@ -32,6 +33,7 @@ pub(crate) struct Driver {
     pub(crate) poll: Poll,
     pub(crate) clients: Vec<Client>,
     pub(crate) flows: Vec<Flow>,
+    pub(crate) calls: Calls,
     pub(crate) stages: Vec<Stage>,
     pub(crate) notes: Notes,
     pub(crate) progress: Progress,
@@ -109,6 +111,7 @@ impl Driver {
             poll,
             clients,
             flows,
+            calls: Calls::new(&plan),
             stages: plan.stages.iter().map(|_| Stage::default()).collect(),
             notes: Notes::default(),
             progress: Progress::default(),
@@ -202,7 +205,7 @@ impl Driver {
         match self.progress.phase {
             Phase::Connecting => {
                 self.connect_clients();
-                if self.joining == 0 && self.next_entry == self.permanent.len() {
+                if self.joining + self.calls.negotiating == 0 && self.next_entry == self.permanent.len() {
                     self.end_connecting();
                 } else if since > timing.connect {
                     self.abort_joining();
@@ -255,6 +258,7 @@ impl Driver {
     /// Return whether no message and no join is in transit. A join lasts until its connection has closed.
     fn is_drained(&self) -> bool {
         self.flows.iter().all(|flow| flow.pending == 0)
+            && self.calls.unanswered == 0
             && self.churning.iter().all(|&index| self.clients[index].state == State::Disconnected)
     }
 
@@ -305,7 +309,7 @@ impl Driver {
 
     /// Connect as many clients as are allowed at once.
     fn connect_clients(&mut self) {
-        while self.joining < self.plan.connecting
+        while self.joining + self.calls.negotiating < self.plan.connecting
             && (self.next_entry != self.first_clients || self.joining == 0)
             && let Some(&client) = self.permanent.get(self.next_entry)
         {
@@ -320,6 +324,9 @@ impl Driver {
         self.next_entry = self.permanent.len();
         for _ in 0..missing {
             self.notes.refused("no time left to connect", b"", None);
+        }
+        for _ in 0..self.calls.negotiating {
+            self.notes.refused("no time left to set up a call", b"", None);
         }
         self.progress.failed += missing as u64;
         for index in 0..self.clients.len() {
@@ -347,6 +354,7 @@ impl Driver {
     }
 
     fn count_undrained(&mut self) {
+        self.count_unanswered();
         for (flow, state) in self.plan.flows.iter().zip(&mut self.flows) {
             let figures = &mut self.stages[flow.stage].figures;
             let unsent = std::mem::take(&mut state.postponed).len() as u64 * u64::from(flow.burst) * state.deliveries;
@@ -365,10 +373,10 @@ impl Driver {
         matches!(self.progress.phase, Phase::Warming | Phase::Measuring)
     }
 
-    /// Send the due messages of open-loop stages, and set the timer for the next one.
-    fn send_due(&mut self) -> io::Result<()> {
+    /// Send the due messages of open-loop stages, and return the time of the next one, or `u64::MAX`.
+    fn send_stages(&mut self) -> u64 {
         if !self.is_sending() {
-            return Ok(());
+            return u64::MAX;
         }
         self.resume_paused();
         let mut next = self.paused.first().map_or(u64::MAX, |&(until, _)| until);
@@ -378,6 +386,12 @@ impl Driver {
                 next = next.min(self.due[stage].0);
             }
         }
+        next
+    }
+
+    /// Send all due messages, and set the timer for the next one.
+    fn send_due(&mut self) -> io::Result<()> {
+        let next = self.send_stages().min(self.run_calls());
         if next == u64::MAX {
             return Ok(());
         }

@@ -5,6 +5,7 @@
 //! current state, and [`Run::finish`] waits for the [`Report`].
 
 mod addresses;
+mod calls;
 mod churn;
 mod client;
 mod connections;
@@ -19,6 +20,7 @@ mod progress;
 mod reconnecting;
 mod report;
 mod run;
+mod script;
 mod stream;
 mod traffic;
 mod verifier;
@@ -27,3 +29,4 @@ pub use plan::{Client, Flow, Inquiry, Message, Pace, Part, Phase, Plan, Returns,
 pub use progress::Progress;
 pub use report::{Figures, Report};
 pub use run::Run;
+pub use script::{Request, Routine, Script};

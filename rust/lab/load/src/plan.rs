@@ -4,6 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::script::Script;
+
 /// Plan of a run. All indices into `clients` and `stages` are checked before the first connection.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -21,6 +23,8 @@ pub struct Plan {
     pub stages: Vec<Stage>,
     /// Messages between clients.
     pub flows: Vec<Flow>,
+    /// Behaviour of clients in calls.
+    pub scripts: Vec<Script>,
     /// Maximum number of clients that join at once before the stages begin.
     pub connecting: usize,
     /// Indices of the clients that join before all others, for example to configure a room.
@@ -319,7 +323,8 @@ impl Plan {
                 return Err(format!("flow {index} sends something captured by a client that is not there"));
             }
         }
-        Ok(())
+        let mut scripts = self.scripts.iter().enumerate();
+        scripts.try_for_each(|(index, script)| script.check(self).map_err(|rule| format!("script {index} {rule}")))
     }
 }
 
@@ -329,7 +334,7 @@ impl Message {
         self.parts.iter().filter_map(|part| if let Part::Captured(client) = part { Some(*client) } else { None })
     }
 
-    fn fits(&self, clients: usize) -> bool {
+    pub(crate) fn fits(&self, clients: usize) -> bool {
         self.named().all(|client| client < clients)
     }
 }

@@ -5,6 +5,7 @@
 
 use memchr::memmem;
 
+use crate::calls::nanos;
 use crate::client::{JoinKind, State};
 use crate::connections::{RETRY, reason_of};
 use crate::driver::{Driver, SECOND};
@@ -50,12 +51,14 @@ impl Driver {
         for position in (0..self.reconnecting.len()).rev() {
             let index = self.reconnecting[position];
             let waits = self.now.saturating_sub(self.clients[index].tried);
+            let script = self.calls.script_of(&self.plan, index);
+            let timeout = script.map_or(PATIENCE, |(script, _)| nanos(script.reconnect_timeout));
             match self.clients[index].state {
                 _ if self.clients[index].join_kind == JoinKind::First => {
                     self.reconnecting.swap_remove(position);
                 }
                 State::Disconnected if waits >= RETRY && self.progress.phase != Phase::Closing => self.connect(index),
-                State::Upgrading | State::Opening(_) if waits >= PATIENCE => self.try_later(index),
+                State::Upgrading | State::Opening(_) if waits >= timeout => self.try_later(index),
                 _ => {}
             }
         }

@@ -10,15 +10,16 @@ use crate::flow::UNTIL_FENCE;
 use crate::plan::{Message, Pace, Part, Phase};
 
 /// Maximum number of late open-loop messages that are sent before the next read.
-const CATCH_UP: usize = 256;
+pub(crate) const CATCH_UP: usize = 256;
 
 impl Driver {
     /// Append a message with its placeholders replaced.
     pub(crate) fn fill(&self, out: &mut Vec<u8>, sender: usize, message: &Message, number: u64) {
+        let first = self.calls.callers[sender].as_ref().map_or(0, |caller| caller.first);
         for part in &message.parts {
             match part {
                 Part::Bytes(bytes) => out.extend_from_slice(bytes),
-                Part::Captured(client) => out.extend_from_slice(&self.clients[*client].captured),
+                Part::Captured(client) => out.extend_from_slice(&self.clients[first + client].captured),
                 Part::Word => {
                     let words = &self.plan.clients[sender].words;
                     if let Some(turn) = self.clients[sender].joins.checked_rem(words.len()) {
@@ -103,7 +104,7 @@ impl Driver {
 
     /// Process a message to a client that has joined. The start of the message, `head`, identifies its kind.
     pub(crate) fn on_traffic(&mut self, index: usize, payload: &[u8], head: &[u8]) {
-        if self.fences > 0 && self.handle_fence_answer(index, head) {
+        if (self.fences > 0 && self.handle_fence_answer(index, head)) || self.handle_call_reply(index, payload, head) {
             return;
         }
         for position in 0..self.clients[index].roles.len() {

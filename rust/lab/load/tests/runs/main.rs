@@ -84,6 +84,7 @@ fn plan(address: SocketAddr, clients: Vec<Client>, flows: Vec<Flow>, pace: Pace)
         clients,
         stages: vec![Stage { name: "notes".into(), pace }],
         flows,
+        scripts: Vec::new(),
         connecting: 4,
         first_clients: Vec::new(),
         error: b"error".to_vec(),

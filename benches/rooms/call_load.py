@@ -1,0 +1,96 @@
+"""People in calls at one node, from as many load generators as the limit of open files requires."""
+
+from __future__ import annotations
+
+import multiprocessing
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from multiprocessing.managers import BaseManager
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from benches.common.loaded_node import LoadedNode, print_progress
+from benches.program import WorkMissing
+from palaver.bench.load_test import SPARE_FILES, LoadGeneratorReport, raise_file_limit
+from palaver.bench.plan import PhaseDurations, Plan
+from palaver.bench.scenario import CallsStage, Scenario
+from palaver.native import LoadRun
+
+PEOPLE_PER_GENERATOR: Final = 18_000
+"""Number of clients in one process. Containers often allow only 20,000 open files."""
+PEOPLE_PER_ADDRESS: Final = 4_000
+"""Number of clients with one source address. The kernel's search for a free port slows down with more."""
+IN_FLIGHT: Final = 64
+"""Number of joins and setups in flight."""
+POLL_SECONDS: Final = 0.1
+
+
+class GeneratorProcess(BaseManager):
+    """Process with a load generator, whose methods are called through a proxy."""
+
+    load_run: Callable[[Plan], LoadRun]
+
+
+def _start_run(plan: Plan) -> LoadRun:
+    raise_file_limit(len(plan.clients) + SPARE_FILES)
+    return LoadRun(plan)
+
+
+GeneratorProcess.register("load_run", _start_run)
+
+
+class CallLoad:
+    """Calls that run from `join` until `leave`. Each `measure` observes them for `seconds`."""
+
+    def __init__(self, stack: ExitStack, node: LoadedNode, calls: CallsStage, seconds: float) -> None:
+        self._runs: list[LoadRun] = []
+        self._plans: list[tuple[GeneratorProcess, Plan]] = []
+        timing = PhaseDurations(connect=900, settle=0, warm_up=0, measure=seconds, drain=15, rounds=True)
+        for first in range(0, calls.sessions, PEOPLE_PER_GENERATOR):
+            share = replace(calls, sessions=min(PEOPLE_PER_GENERATOR, calls.sessions - first))
+            plan = node.plan(Scenario([share], connecting=IN_FLIGHT), timing)
+            clients = tuple(
+                replace(client, source=f"127.0.1.{1 + index // PEOPLE_PER_ADDRESS}")
+                for index, client in enumerate(plan.clients, first)
+            )
+            process = stack.enter_context(GeneratorProcess(ctx=multiprocessing.get_context("spawn")))
+            self._plans.append((process, replace(plan, clients=clients)))
+
+    def join(self) -> None:
+        """Let all people join and negotiate, one generator after the other. Raise WorkMissing if somebody cannot join."""
+        for process, plan in self._plans:
+            self._runs.append(run := process.load_run(plan))
+            while run.progress()["phase"] in ("connecting", "settling"):
+                time.sleep(POLL_SECONDS)
+            if failed := self.count("failed"):
+                ready = self.count("ready")
+                run.stop()
+                raise WorkMissing(f"{failed:,} people could not join {ready:,} others: {run.finish()['errors']}")
+            if len(self._plans) > 1:
+                print_progress(f"  {time.strftime('%X')}: {self.count('ready'):,} people are in calls")
+
+    def count(self, field: str) -> int:
+        """Return the sum of a field of `RunProgress` over all generators."""
+        return sum(run.progress()[field] for run in self._runs)
+
+    def measure(self) -> list[LoadGeneratorReport]:
+        """Return the report of each generator. Errors, closes and pauses are totals since the start."""
+        for run in self._runs:
+            run.go()
+        return [msgspec.convert(_wait_for_round(run), LoadGeneratorReport) for run in self._runs]
+
+    def leave(self) -> None:
+        for run in self._runs:
+            run.stop()
+            run.finish()
+
+
+def _wait_for_round(run: LoadRun) -> dict[str, Any]:
+    while (report := run.take_round()) is None:
+        if run.is_finished():
+            raise WorkMissing(f"a load generator has ended during a measurement: {run.finish()['errors']}")
+        time.sleep(POLL_SECONDS)
+    return report
