@@ -12,7 +12,7 @@ from typing import Any, Final, TypeVar
 from msgspec.structs import replace
 
 from palaver.admin.audit_log import log_operation
-from palaver.admin.cluster_client import ClusterAdminClient
+from palaver.admin.cluster_client import ONLY_RUNNING, ClusterAdminClient
 from palaver.admin.openapi import openapi
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import (
@@ -124,6 +124,9 @@ class RequestForwarder:
             pages = await asyncio.gather(*map(partial(self._extend_page, request, ids, limit), nodes, pages))
         answers = [own, *zip(nodes, pages, strict=True)]
         unresponsive = [node for node, page in answers if page is None]
+        if ONLY_RUNNING in call.door_arguments:
+            running = self._nodes.other_nodes()
+            unresponsive = [node for node in unresponsive if node in running]
         return merge_pages([(node, page) for node, page in answers if page is not None], unresponsive, limit, order)
 
     async def _extend_page(self, request: AdminRequest, ids: list[str], limit: int, node: NodeRef, page: Any) -> Any:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import Final, Protocol
 
 from msgspec import Struct
 
@@ -11,6 +11,9 @@ from palaver.admin.requests import AdminResponse
 from palaver.admin.schemas import NodeRef
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
+
+ONLY_RUNNING: Final = "onlyRunning"
+"""Door argument of a cluster-wide list, with which a node that the majority has given up does not count as silent."""
 
 
 class RoomLocation(Struct, frozen=True):

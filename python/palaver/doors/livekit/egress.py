@@ -14,6 +14,7 @@ from livekit.protocol import egress as api
 from livekit.protocol.models import Room
 from livekit.protocol.room import CreateRoomRequest
 
+from palaver.admin.cluster_client import ONLY_RUNNING
 from palaver.admin.recordings import MixPage, StartRecordingResult
 from palaver.admin.schemas import MAX_PAGE, RoomView
 from palaver.doors.guard import AdmittedRequest
@@ -125,7 +126,7 @@ class EgressService:
         # Nodes may disagree about a mix, so only the merged list can be filtered by state.
         while cursor is not None and len(mixes) < PAGE_ITEMS:
             query = {"cluster": "true", "room": room, "cursor": cursor, "limit": str(PAGE_ITEMS - len(mixes))}
-            page = await self._call("listMixes", MixPage, query=query)
+            page = await self._call("listMixes", MixPage, query=query, door_arguments={ONLY_RUNNING: "true"})
             if page.silent:
                 nodes = ", ".join(node.name or node.id for node in page.silent)
                 raise TwirpError("unavailable", f"the list would be incomplete without an answer of {nodes}")
