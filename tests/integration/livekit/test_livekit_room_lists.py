@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from itertools import count, islice
+from pathlib import Path
 
 import pytest
 from livekit.protocol.egress import ListEgressRequest
 from livekit.protocol.room import CreateRoomRequest, ListRoomsRequest, ListRoomsResponse
 
+from harness.cluster import process_cluster
 from harness.livekit.server_api import call_api, server_token, two_nodes
 from harness.node import RunningNode
+from harness.waiting import poll_until
 from palaver.admin import open_rooms
 from palaver.admin.requests import AdminRequest, decode_response
 from palaver.admin.schemas import RoomPage
@@ -75,3 +79,13 @@ async def test_lists_fail_while_an_owner_does_not_answer(pair: Pair, monkeypatch
     pair.owner.owner_requests.answer_admin = lambda request, reply: None
     assert await pair.list_rooms() == await pair.list_rooms(pair.rooms[0]) == "unavailable"
     assert (await call_api(pair.asked, pair.token, "ListEgress", ListEgressRequest())).code == "unavailable"
+
+
+@pytest.mark.release
+def test_lists_work_again_once_the_majority_has_given_up_a_killed_node(tmp_path: Path) -> None:
+    token = server_token(roomList=True, roomRecord=True)
+    with process_cluster(tmp_path, "abc", "--set", "doors.livekit=true") as cluster:
+        cluster.nodes["c"].running.kill()
+        node = cluster.nodes["a"].running
+        poll_until(lambda: asyncio.run(call_api(node, token, "ListRooms", ListRoomsRequest())).code == "ok")
+        assert asyncio.run(call_api(node, token, "ListEgress", ListEgressRequest())).code == "ok"
