@@ -316,9 +316,8 @@ class Ownership:
         self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool, is_cut_off: bool
     ) -> None:
         """Apply a membership change: forget departed owners, announce rooms to new members, and continue searches."""
-        if (
-            not members <= self._members
-        ):  # `_exchange_rooms` sends the claims to new members, which must answer only once
+        # `_exchange_rooms` sends the claims to new members, which must answer only once.
+        if not members <= self._members:
             self._send_batch()
         before, self._members = self._members, members
         self._weights, self._is_settled, self.is_cut_off = weights, is_settled, is_cut_off
