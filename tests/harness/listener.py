@@ -2,7 +2,7 @@
 
     python listener.py URL TOKEN ROOM
 
-It prints `in` after joining, and then the number of speakers whenever they are announced.
+The program prints `in` after joining, and then the number of speakers whenever they are announced.
 """
 
 from __future__ import annotations
