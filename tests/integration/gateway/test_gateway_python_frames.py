@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import traceback
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, contextmanager
@@ -19,6 +20,7 @@ from harness.clock import Clock
 from harness.plane import SDP, Stage
 from harness.settings import node_settings
 from harness.tls import certificate, trusting_anybody
+from palaver.gateway.connection_table import ConnectionTable
 from palaver.native import ProcessStallDetector
 from properties.test_fast_path import LIMITS, next_event, said, sit_down
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, frame, serving
@@ -26,19 +28,22 @@ from unit.gateway.raw_websocket import TEXT, RawWebSocket, frame, serving
 pytestmark = pytest.mark.uvloop
 
 PACKAGE = str(Path(palaver.__file__).parent)
-TIMER = {"ConnectionTable._on_timer", "ConnectionTable._schedule_tick", "ConnectionTable.tick", "TimerWheel.advance",
-         "TimerWheel._tick_of"}  # fmt: skip
-"""Functions of the gateway's periodic timer, which runs with or without messages."""
+TIMER = ConnectionTable._on_timer.__code__
+"""Code of the gateway's periodic timer, which runs with or without messages."""
 PAIRS, ROUNDS = 5, 10
+
+
+def is_within_timer(frame: FrameType) -> bool:
+    return any(caller.f_code is TIMER for caller, _ in traceback.walk_stack(frame))
 
 
 @contextmanager
 def counted_frames() -> Iterator[Counter[str]]:
-    """Count the calls of Palaver's Python functions, by name."""
+    """Count the calls of Palaver's Python functions, by name. The timer and the functions that it calls are left out."""
     calls: Counter[str] = Counter()
 
     def count(frame: FrameType, event: str, _: object) -> None:
-        if event == "call" and frame.f_code.co_filename.startswith(PACKAGE) and frame.f_code.co_qualname not in TIMER:
+        if event == "call" and frame.f_code.co_filename.startswith(PACKAGE) and not is_within_timer(frame):
             calls[frame.f_code.co_qualname] += 1
 
     previous = sys.getprofile()
@@ -77,6 +82,8 @@ async def test_relayed_messages_run_no_python_code_except_one_flush_for_each_loo
         await relay_offers(2)  # the fast path looks up the receiver
         received = gateway.counters.messages_in
         with counted_frames() as calls:
+            gateway.table._timer.cancel()
+            gateway.table._on_timer()  # otherwise, only a slow run would include a tick
             for generation in range(3, 3 + ROUNDS):
                 await relay_offers(generation)
 
