@@ -51,6 +51,10 @@ class EarlierVoters:
         return {machine: name for machine, name in self._list.voters if machine not in present}
 
     @property
+    def has_other_machine(self) -> bool:
+        return any(status.machine != self.machine for status in self.statuses.values())
+
+    @property
     def has_majority(self) -> bool:
         """Whether more than half of the list is present, or the half with the lowest id."""
         voters, missing = self._list.voters, self.missing

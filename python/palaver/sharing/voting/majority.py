@@ -229,6 +229,8 @@ class Majority:
             earlier.send_status(earlier.statuses, with_reservations=True)
         elif was_mixed and not self._is_mixed:  # the log lacks the leases of unanimous votes
             self.consensus.doubt_log()
+        if self._has_earlier_voter and earlier.has_other_machine:  # a node of 0.6 sends no ConsensusStatus
+            self.consensus.has_met_other_machine = True
         has_majority = earlier.has_majority if earlier.voters else self.roster.reaches_all
         if self._has_earlier_voter and self.roster.is_settled and (has_majority or self.consensus.has_majority):
             earlier.follow_members()
