@@ -53,6 +53,7 @@ RARE_SEEDS = {
     "all sessions of a locked room expire while it has no majority": 677,
     "an abandoned resume arrives late at the other side": 1750,
     "the owner closes its new link with a restarted node": 2506,
+    "the chat is closed when a sender repeats a message": 2779,
     "a thawed home has an old request of a suspended session": 5042,
     "only another member has recently reached the session's owner": 5136,
     "an abandoned socket follows the room before a resume is answered": 9059,

@@ -11,8 +11,11 @@ const MAX_SENDERS = 1000;
 export class SentMessages {
   /** Encoded request and the `at` of its reply by message id, oldest first. The empty id is the session's start. */
   #requests = new Map<string, { text: string; at: number } | null>([["", null]]);
+  /** Id of the last message that the room has, while its closed chat may have refused the later ones. */
+  refusedAfter: string | null | undefined;
 
   add(text: string, { id, at }: SendMessageResult): void {
+    this.refusedAfter = null;
     this.#requests.set(id, { text, at });
     if (this.#requests.size > MAX_REPEATED + 1) this.#requests.delete(this.#requests.keys().next().value ?? "");
   }

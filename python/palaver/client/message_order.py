@@ -21,8 +21,11 @@ class SentMessages:
         self._codec = codec
         self._requests: dict[str, tuple[bytes, int] | None] = {"": None}
         """Encoded request and the `at` of its reply by message id, oldest first. The empty id is the session's start."""
+        self.refused_after: str | None = None
+        """Id of the last message that the room has, while its closed chat may have refused the later ones."""
 
     def add(self, request: bytes, result: Mapping[str, Any]) -> None:
+        self.refused_after = None
         self._requests[result["id"]] = request, result["at"]
         if len(self._requests) > MAX_REPEATED + 1:
             del self._requests[next(iter(self._requests))]

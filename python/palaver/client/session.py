@@ -424,16 +424,23 @@ class Session:
             ]
         self.state = "joined"
         self.last_seq = reply["seq"]
+        self._sent_messages.refused_after = None
         for event in changes:
             self._emit(event, is_applied=not isinstance(missed, list))
         if is_rejoin:
             self._emit(Event("resumed" if resumed else "rejoined", {}))
         if resumed and self._socket is not None:
-            for repetition in self._sent_messages.repeat_after(reply["you"].get("lastMessage")):
-                self._socket.socket.send(repetition, self._codec.binary)
+            self._repeat_messages(reply["you"].get("lastMessage"))
             for request in waiting:
                 self._send(request)
         self._start_task("heartbeats", self._send_heartbeats(reply["session"]["pingMs"] / 1000))
+
+    def _repeat_messages(self, last_id: str | None) -> None:
+        """Send the messages that the room lacks. If its chat is closed, they are sent again when it opens."""
+        if self._socket is not None and self.room is not None:
+            self._sent_messages.refused_after = last_id if self.room.chat == "moderators" else None
+            for repetition in self._sent_messages.repeat_after(last_id):
+                self._socket.socket.send(repetition, self._codec.binary)
 
     def _stop_task(self, name: str) -> None:
         task = self._tasks.pop(name, None)
@@ -568,6 +575,8 @@ class Session:
             event = Event(event.name, {**event.params, "late": True}, event.epoch, event.seq)
         elif event.name == "messagesDeleted" and self.room and event["identity"] == self.room.you.identity:
             self._sent_messages.withdraw()
+        elif event.name == "roomUpdated" and event.get("chat") != "moderators":
+            self._repeat_messages(self._sent_messages.refused_after)
         for listener in list(self.listeners.get(event.name, {}).values()):
             try:
                 listener(event)

@@ -310,3 +310,19 @@ for (const [name, steps] of Object.entries(JSON.parse(readFileSync(new URL("leas
     await play(steps);
     assert.deepEqual([seen, told], [[], []]);
   });
+
+test("a message that a closed chat lacks after a resume is repeated once more when the chat opens", async (t) => {
+  const { client, sockets, answers, joined, pass, join } = setUp(t);
+  answers.sendMessage = ({ id }) => ({ result: { id, at: 7 } });
+  await join();
+  await client.say("hello");
+  const { you, room } = joined({}).result;
+  answers.join = (params) => joined(params, { you: { ...you, lastMessage: "" }, room: { ...room, chat: "moderators" } });
+  sockets[0].close(1006);
+  await pass(1000);
+  const counts = ["moderators", undefined, undefined].map((chat, index) => {
+    sockets[1].receive({ method: "roomUpdated", params: { epoch: 1, prev: 10 + index, seq: 11 + index, attributes: {}, chat } });
+    return sockets[1].requests.filter(({ params }) => params.repeats).length;
+  });
+  assert.deepEqual(counts, [1, 2, 2]);
+});

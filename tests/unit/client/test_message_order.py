@@ -8,9 +8,12 @@ from typing import Any
 
 import pytest
 
+from palaver.client import Client
 from palaver.client.codec import Codec, Encoding
 from palaver.client.message_order import MAX_REPEATED, LateMessages, SentMessages
 from palaver.rooms.participant import MAX_REPLIES
+
+from .conftest import NoWait, ScriptedNode
 
 CASES = json.loads(Path(__file__).with_name("message-order.json").read_text("utf-8"))
 
@@ -38,3 +41,20 @@ def test_receiver_marks_only_overtaken_messages(case: dict[str, Any]) -> None:
 
 def test_node_recognizes_all_messages_that_a_client_may_repeat() -> None:
     assert MAX_REPEATED <= MAX_REPLIES
+
+
+async def test_message_that_a_closed_chat_lacks_is_repeated_once_more_when_the_chat_opens(node: ScriptedNode) -> None:
+    node.answers["sendMessage"] = lambda params: {"id": params["id"], "at": 7}
+    async with Client(node.url, "token", chance=NoWait()) as client:
+        await client.join("r")
+        await client.say("hello")
+        you, room = node.join()["you"] | {"lastMessage": ""}, node.join()["room"] | {"chat": "moderators"}
+        node.answers["join"] = lambda params: node.join(resumed=True, missed="snapshot", you=you, room=room)
+        node.sockets[0].cut()
+        socket, counts = await node.socket(1), []
+        for seq, chat in enumerate(["moderators", "participants", "participants"], 11):
+            socket.event("roomUpdated", seq, attributes={}, chat=chat)
+            await client.call("echo")  # the client has the event
+            await client.call("echo")  # the node has the client's reaction
+            counts.append(socket.methods().count("sendMessage"))
+    assert counts == [1, 2, 2]

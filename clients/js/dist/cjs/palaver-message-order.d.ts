@@ -3,6 +3,8 @@ import type { Events, SendMessageResult } from "./protocol.js";
 /** Last acknowledged messages of one session. An owner that was cut off may have acknowledged them alone. */
 export declare class SentMessages {
     #private;
+    /** Id of the last message that the room has, while its closed chat may have refused the later ones. */
+    refusedAfter: string | null | undefined;
     add(text: string, { id, at }: SendMessageResult): void;
     /** Exclude the messages so far from repetition, which could undo a moderator's deletion. */
     withdraw(): void;

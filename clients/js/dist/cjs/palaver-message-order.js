@@ -5,7 +5,9 @@ const MAX_REPEATED = 64;
 const MAX_SENDERS = 1000;
 class SentMessages {
     #requests = new Map([["", null]]);
+    refusedAfter;
     add(text, { id, at }) {
+        this.refusedAfter = null;
         this.#requests.set(id, { text, at });
         if (this.#requests.size > MAX_REPEATED + 1)
             this.#requests.delete(this.#requests.keys().next().value ?? "");

@@ -629,7 +629,15 @@ export class Palaver extends Emitter {
             params.late = true;
         else if (type === "messagesDeleted" && params.identity === this.you?.identity)
             this.#sentMessages.withdraw();
+        else if (type === "roomUpdated" && params.chat !== "moderators")
+            this.#repeatMessages(this.#sentMessages.refusedAfter);
         this.emit(type, params);
+    }
+    /** Send the messages that the room lacks. */
+    #repeatMessages(lastId) {
+        this.#sentMessages.refusedAfter = null;
+        for (const text of this.#sentMessages.repeatAfter(lastId))
+            this.#socket?.send(text);
     }
     /** Pass an event to the parts of the client. Return true if the application must not get the event. */
     #intercept(type, params) {
@@ -671,8 +679,7 @@ export class Palaver extends Emitter {
         }
         this.#leaseKeeper.setPeer(reply.you.peer);
         // Before the events, because their listeners may send newer requests.
-        for (const text of this.#sentMessages.repeatAfter(reply.you.lastMessage))
-            this.#socket?.send(text);
+        this.#repeatMessages(reply.you.lastMessage);
         for (const message of this.#requests.messages)
             this.#send(message);
         this.state = "joined";
@@ -692,6 +699,8 @@ export class Palaver extends Emitter {
             this.emit("changed", {});
         }
         this.#seq = reply.seq;
+        if (reply.room.chat === "moderators")
+            this.#sentMessages.refusedAfter = reply.you.lastMessage;
         if (this.#credentials.isDue)
             void this.#credentials.renew(this); // `setToken` was called while the join was in flight
         const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
