@@ -1,12 +1,16 @@
-"""Certificates from test authorities, and TLS contexts that trust them."""
+"""Certificates from test authorities, TLS contexts that trust them, and a client that resumes TLS sessions."""
 
 from __future__ import annotations
 
+import socket
 import ssl
 from datetime import datetime
 from pathlib import Path
+from typing import Any
 
 import trustme
+
+from harness.waiting import TIMEOUT_SECONDS
 
 
 def certificate(directory: Path, authority: trustme.CA, name: str = "127.0.0.1", **times: datetime) -> dict[str, str]:
@@ -27,3 +31,14 @@ def trusting(*authorities: trustme.CA) -> ssl.SSLContext:
     for authority in authorities:
         authority.configure_trust(context)
     return context
+
+
+def probe(address: tuple[str, int], trust: ssl.SSLContext, session: ssl.SSLSession | None = None) -> tuple[Any, ...]:
+    """Request a gateway's health. Return the session, whether it was resumed, and the protocol that ALPN has selected."""
+    with (
+        socket.create_connection(address, TIMEOUT_SECONDS) as tcp,
+        trust.wrap_socket(tcp, server_hostname="127.0.0.1", session=session, suppress_ragged_eofs=False) as tls,
+    ):
+        tls.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        assert b"".join(iter(tls.recv, b"")).startswith(b"HTTP/1.1 200")
+        return tls.session, tls.session_reused, tls.selected_alpn_protocol()

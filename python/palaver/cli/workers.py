@@ -24,6 +24,7 @@ from msgspec.structs import replace
 
 from palaver.cli.service_manager import SystemdNotifier
 from palaver.cli.stop_signals import SUPERVISOR_SIGNALS, process_stop
+from palaver.cli.ticket_secrets import TicketSecrets
 from palaver.errors import PalaverError, StartError
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.identity import check_invitation, workers_share_invitation
@@ -239,6 +240,11 @@ class _Supervisor:
         """Numbers of the workers that are still starting, mapped to whether a SIGHUP is pending for the worker."""
         self._watchdogs = {worker.number: WorkerWatchdog() for worker in workers}
         self._stopping = asyncio.Event()
+        self._ticket_secrets: TicketSecrets | None = None
+        try:
+            self._ticket_secrets = TicketSecrets()
+        except OSError as error:
+            log.warning("TLS sessions resume only at the same worker, for lack of shared memory: %s", error)
 
     async def run(self) -> int:
         loop = asyncio.get_running_loop()
@@ -246,6 +252,8 @@ class _Supervisor:
         loop.add_signal_handler(signal.SIGHUP, self._reload)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})
         heartbeat_task = asyncio.create_task(self._notifier.send_heartbeat(self._status_line), name="service manager")
+        if self._ticket_secrets is not None:
+            self._ticket_secrets.start_rotation()
         try:
             starts = await asyncio.gather(*map(self._start, self._workers), return_exceptions=True)
             failed = [result for result in starts if isinstance(result, BaseException)]
@@ -262,6 +270,9 @@ class _Supervisor:
             return 0
         finally:
             heartbeat_task.cancel()
+            if self._ticket_secrets is not None:
+                self._ticket_secrets.close()
+                self._ticket_secrets = None
             for watchdog in self._watchdogs.values():
                 watchdog.close()
             process_stop.set_listener(None)
@@ -273,14 +284,15 @@ class _Supervisor:
     async def _start(self, worker: Worker) -> dict[str, Any]:
         """Start a worker, and return its number, pid and addresses once it is ready. Raises WorkerFailed."""
         self._starting[worker.number] = False
+        ticket_secrets = () if self._ticket_secrets is None else (self._ticket_secrets.descriptor,)
         process = self._processes[worker.number] = await asyncio.create_subprocess_exec(
             *self._command,
             "--worker",
-            _worker_argument(worker),
+            _worker_argument(worker, ticket_secrets),
             # Transfers the secret invitation. The worker stops when this pipe closes, even if the supervisor was killed.
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
-            pass_fds=(*worker.inboxes, *worker.listeners, *worker.shared_sockets),
+            pass_fds=(*worker.inboxes, *worker.listeners, *worker.shared_sockets, *ticket_secrets),
             env=os.environ | self._watchdogs[worker.number].environ,
             start_new_session=True,  # Ctrl-C must only reach the supervisor, which notifies the workers
         )
@@ -351,6 +363,8 @@ class _Supervisor:
     def _reload(self) -> None:
         """Forward SIGHUP to the workers. A starting worker gets the signal later, because it has no handler yet and would die."""
         with self._notifier.reloading():
+            if self._ticket_secrets is not None:
+                self._ticket_secrets.revoke()  # as a reload of a single process does
             for number, process in self._processes.items():
                 if number in self._starting:
                     self._starting[number] = True
@@ -374,7 +388,7 @@ class _Supervisor:
                 process.send_signal(number)
 
 
-def _worker_argument(worker: Worker) -> str:
+def _worker_argument(worker: Worker, ticket_secrets: Sequence[int]) -> str:
     """Encode a worker's number, ports and descriptors as the value of --worker. The secret invitation is omitted."""
     lists = (
         worker.own_ports,
@@ -383,6 +397,7 @@ def _worker_argument(worker: Worker) -> str:
         worker.inboxes,
         worker.listeners,
         worker.shared_sockets,
+        ticket_secrets,
     )
     return ":".join((str(worker.number), str(worker.port), *(",".join(map(str, numbers)) for numbers in lists)))
 
@@ -391,14 +406,25 @@ def parse_worker(text: str) -> Worker:
     """Decode the value of --worker, which `_worker_argument` has encoded."""
     number, port, *lists = text.split(":")
     own, side, *more = (tuple(map(int, filter(None, numbers.split(",")))) for numbers in lists)
-    gossip, inboxes, listeners, shared = (*more, (), (), (), ())[:4]  # supervisors of earlier releases send fewer lists
+    # Supervisors of earlier releases send fewer lists.
+    gossip, inboxes, listeners, shared, secrets = (*more, (), (), (), (), ())[:5]
     return Worker(
-        int(number), int(port), own, side, gossip, inboxes=inboxes, listeners=listeners, shared_sockets=shared
+        int(number),
+        int(port),
+        own,
+        side,
+        gossip,
+        inboxes=inboxes,
+        listeners=listeners,
+        shared_sockets=shared,
+        ticket_secrets=secrets[0] if secrets else -1,
     )
 
 
 def receive_invitation(worker: Worker) -> Worker:
     """Return the worker with its cluster invitation, read from the first line of stdin."""
+    if worker.ticket_secrets >= 0:
+        os.set_inheritable(worker.ticket_secrets, False)  # recorders and the programs of applications must not get them
     return replace(worker, invitation=sys.stdin.readline().strip())
 
 

@@ -1747,10 +1747,11 @@ class ProcessStallDetector:
 class TlsServerConfig:
     """Certificate chain, private key and ticket keys of a gateway, for TLS 1.2 and 1.3 with rustls."""
 
-    def __new__(cls, chain: bytes, key: bytes, is_movable: bool = False) -> Self:
+    def __new__(cls, chain: bytes, key: bytes, is_movable: bool = False, ticket_secrets: int = ...) -> Self:
         """Read the certificates in ``chain`` and the first private key in ``key``, both PEM.
 
-        With ``is_movable``, streams of TLS 1.3 can be exported after their handshake. Raise CoreError if rustls cannot use the
+        With ``is_movable``, streams of TLS 1.3 can be exported after their handshake. ``ticket_secrets`` is the descriptor of
+        the workers' `TicketSecrets`; by default, the configuration has its own. Raise CoreError if rustls cannot use the
         files, or if the core was built without TLS.
         """
 

@@ -140,13 +140,14 @@ class ClientGateway:
         report_refusal: RefusalReporter = lambda address, reason, message: None,
         may_read: Callable[[], bool] | None = None,
         may_write: Callable[[], bool] | None = None,
+        ticket_secrets: int = -1,
     ) -> None:
         """Create a gateway that does not listen yet.
 
         `is_ready` is the answer to health checks of load balancers. `may_read` is called before received data is
         processed. If it returns False, the caller must call `table.read_deferred` later. `may_write` is called before
         queued frames are written at the end of a loop turn. If it returns False, the caller must call `table.flush`
-        later.
+        later. `ticket_secrets` is the descriptor of the secrets for TLS session tickets that workers share.
         """
         settings = GatewaySettings() if settings is None else settings
         if not isinstance(settings, GatewaySettings):
@@ -160,7 +161,8 @@ class ClientGateway:
         """Whether clients arrive through a web server, so that the gateway's own port is of no use to them."""
         self._page_ports: tuple[int, ...] = ()
         self._policy = self._make_policy(settings, token_in_query)
-        self._tls = GatewayTls.load(settings)
+        self._ticket_secrets = ticket_secrets
+        self._tls = GatewayTls.load(settings, self._ticket_secrets)
         self.certificate = read_certificate(settings.tls_certificate)
         """Certificate that clients see, in PEM format. Empty without TLS."""
         self.certificate_file = settings.tls_certificate
@@ -295,7 +297,7 @@ class ClientGateway:
         handshakes; existing connections are not affected.
         """
         policy = self._make_policy(settings, token_in_query)
-        tls = GatewayTls.load(settings)
+        tls = GatewayTls.load(settings, self._ticket_secrets)
         certificate = read_certificate(settings.tls_certificate)
 
         def apply() -> None:
@@ -315,7 +317,7 @@ class ClientGateway:
 
     def use_certificate(self, file: str) -> None:
         """Serve new handshakes with the key and chain in a PEM file. Raises SettingsError."""
-        tls = GatewayTls.load(replace(self.settings, tls_certificate=file, tls_key=file))
+        tls = GatewayTls.load(replace(self.settings, tls_certificate=file, tls_key=file), self._ticket_secrets)
         self._tls, self.certificate, self.certificate_file = tls, read_certificate(file), file
 
     def allow_page_ports(self, ports: Iterable[int]) -> None:

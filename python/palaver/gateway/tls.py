@@ -42,14 +42,14 @@ class GatewayTls:
         """Shared buffer into which all sockets read. The plaintext goes to the read buffer of the connection table."""
 
     @classmethod
-    def load(cls, settings: GatewaySettings) -> GatewayTls | None:
+    def load(cls, settings: GatewaySettings, ticket_secrets: int = -1) -> GatewayTls | None:
         """Read the files in the settings. Return None without a certificate. Raises SettingsError."""
         context = server_tls("gateway", settings.tls_certificate, settings.tls_key)
         if context is None:
             return None
         try:
             is_movable = settings.workers != 1
-            return cls(context, _native_config(settings, context, is_movable), is_movable)
+            return cls(context, _native_config(settings, context, is_movable, ticket_secrets), is_movable)
         except (CoreError, OSError) as error:
             log.info("the gateway uses Python's TLS, which costs more CPU and memory", extra={"reason": str(error)})
             return cls(context, None)
@@ -96,7 +96,9 @@ def _tls_error(reason: str) -> ssl.SSLError:
     return error
 
 
-def _native_config(settings: GatewaySettings, context: ssl.SSLContext, is_movable: bool) -> TlsServerConfig:
+def _native_config(
+    settings: GatewaySettings, context: ssl.SSLContext, is_movable: bool, ticket_secrets: int
+) -> TlsServerConfig:
     """Return the configuration for rustls. Raises CoreError if rustls cannot serve these files as OpenSSL does, and OSError."""
     if context.keylog_filename:
         raise CoreError("SSLKEYLOGFILE is set")
@@ -104,7 +106,7 @@ def _native_config(settings: GatewaySettings, context: ssl.SSLContext, is_movabl
     if not all(entry.startswith(b"-----BEGIN CERTIFICATE") for entry in chain):  # rustls would skip the other entries
         raise CoreError("the chain has a TRUSTED CERTIFICATE or an X509 CERTIFICATE")
     key = read_pem(settings.tls_key or settings.tls_certificate).replace(codecs.BOM_UTF8, b"")
-    return TlsServerConfig(b"\n".join(chain), key, is_movable)
+    return TlsServerConfig(b"\n".join(chain), key, is_movable, ticket_secrets)
 
 
 class TlsTransport(TlsStream, asyncio.BufferedProtocol):

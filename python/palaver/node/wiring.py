@@ -286,6 +286,7 @@ class NodeComponents(NodeParts):
             report_refusal=plane.record_gateway_refusal,
             may_read=None if rooms is None else rooms.forwarding.may_read,
             may_write=None if rooms is None else rooms.forwarding.may_write,
+            ticket_secrets=-1 if worker is None else worker.ticket_secrets,
         )
         gateway.table.sends_keepalives = lambda: not plane.sessions.faults.active  # they would hide a partition
         self.certificates = _create_certificate_manager(settings, worker, gateway)

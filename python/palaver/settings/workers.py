@@ -49,6 +49,8 @@ class Worker(Struct, frozen=True):
     in_web_server: bool = False
     first_number: int = 1
     """Number of the worker that starts what a machine has only once, such as its media engine. 0: some other worker."""
+    ticket_secrets: int = -1
+    """Descriptor of the shared memory with the secrets for TLS session tickets, or -1."""
 
     @property
     def is_first(self) -> bool:

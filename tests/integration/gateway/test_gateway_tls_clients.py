@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import codecs
 import logging
+import os
 import shutil
 import socket
 import ssl
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
@@ -23,9 +25,12 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
 from harness.entrances import frame
-from harness.tls import certificate, trusting, trusting_anybody
+from harness.tls import certificate, probe, trusting, trusting_anybody
 from harness.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.cli import ticket_secrets
 from palaver.gateway import ClientGateway
+from palaver.net.platform import IS_LINUX
+from palaver.settings import GatewaySettings
 from unit.gateway.raw_websocket import RawWebSocket, Recorder, ask, request, serving
 
 pytestmark = pytest.mark.uvloop
@@ -141,17 +146,6 @@ async def test_reload_between_the_two_libraries_keeps_all_connections(tmp_path: 
         assert [connection.tls is None for connection in handler.connections] == [False, True, False]
 
 
-def probe(gateway: ClientGateway, trust: ssl.SSLContext, session: ssl.SSLSession | None = None) -> tuple[Any, ...]:
-    """Request the gateway's health. Return the session, whether it was resumed, and the protocol that ALPN has selected."""
-    with (
-        socket.create_connection(gateway.address, TIMEOUT_SECONDS) as tcp,
-        trust.wrap_socket(tcp, server_hostname="127.0.0.1", session=session, suppress_ragged_eofs=False) as tls,
-    ):
-        tls.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        assert b"".join(iter(tls.recv, b"")).startswith(b"HTTP/1.1 200")
-        return tls.session, tls.session_reused, tls.selected_alpn_protocol()
-
-
 @pytest.mark.parametrize("workers", [1, 2])
 @pytest.mark.parametrize("version", VERSIONS, ids=["1.2", "1.3"])
 async def test_client_resumes_its_tls_session_and_may_offer_http_2(
@@ -161,9 +155,37 @@ async def test_client_resumes_its_tls_session_and_may_offer_http_2(
     trust.maximum_version = version
     trust.set_alpn_protocols(["h2", "http/1.1"])
     async with serving(Recorder(), workers=workers, **certificate(tmp_path, ROOT)) as gateway:
-        session, *first = await asyncio.to_thread(probe, gateway, trust)
-        _, *second = await asyncio.to_thread(probe, gateway, trust, session)
+        session, *first = await asyncio.to_thread(probe, gateway.address, trust)
+        _, *second = await asyncio.to_thread(probe, gateway.address, trust, session)
     assert (first, second) == ([False, None], [True, None])
+
+
+@pytest.mark.skipif(not IS_LINUX, reason="workers need Linux")
+async def test_shared_ticket_ends_with_the_second_rotation_or_another_certificate(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    trust, files = trusting(ROOT), certificate(tmp_path, ROOT)
+    async with AsyncExitStack() as stack:
+        secrets = stack.enter_context(closing(ticket_secrets.TicketSecrets()))
+        gateway = ClientGateway(GatewaySettings(**files), Recorder(), ticket_secrets=secrets.descriptor)
+        await gateway.start("127.0.0.1", 0)
+        stack.push_async_callback(gateway.close)
+
+        async def resumes_after(*steps: Callable[[], object]) -> bool:
+            session, *_ = await asyncio.to_thread(probe, gateway.address, trust)
+            for step in steps:
+                step()
+            return (await asyncio.to_thread(probe, gateway.address, trust, session))[1]
+
+        load = partial(gateway.use_certificate, files["tls_certificate"])
+        assert await resumes_after(secrets.rotate, load)
+        assert not await resumes_after(secrets.rotate, secrets.rotate)
+        assert not await resumes_after(partial(certificate, tmp_path, ROOT), load)
+
+        monkeypatch.setattr(ticket_secrets, "ROTATION_SECONDS", 0.001)
+        secrets.start_rotation()
+        secret = os.pread(secrets.descriptor, ticket_secrets.SECRET_BYTES, 0)
+        await wait_until(lambda: secret not in os.pread(secrets.descriptor, 4096, 0))
 
 
 async def start(*command: str) -> asyncio.subprocess.Process:

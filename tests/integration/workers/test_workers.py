@@ -16,6 +16,7 @@ from functools import partial
 from itertools import cycle, product
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 import trustme
@@ -34,7 +35,7 @@ from harness.ports import free_port
 from harness.process import NodeProcess, serving_process
 from harness.raw_client import RawClient, connected_client
 from harness.settings import KEY_ID, SECRET
-from harness.tls import certificate, trusting_anybody
+from harness.tls import certificate, probe, trusting_anybody
 from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
 from palaver.cli.local_node import find_node
 from palaver.cli.workers import reserve_port
@@ -320,6 +321,28 @@ async def restart_worker(node: NodeProcess, worker: dict[str, Any], signal_numbe
     os.kill(worker["pid"], signal_number)
     worker["pid"] = (await wait_until(lambda: node.logged(AGAIN)[restarts:]))[0]["pid"]
     await asyncio.to_thread(poll_until_formed, lambda: [node])
+
+
+async def test_tls_session_resumes_at_any_worker_also_after_a_kill_until_a_reload(tmp_path: Path) -> None:
+    current, old = trusting_anybody(), trusting_anybody()
+    old.maximum_version = ssl.TLSVersion.TLSv1_2
+    with serving_process(tmp_path, "", "--workers", "2", *tls_flags(tmp_path)) as node:
+        addresses = [("127.0.0.1", urlsplit(worker["ownGateway"]).port) for worker in node.where["workers"]]
+
+        def new_sessions() -> list[tuple[ssl.SSLContext, ssl.SSLSession]]:
+            return [(trust, probe(address, trust)[0]) for trust in (current, old) for address in addresses]
+
+        def resumed(sessions: list[tuple[ssl.SSLContext, ssl.SSLSession]]) -> set[bool]:
+            return {probe(address, *session)[1] for session in sessions for address in addresses}
+
+        sessions = new_sessions()
+        assert resumed(sessions) == {True}
+        await restart_worker(node, node.where["workers"][0], signal.SIGKILL)
+        assert resumed(sessions) == {True}
+        node.reload()
+        await wait_until(lambda: len(node.logged("settings reloaded")) == 2)
+        assert resumed(sessions) == {False}
+        assert resumed(new_sessions()) == {True}
 
 
 async def test_without_replicas_a_stopping_worker_hands_its_rooms_over_and_a_crash_restarts_them(

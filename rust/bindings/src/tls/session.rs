@@ -7,6 +7,7 @@
 //! process can import.
 
 use std::cell::Cell;
+use std::fs::File;
 use std::mem;
 use std::sync::Arc;
 
@@ -18,6 +19,8 @@ use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedStatus, WriteTraffic};
 use rustls::{AlertDescription, Error, InvalidMessage, KeyLog, PeerIncompatible, ServerConfig};
 use zeroize::Zeroizing;
+
+use crate::tls::shared_ticketer::SharedTicketer;
 
 /// Maximum size of the plaintext of one TLS record, in bytes (RFC 8446 § 5.1).
 const RECORD_BYTES: usize = 1 << 14;
@@ -57,13 +60,21 @@ pub(crate) struct Config(Arc<ServerConfig>);
 
 impl Config {
     /// Read the certificates in `chain` and the first private key in `key`, both PEM. Return the reason if rustls cannot use them.
-    pub(crate) fn new(chain: &[u8], key: &[u8], is_movable: bool) -> Result<Self, Box<dyn std::error::Error>> {
-        let chain = CertificateDer::pem_slice_iter(chain).collect::<Result<_, _>>()?;
+    pub(crate) fn new(
+        chain: &[u8],
+        key: &[u8],
+        is_movable: bool,
+        ticket_secrets: Option<File>,
+    ) -> Result<Self, Box<dyn std::error::Error>> {
+        let certificates = CertificateDer::pem_slice_iter(chain).collect::<Result<_, _>>()?;
         let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
-            .with_single_cert(chain, PrivateKeyDer::from_pem_slice(key)?)?;
-        config.ticketer = Ticketer::new()?;
+            .with_single_cert(certificates, PrivateKeyDer::from_pem_slice(key)?)?;
+        config.ticketer = match ticket_secrets {
+            Some(memory) => Arc::new(SharedTicketer::new(memory, chain)),
+            None => Ticketer::new()?,
+        };
         if is_movable {
             (config.key_log, config.enable_secret_extraction) = (Arc::new(SecretCollector), true);
         }

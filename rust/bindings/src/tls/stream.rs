@@ -1,5 +1,6 @@
 //! Python classes for the TLS configuration of a gateway, and for the TLS layer between a socket's transport and its protocol.
 
+use std::fs::File;
 use std::os::fd::{BorrowedFd, RawFd};
 use std::{io, mem, ptr};
 
@@ -29,9 +30,13 @@ pub(crate) struct TlsServerConfig(Config);
 #[pymethods]
 impl TlsServerConfig {
     #[new]
-    #[pyo3(signature = (chain, key, is_movable = false))]
-    fn new(chain: &[u8], key: &[u8], is_movable: bool) -> PyResult<Self> {
-        Config::new(chain, key, is_movable).map(Self).map_err(|error| CoreError::new_err(error.to_string()))
+    #[pyo3(signature = (chain, key, is_movable = false, ticket_secrets = -1))]
+    fn new(chain: &[u8], key: &[u8], is_movable: bool, ticket_secrets: RawFd) -> PyResult<Self> {
+        // SAFETY: the descriptor is only duplicated. If it is not open, that fails with EBADF.
+        let memory =
+            (ticket_secrets >= 0).then(|| unsafe { BorrowedFd::borrow_raw(ticket_secrets) }.try_clone_to_owned());
+        let memory = memory.transpose()?.map(File::from);
+        Config::new(chain, key, is_movable, memory).map(Self).map_err(|error| CoreError::new_err(error.to_string()))
     }
 }
 

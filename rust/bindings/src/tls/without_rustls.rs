@@ -1,11 +1,17 @@
 //! Replacement for `session` in builds without the feature `tls`. No `Config` can exist, so the gateway uses Python's module `ssl`.
 
 use std::error::Error;
+use std::fs::File;
 
 pub(crate) enum Config {}
 
 impl Config {
-    pub(crate) fn new(_chain: &[u8], _key: &[u8], _is_movable: bool) -> Result<Self, Box<dyn Error>> {
+    pub(crate) fn new(
+        _chain: &[u8],
+        _key: &[u8],
+        _is_movable: bool,
+        _ticket_secrets: Option<File>,
+    ) -> Result<Self, Box<dyn Error>> {
         Err("this native core was built without TLS: `make setup` in the source tree adds it".into())
     }
 }
