@@ -45,7 +45,8 @@ async def test_supervisor_retries_a_failed_worker_restart_and_keeps_other_worker
     """As while a new release is being installed, or when the system is out of processes for a moment."""
     monkeypatch.setattr(workers, "MIN_RESTART_SECONDS", 0.01)
     program = tmp_path / "node"
-    async with supervised(program, "echo '{}'; cat > /dev/null") as supervisor:
+    async with supervised(program, "echo '{}'; exec cat > /dev/null") as supervisor:
+        await wait_until(lambda: not supervisor._starting)
         first, second = (supervisor._processes[number] for number in (1, 2))
         program.rename(tmp_path / "away")
         first.kill()
