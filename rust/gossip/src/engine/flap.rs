@@ -77,7 +77,9 @@ impl Engine {
     pub(super) fn record_flap(&mut self, evidence: Evidence, id: &NodeId, before: Option<Status>, after: Status) {
         let is_failed = |status: Status| matches!(status, Status::Unreachable | Status::Dead);
         let failed = before == Some(Status::Alive) && is_failed(after);
-        let returned = before.is_some_and(is_failed) && after == Status::Alive;
+        // A member that has failed may have had another status since, for example because the news of its leave came late.
+        let is_down = self.flaps.by_evidence[evidence as usize].get(id).is_some_and(|flap| flap.is_down);
+        let returned = (is_down || before.is_some_and(is_failed)) && after == Status::Alive;
         if !failed && !returned {
             return;
         }

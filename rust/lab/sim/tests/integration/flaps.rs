@@ -1,7 +1,7 @@
 //! Tests of the delay after which a returning member is shown as alive.
 
-use palaver_gossip::Status::{Alive, Dead, Unreachable};
-use palaver_gossip::engine::EngineConfig;
+use palaver_gossip::Status::{Alive, Dead, Left, Unreachable};
+use palaver_gossip::engine::{Command, EngineConfig};
 use palaver_gossip::{NodeId, Status};
 use palaver_sim::{LinkQuality, World, configuration};
 
@@ -113,6 +113,19 @@ fn flap_damping_delay_restarts_each_time_a_member_recovers() {
     stage.run(second + 20.0);
     assert_eq!(stage.statuses(), [Unreachable, Alive]);
     assert!(stage.node_event[1].0 > second + 11.0, "{:?} after {first} and {second}", stage.node_event);
+}
+
+#[test]
+fn a_member_that_has_left_while_unreachable_is_reported_alive_after_its_restart() {
+    let mut stage = Stage::new(1);
+    stage.away(16.0);
+    stage.world.command(VICTIM, Command::Leave, &mut |_| {});
+    stage.run(20.0);
+    assert_eq!(stage.statuses(), [Unreachable, Left]);
+    stage.world.crash(VICTIM);
+    stage.world.start(VICTIM).unwrap();
+    stage.run(30.0);
+    assert_eq!(stage.statuses(), [Unreachable, Left, Unreachable, Alive]);
 }
 
 #[test]
