@@ -107,7 +107,8 @@ def measure_stop(sizes: Sizes) -> Iterator[Row]:
         f"simulated messages when one of {sizes.machines} machines of {sizes.workers} workers stops, with {rooms} rooms"
     )
     yield row_with_verdict(label, counts.total(), ",", 50_000, 50_000)
-    yield Row("of these, the next round of the census", f"{counts['CensusMarker'] + counts['CensusReport']:,}")
+    census = sum(count for kind, count in counts.items() if kind.startswith("Census"))
+    yield Row("of these, the next round of the census", f"{census:,}")
 
 
 PARTS: Final = {"list": measure_list, "idle": measure_idle, "stop": measure_stop}

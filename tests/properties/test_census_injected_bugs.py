@@ -57,7 +57,7 @@ BUGS = {
     "markers of earlier rounds count": Bug(91, RoomCensus, "handle_marker", "marker.round ==", "marker.round <="),
     "reports of earlier rounds count": Bug(50, RoomCensus, "handle_report", "report.round !=", "report.round >"),
     "reports do not wait for markers": Bug(204, RoomCensus, "tick", "current.agreed >= self._members", "True"),
-    "one report may be missing": Bug(7, RoomCensus, "handle_report", "> len(", ">= len("),
+    "one report may be missing": Bug(7, RoomCensus, "_complete_round", "> len(", ">= len("),
     "the first slice completes a report": Bug(0, RoomCensus, "handle_report", "report.is_last", "True"),
     "a round loses the names recorded meanwhile": Bug(0, RoomCensus, "record", "self._round.names.add(room)"),
     "reports lack rooms": Bug(0, Ownership, "__post_init__", "*self._owned_terms, ", ""),

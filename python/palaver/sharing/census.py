@@ -9,7 +9,10 @@ A *round* of the census is a claim for all names in advance, taken like a snapsh
 
 The result may have too many names, but never too few. Only a later round removes names.
 
-A round costs as much as one claim to all by each member. A large cluster therefore *postpones* the round after a drain or
+A large cluster omits empty reports. Each node tells the member with the lowest id whom it has left out, and that member's *tally*
+tells each node how many reports not to wait for.
+
+A round costs up to one claim to all by each member. A large cluster therefore *postpones* the round after a drain or
 loss until it has made that many claims, or its view has been stable for a while. Claims ask all members meanwhile.
 """
 
@@ -17,9 +20,10 @@ from __future__ import annotations
 
 import hashlib
 import math
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, TypeVar
 
 from palaver.links.port import Links, NodeIncarnation
 from palaver.rooms.session_manager import SessionManager
@@ -39,6 +43,8 @@ POSTPONE_SECONDS_PER_LINK: Final = 0.004
 MAX_POSTPONE_SECONDS: Final = 45.0
 """Maximum time for which a round is postponed, in seconds: longer than a drain, and shorter than REFRESH_SECONDS."""
 
+M = TypeVar("M", bound=wire.Message)
+
 
 @dataclass(eq=False, repr=False)
 class _Round:
@@ -55,6 +61,12 @@ class _Round:
     """Names that this node still has to report; None until all members have agreed."""
     reported: set[NodeIncarnation] = field(default_factory=set)
     """Members whose report is complete, including this node."""
+    owed: set[NodeIncarnation] = field(default_factory=set)
+    """Members to which this node has sent names since its marker, in a report or another message."""
+    omitted: int = 0
+    """Number of members that send this node no report, once the tally has arrived."""
+    summaries: dict[NodeIncarnation, list[int]] = field(default_factory=dict)
+    """`CensusSummary.omitted` of each member, if this node makes the tally."""
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -62,7 +74,7 @@ class RoomCensus:
     """Set of the room names that may be in use, and the protocol that completes the set.
 
     The caller must `record` each room that this node wins or hands over, and each name in another member's claim or handover.
-    Otherwise a room can get two owners.
+    It must call `owe_report` for each message about ownership that it sends. Otherwise a room can get two owners.
     """
 
     links: Links
@@ -77,6 +89,7 @@ class RoomCensus:
         self._members: frozenset[NodeIncarnation] = frozenset()
         self._digest = b""
         """Digest of this node's view; empty while no round may complete."""
+        self._uses_tally = False
         self._round = _Round((0, 0))
         self._names: set[str] | None = None
         """Names of the last complete round and all names recorded since; None if a member's view has changed since that round."""
@@ -110,11 +123,20 @@ class RoomCensus:
         for room in rooms if member in self._marker_senders else ():
             self.record(room)
 
+    def owe_report(self, member: NodeIncarnation) -> None:
+        """Send the member a report even if it is empty, because the tally could overtake a message that is on its way there."""
+        if self._round.is_announced:
+            self._round.owed.add(member)
+
     def set_view(self, members: frozenset[NodeIncarnation], weights: Mapping[str, int], may_own: bool) -> bool:
         """Discard the census and start a round if the view has changed. Return whether the view has changed."""
         # Without weights, every node is its own first member.
         can_complete = may_own and weights and all(self.roster.supports(member, wire.CENSUS) for member in members)
         digest = _digest(members | {self.links.me}, weights) if can_complete else b""
+        statuses = self.roster.statuses.values()
+        self._uses_tally = len(members) > FEW_MEMBERS and all(wire.CENSUS_TALLY in node.features for node in statuses)
+        if digest and self._uses_tally:  # a tally needs the summaries of all members
+            digest += b"+"
         if (members, digest) == (self._members, self._digest):
             return False
         # A new member may bring rooms, so the members that have no link with it yet must discard their census at once.
@@ -171,7 +193,30 @@ class RoomCensus:
         current.names.update(report.rooms)
         if report.is_last:
             current.reported.add(member)
-        if len(current.reported) > len(self._members):
+        self._complete_round()
+
+    def handle_summary(self, member: NodeIncarnation, summary: wire.CensusSummary) -> None:
+        self.sessions.raise_epoch(summary.epoch)
+        current = self._round
+        if summary.round != current.number:
+            return
+        current.summaries[member] = summary.omitted
+        if len(current.summaries) <= len(self._members):
+            return
+        counts = Counter(position for omitted in current.summaries.values() for position in omitted)
+        for position, receiver in enumerate(sorted(current.summaries)):
+            tally = wire.CensusTally(current.number, counts[position], self.sessions.epoch)
+            self._send(receiver, tally, self.handle_tally)
+
+    def handle_tally(self, member: NodeIncarnation, tally: wire.CensusTally) -> None:
+        self.sessions.raise_epoch(tally.epoch)
+        if tally.round == self._round.number:
+            self._round.omitted = tally.omitted
+            self._complete_round()
+
+    def _complete_round(self) -> None:
+        current = self._round
+        if len(current.reported) + current.omitted > len(self._members):
             self._names = current.names
             self._refresh_at = self.clock() + max(REFRESH_SECONDS, REFRESH_SECONDS_PER_NAME * len(current.names))
 
@@ -197,12 +242,24 @@ class RoomCensus:
         for room in current.unreported[-NAMES_PER_TICK:]:
             by_member[self.first_member(room)].append(room)
         del current.unreported[-NAMES_PER_TICK:]
+        is_last = not current.unreported
+        current.owed.update([me] if self._uses_tally else by_member)
         for member, rooms in by_member.items():
-            report = wire.CensusReport(current.number, rooms, self.sessions.epoch, is_last=not current.unreported)
-            if member == me:
-                self.handle_report(me, report)
-            elif rooms or report.is_last:
-                wire.send(self.links, member, report)
+            if rooms or (is_last and member in current.owed):
+                current.owed.add(member)
+                report = wire.CensusReport(current.number, rooms, self.sessions.epoch, is_last)
+                self._send(member, report, self.handle_report)
+        if is_last and self._uses_tally:
+            view = sorted(by_member)
+            omitted = [position for position, member in enumerate(view) if member not in current.owed]
+            self._send(view[0], wire.CensusSummary(current.number, omitted, self.sessions.epoch), self.handle_summary)
+
+    def _send(self, to: NodeIncarnation, message: M, handle: Callable[[NodeIncarnation, M], None]) -> None:
+        """Send a message to a member, or pass it to `handle` if that member is this node."""
+        if to == self.links.me:
+            handle(to, message)
+        else:
+            wire.send(self.links, to, message)
 
 
 def _digest(members: Collection[NodeIncarnation], weights: Mapping[str, int]) -> bytes:

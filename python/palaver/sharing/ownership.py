@@ -360,6 +360,7 @@ class Ownership:
         terms = {room: self._owned_terms[room] for room in rooms}
         if terms:
             vacant = frozenset(filter(self._is_vacant, terms))
+            self.census.owe_report(member)
             wire.send(self.links, member, wire.OwnedRooms(terms, vacant))
 
     # --- messages from members ---
@@ -558,6 +559,7 @@ class Ownership:
 
     def _send(self, member: NodeIncarnation, message: wire.Message) -> None:
         self._send_batch()  # An answer to a rival must not overtake this node's own claim.
+        self.census.owe_report(member)
         self.links.send(member, wire.encode(message))
 
     def _is_wanted(self, room: str) -> bool:
@@ -627,6 +629,7 @@ class Ownership:
     def _send_claim(self, rooms: list[str], scope: wire.ClaimScope, members: Iterable[NodeIncarnation]) -> None:
         claim = wire.encode(wire.OwnershipClaim(rooms, self._last_claim_number, scope))
         for member in members:
+            self.census.owe_report(member)
             self.links.send(member, claim)
 
     def _search_again_later(self, room: str) -> None:

@@ -461,6 +461,8 @@ class RoomRouter:
             wire.NotOwner: ownership.handle_not_owner,
             wire.CensusMarker: ownership.census.handle_marker,
             wire.CensusReport: ownership.census.handle_report,
+            wire.CensusSummary: ownership.census.handle_summary,
+            wire.CensusTally: ownership.census.handle_tally,
             wire.OwnedRooms: ownership.resolve_conflicts,
             wire.ReplicaRequest: lambda member, message: ownership.send_replica(member, message.room),
             wire.ReplicaTransferEnd: lambda member, message: ownership.replica_received(member, message.room),

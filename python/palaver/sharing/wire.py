@@ -25,6 +25,8 @@ REQUIRED_FEATURES: Final = frozenset({"audience", "placement", "replica-batches"
 releases 0.3 and 0.4 would otherwise use the protocol of release 0.2."""
 CENSUS: Final = "census"
 """Feature of a node that takes part in the census of room names, and understands `OwnershipClaim.scope`."""
+CENSUS_TALLY: Final = "census-tally"
+"""Feature of a node that understands `CensusSummary` and `CensusTally`."""
 DECISIONS: Final = "decisions"
 """Feature of a node that understands `Snapshot.last_epoch` and the webhook event `decision_overruled`."""
 CONSENSUS: Final = "consensus"
@@ -33,7 +35,7 @@ TURN_RECORDS: Final = "turn-records"
 """Feature of a node that reads revocations of TURN from its records, and so needs no `TurnRevocations`."""
 RULES: Final = "rules"
 """Feature of a node that understands `ReplicatedRoom.rules` and `SaveRoomsRequest`."""
-FEATURES: Final = REQUIRED_FEATURES | {TURN_RECORDS, CENSUS, DECISIONS, CONSENSUS, RULES}
+FEATURES: Final = REQUIRED_FEATURES | {TURN_RECORDS, CENSUS, CENSUS_TALLY, DECISIONS, CONSENSUS, RULES}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"
@@ -486,6 +488,28 @@ class CensusReport(Message, frozen=True):
     epoch: int
     """Sender's highest epoch, which covers the closed rooms that the report leaves out."""
     is_last: bool
+
+
+class CensusSummary(Message, frozen=True):
+    """End of the sender's reports in a large cluster, sent to the member with the lowest id."""
+
+    route = "member", "member"
+    round: RoundNumber
+    omitted: list[int]
+    """Members that get no report from the sender, as positions in the sorted view."""
+    epoch: int
+    """Sender's highest epoch."""
+
+
+class CensusTally(Message, frozen=True):
+    """Sum of the summaries of all members, which replaces their empty reports to the receiver."""
+
+    route = "member", "member"
+    round: RoundNumber
+    omitted: int
+    """Number of members that send the receiver no report."""
+    epoch: int
+    """Highest epoch of all members."""
 
 
 class ReplicaRequest(Message, frozen=True, tag="Give"):

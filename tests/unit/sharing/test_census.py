@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 
-from harness.nodes import Cluster, WaitingClient
+from harness.nodes import Cluster, Node, WaitingClient
 from palaver.links.port import NO_OWNER, NodeIncarnation
 from palaver.sharing import census, wire
 from unit.sharing.test_placement import TWO_REGIONS, cluster_of
@@ -109,3 +109,43 @@ def test_fencing_numbers_rise_when_a_room_reopens_after_its_owner_was_killed(has
     cluster.advance(1.0)
     assert cluster.enter_at("b", "bob", room).call("claim", name="floor")["number"] > number
     assert claims(cluster) == {"one": 2}
+
+
+def start_round(node: Node) -> None:
+    for weight in 2, 1:
+        node.router.roster.set_status(weight=weight)
+
+
+@pytest.mark.parametrize("features", [wire.FEATURES, wire.FEATURES - {wire.CENSUS_TALLY}], ids=["tally", "with 0.6"])
+def test_round_of_a_large_cluster_spreads_names_and_the_highest_epoch(
+    features: frozenset[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(census, "FEW_MEMBERS", 0)
+    cluster = Cluster("a", "b", "c", "d")
+    _, middle, *_ = sorted(cluster.nodes.values(), key=lambda node: node.member)
+    middle.router.roster.set_status(features=features)
+    cluster.enter_at("a", "alice", room := room_of(cluster, "a"))
+    assert cluster.nodes["a"].router.rooms.hand_over(room)
+    cluster.advance(1.0)
+    middle.plane.sessions.raise_epoch(epoch := 2**52)
+    start_round(middle)
+    cluster.advance(1.0)
+    assert not cluster.nodes["a"].router.ownership.census.is_unused(room)
+    for node in cluster.nodes.values():
+        assert node.router.ownership.census.is_complete and node.plane.sessions.epoch >= epoch
+
+
+def test_tally_completes_no_round_before_a_message_that_it_has_overtaken(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(census, "FEW_MEMBERS", 0)
+    cluster = Cluster("a", "b", "c")
+    lowest, sender, first = sorted(cluster.nodes.values(), key=lambda node: node.member)
+    delays, room = cluster.network.fixed_delays, room_of(cluster, first.name)
+    delays[lowest.member.node, sender.member.node] = 0.4  # the sender reports long after its marker
+    start_round(sender)
+    cluster.advance(0.3)
+    delays[sender.member.node, first.member.node] = 1.0
+    sender.router.ownership.closed(room)
+    cluster.advance(0.9)
+    assert lowest.router.ownership.census.is_complete and not first.router.ownership.census.is_complete
+    cluster.advance(1.0)
+    assert first.router.ownership.census.is_complete
