@@ -247,14 +247,20 @@ class MemoryNetwork:
             if way not in self._heard:
                 continue
             if parcel.begins:
-                way.back.was_linked = True
-                way.target.listener.linked(way.source.me)
+                self._report_linked(way)
             elif parcel.ends:
                 self.end(way.back, is_complete=not parcel.gives_up)
             else:
-                way.target.listener.received(way.source.me, parcel.messages)
+                self._report_received(way, parcel.messages)
         if way.waiting:
             self.push(way)
+
+    def _report_linked(self, way: _Direction) -> None:
+        way.back.was_linked = True
+        way.target.listener.linked(way.source.me)
+
+    def _report_received(self, way: _Direction, messages: list[bytes]) -> None:
+        way.target.listener.received(way.source.me, messages)
 
     # --- silence ---
 
@@ -316,6 +322,7 @@ class MemoryLinks:
             if not way.waiting:
                 self._network.push_soon(way)
             self._network.sent_messages += 1
+            way.sent_messages += 1
             way.waiting.append(message)
             way.waiting_bytes += len(message)
             if way.waiting_bytes > self._network.max_waiting:
@@ -376,6 +383,7 @@ class _Direction:
     """Whether the source has ended the link and will receive `unlinked`."""
     waiting: deque[bytes] = field(default_factory=deque)
     waiting_bytes: int = 0
+    sent_messages: int = 0
     under_way: deque[_Parcel] = field(default_factory=deque)
     taken: int = 0
     owes_drained: bool = False

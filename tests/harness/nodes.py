@@ -333,7 +333,7 @@ class Cluster(Stage):
         """Region and zone that each node has when it starts, by name. Other nodes have the default settings."""
         self.clock = VirtualTime(1000.0)
         super().__init__(**options)
-        self.network = MemoryNetwork(self.clock.later, random.Random(seed), delay=self.delay)
+        self.network = self.create_network(random.Random(seed))
         self.nodes: dict[str, Node] = {}
         self._sides: list[Collection[str]] = []
         """Names of the nodes on each side of a partition."""
@@ -352,6 +352,9 @@ class Cluster(Stage):
             self.start(name)
         self.clock.run(1.0)
         self.plane = self.nodes[names[0]].plane
+
+    def create_network(self, chance: random.Random) -> MemoryNetwork:
+        return MemoryNetwork(self.clock.later, chance, delay=self.delay)
 
     def workers_with(self, name: str) -> tuple[str, ...]:
         """Return all workers of a node's machine, or nothing if the node is no worker."""

@@ -51,6 +51,7 @@ class HandshakeProof(Struct):
     link: int = 0
     """Random id that both connections of a link share."""
     dialler_sends: bool = True
+    knows_dormancy: bool = False
 
 
 class HandshakeError(CoreError):
@@ -71,6 +72,8 @@ class LinkConnection(Struct):
     """Whether this process sends messages on the connection, rather than receives them."""
     number: int
     """Sequence number that the first encrypted packet on this connection must have, as agreed in the handshake."""
+    knows_dormancy: bool = False
+    """Whether both sides understand the messages of liveness.py."""
 
 
 class Handshaker:
@@ -84,12 +87,14 @@ class Handshaker:
         refused: Container[NodeIncarnation] = (),
         *,
         answer_query: Callable[[bytes], bytes] = lambda query: b"",
+        knows_dormancy: bool = False,
     ) -> None:
         """Create a handshaker. Handshakes with the processes in `refused` fail before either side has a link."""
         self.pairwise = PairwiseLinks(keys, cluster=cluster, epoch=me.life)
         self._cluster = cluster
         self._me = me
         self._refused = refused
+        self._knows_dormancy = knows_dormancy
         self._answer_query = answer_query
         """Function that returns the answer to an identity query, or b"" for none."""
 
@@ -101,10 +106,13 @@ class Handshaker:
             raise HandshakeError("another node answers at its address")
         self.pairwise.establish(greeting.hello)
         theirs = await self._receive_proof(connection, node)
-        ours = HandshakeProof(self._me.life, secrets.randbits(48), theirs.number, link, is_outgoing)
+        ours = HandshakeProof(
+            self._me.life, secrets.randbits(48), theirs.number, link, is_outgoing, self._knows_dormancy
+        )
         await _send(connection, with_length(self.pairwise.seal(node, encode(ours))))
         number = theirs.number if is_outgoing else ours.number
-        return LinkConnection(connection, NodeIncarnation(node, theirs.life), link, is_outgoing, number)
+        knows_dormancy = ours.knows_dormancy and theirs.knows_dormancy
+        return LinkConnection(connection, NodeIncarnation(node, theirs.life), link, is_outgoing, number, knows_dormancy)
 
     async def accept(self, connection: socket.socket, admit: Callable[[str], Awaitable[None]]) -> LinkConnection:
         """Run the handshake with a node that has connected and sent `MAGIC`. Raises OSError and CoreError.
@@ -121,16 +129,15 @@ class Handshaker:
         node = self._sender_of(greeting)
         await admit(node)
         self.pairwise.establish(greeting.hello)
-        ours = HandshakeProof(self._me.life, secrets.randbits(48))
+        ours = HandshakeProof(self._me.life, secrets.randbits(48), knows_dormancy=self._knows_dormancy)
         proof = self.pairwise.seal(node, encode(ours))
         await _send(connection, with_length(encode(Greeting(self.pairwise.hello))) + with_length(proof))
         theirs = await self._receive_proof(connection, node)
         if theirs.echo != ours.number:
             raise HandshakeError("the introduction belongs to another connection")
         number = ours.number if theirs.dialler_sends else theirs.number
-        return LinkConnection(
-            connection, NodeIncarnation(node, theirs.life), theirs.link, not theirs.dialler_sends, number
-        )
+        member, knows_dormancy = NodeIncarnation(node, theirs.life), ours.knows_dormancy and theirs.knows_dormancy
+        return LinkConnection(connection, member, theirs.link, not theirs.dialler_sends, number, knows_dormancy)
 
     def _sender_of(self, greeting: Greeting) -> str:
         sender = sender_of_hello(greeting.hello, self._cluster)

@@ -19,6 +19,7 @@ from typing import Final, Protocol
 
 from palaver.core import CoreError, PairwiseLinks
 from palaver.links.handshake import LinkConnection
+from palaver.links.liveness import Liveness
 from palaver.links.port import MAX_MESSAGE_BYTES, SILENCE_SECONDS, LinkTrafficStats, is_timed_out
 from palaver.native import EncryptedLinkPipe
 from palaver.net.platform import create_shared_memory
@@ -31,6 +32,8 @@ FULL_RING_SECONDS: Final = 0.005
 """Interval between attempts to write to a full ring, in seconds."""
 MAX_RING_READS: Final = RING_BYTES // (256 << 10)
 """Number of reads that empty a full ring."""
+PARTIAL_MESSAGE_BYTES: Final = 256
+"""Number of bytes in one heartbeat interval above which a message is arriving on a dormant link. Its sender awaits heartbeats."""
 
 
 class TcpLinkListener(Protocol):
@@ -83,9 +86,13 @@ class Link:
         """Whether the other node has stopped reading. Messages that it sent earlier may still arrive."""
         self._is_write_blocked = False
         self._must_report_drained = False
-        self._bytes_at_heartbeat = 0
-        """Total number of bytes sent at the last heartbeat, for detecting an idle link."""
-        self._silent_heartbeats = 0
+        self._bytes_in_at_heartbeat = 0
+        pipe = self.pipe
+        self.liveness = Liveness(
+            send=pipe.put,
+            count_messages=lambda: pipe.messages_in + pipe.messages_out,
+            knows_dormancy=outgoing.knows_dormancy,
+        )
         self._since = time.time()
 
     def start(self) -> None:
@@ -95,7 +102,7 @@ class Link:
     @property
     def is_quiet(self) -> bool:
         """Whether the other side has missed a heartbeat."""
-        return self._silent_heartbeats > 2
+        return self.liveness.is_suspect
 
     def figures(self) -> LinkTrafficStats:
         pipe = self.pipe
@@ -129,6 +136,7 @@ class Link:
         if not (self._has_outgoing_ring or self.end_reason or self._is_peer_closed):
             self.pipe.write_to_ring(mmap.mmap(memory, 0), bell)
             self._has_outgoing_ring = True
+            self.liveness.must_stay_awake = True  # workers fail together, so they must choose other members to watch
             if self._is_write_blocked:
                 self._is_write_blocked = False
                 self._loop.remove_writer(self._out)
@@ -205,7 +213,7 @@ class Link:
     def _stop_writing(self) -> None:
         """Stop writing because the other process has closed the link or exited. Its remaining data is still read."""
         if not self._is_peer_closed:
-            self._is_peer_closed = True
+            self._is_peer_closed = self.liveness.must_stay_awake = True
             self._close(self._out)
             self.pipe.end()
 
@@ -215,6 +223,7 @@ class Link:
         self._owner.check_stall()
         if self.end_reason:
             return
+        bytes_in = self.pipe.bytes_in
         try:
             messages = self.pipe.read()
         except ConnectionResetError:
@@ -224,41 +233,34 @@ class Link:
         except CoreError as error:
             self._reset(f"the other node sent invalid data: {error}")
         else:
-            self._silent_heartbeats = 0
+            if self.pipe.bytes_in != bytes_in:
+                self.liveness.hear(time.monotonic())
             if messages:
                 self._owner.received(self, messages)
             elif messages is None:
                 self.is_complete = not self.end_reason
                 self.close("the other node has closed the link")
 
-    def _read_unannounced(self) -> None:
-        """Read from a silent connection without waiting for a readiness event.
-
-        If data and a TCP reset arrive while this process is stalled, libuv reports only one event for both.
-        """
-        bytes_in, silent_heartbeats = self.pipe.bytes_in, self._silent_heartbeats
-        self._read()
-        if self.pipe.bytes_in == bytes_in:
-            self._silent_heartbeats = silent_heartbeats
-
     def send_heartbeat(self, timeout_seconds: float = SILENCE_SECONDS) -> None:
-        """Send a heartbeat on an idle link, and end the link if the other side has been silent for `timeout_seconds`.
+        """Send a heartbeat if one is due, and end the link if the other side has been silent for `timeout_seconds`.
 
         Must be called every HEARTBEAT_SECONDS. Silence is measured in calls, so that a stall of this process does not end
         links.
         """
         self.read_ring()
-        self._silent_heartbeats += 1
-        if self._silent_heartbeats > 1 and not is_timed_out(self._silent_heartbeats, timeout_seconds):
-            self._read_unannounced()
+        liveness, pipe = self.liveness, self.pipe
+        liveness.tick()
+        if liveness.silent_ticks > 1 and not is_timed_out(liveness.silent_ticks, timeout_seconds):
+            self._read()  # if data and a TCP reset arrive while this process is stalled, libuv reports only one event
         if self.end_reason:
             return
-        if is_timed_out(self._silent_heartbeats, timeout_seconds):
+        is_receiving = pipe.bytes_in - self._bytes_in_at_heartbeat > PARTIAL_MESSAGE_BYTES
+        if is_timed_out(liveness.silent_ticks, timeout_seconds):
             self._reset(f"silent for {timeout_seconds:g} s")
-        elif self.pipe.bytes_out == self._bytes_at_heartbeat:
-            self.pipe.beat()
+        elif liveness.is_heartbeat_due or is_receiving:
+            pipe.beat()  # also after a message, because a gap of two intervals could raise an alarm
             self._write()
-        self._bytes_at_heartbeat = self.pipe.bytes_out
+        self._bytes_in_at_heartbeat = pipe.bytes_in
 
     # --- closing ---
 

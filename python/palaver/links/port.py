@@ -17,7 +17,7 @@ MAX_MESSAGE_BYTES: Final = 4 << 20
 MAX_QUEUED_BYTES: Final = 64 << 20
 """Maximum number of bytes queued for one member. Beyond this, the link ends."""
 HEARTBEAT_SECONDS: Final = 0.25
-"""Interval between heartbeats on an idle link, in seconds."""
+"""Interval between heartbeats on a link that is not dormant, in seconds."""
 SILENCE_SECONDS: Final = 1.5
 """Default and minimum of `cluster.link_timeout_seconds`, the time without any received data after which a link is closed. The
 other process has stalled, or the network is down."""

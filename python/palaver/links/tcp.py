@@ -26,6 +26,7 @@ from palaver.gossip.member import ClusterMember
 from palaver.links.handshake import HandshakeError, Handshaker, LinkConnection, configure_socket
 from palaver.links.identity_query import IdentityQueries
 from palaver.links.link import Link
+from palaver.links.liveness import LinkMonitor
 from palaver.links.open_links import OpenLinks
 from palaver.links.port import (
     HEARTBEAT_SECONDS,
@@ -63,9 +64,18 @@ class ClusterLinks(OpenLinks[Link]):
     """TCP links between a running ClusterMember and all other members. All calls must come from the member's event loop."""
 
     def __init__(
-        self, cluster: ClusterMember, *, max_waiting: int = MAX_QUEUED_BYTES, pings_quiet_members: bool = False
+        self,
+        cluster: ClusterMember,
+        *,
+        max_waiting: int = MAX_QUEUED_BYTES,
+        pings_quiet_members: bool = False,
+        allows_dormancy: bool = False,
     ) -> None:
-        """`pings_quiet_members` keeps `is_running` up to date, with empty gossip messages that the members see as events."""
+        """Create the links of a member.
+
+        `pings_quiet_members` keeps `is_running` up to date, with empty gossip messages that the members see as events.
+        `allows_dormancy` saves most heartbeats of a large cluster. No message of the caller may then start with the byte 4.
+        """
         super().__init__(NodeIncarnation(cluster.node_id, cluster.driver.incarnation), max_waiting)
         self._cluster = cluster
         self.on_open: Callable[[NodeIncarnation], None] = lambda member: None
@@ -80,6 +90,7 @@ class ClusterLinks(OpenLinks[Link]):
         """Time and receivers of each round of pings, by the id of the flush that reports their acknowledgements."""
         self._answered: dict[str, float] = {}
         """Time of the last acknowledged ping, by node id."""
+        self._monitor = LinkMonitor(self.me.node, time.monotonic)
         queries = IdentityQueries(cluster.keeper, self.me.life)
         self.handshaker = Handshaker(
             cluster.keeper.keys,
@@ -87,6 +98,7 @@ class ClusterLinks(OpenLinks[Link]):
             self.me,
             self.refused,
             answer_query=lambda query: queries.answer(query, self._locate) or queries.refuse(query),
+            knows_dormancy=allows_dormancy,
         )
         self._unpaired: dict[tuple[NodeIncarnation, int], tuple[LinkConnection, asyncio.TimerHandle]] = {}
         """Connections after the handshake that wait for the second connection of their link."""
@@ -208,6 +220,7 @@ class ClusterLinks(OpenLinks[Link]):
         for link in list(self._links.values()):
             link.send_heartbeat(self._cluster.settings.link_timeout_seconds)
         self._heartbeat_timer = asyncio.get_running_loop().call_later(HEARTBEAT_SECONDS, self._send_heartbeats)
+        self._monitor.tick()
         if self._pings_quiet_members:
             self._ping_quiet_members()
 
@@ -326,6 +339,7 @@ class ClusterLinks(OpenLinks[Link]):
             into.socket.close()
             return None
         link = self._links[node] = Link(self, self.handshaker.pairwise, out, into, self._max_waiting)
+        self._monitor.links[node] = link.liveness
         log.info("opened a link to a member", extra={"member": node, "life": link.member.life})
         link.start()  # must come first: the listener may send immediately and find that the link has already ended
         self._notify(self._listener.linked, link.member)
@@ -336,6 +350,9 @@ class ClusterLinks(OpenLinks[Link]):
         self._notify(self._listener.check_stall)
 
     def received(self, link: Link, messages: list[bytes]) -> None:
+        messages = self._monitor.take_messages(link.liveness, messages)
+        if not messages:
+            return
         if self.has_rings and not self._is_reading_rings:
             self._read_other_rings(link)
         self._notify(self._listener.received, link.member, messages)
@@ -359,6 +376,7 @@ class ClusterLinks(OpenLinks[Link]):
 
     def _report_end(self, link: Link) -> None:
         self._remove(link)
+        del self._monitor.links[link.member.node]
         if self._pings_quiet_members and not link.is_complete:
             self._pings_until[link.member.node] = time.monotonic() + MAX_STALL_SECONDS
         self._notify(self._listener.unlinked, link.member, link.is_complete)

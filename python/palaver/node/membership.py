@@ -117,7 +117,7 @@ def create_membership(
 def links_of(membership: Membership) -> InterNodeLinks:
     """Return the TCP or NATS links that belong to a started membership."""
     if isinstance(membership, ClusterMember):
-        return ClusterLinks(membership, pings_quiet_members=True)
+        return ClusterLinks(membership, pings_quiet_members=True, allows_dormancy=True)
     return _over_nats(membership).open_links()
 
 

@@ -17,6 +17,7 @@ from harness.process_talker import SenderScript
 from harness.waiting import wait_until
 from palaver.cluster import ClusterMember
 from palaver.core import CoreError, KeyManager
+from palaver.links import liveness
 from palaver.links.handshake import Handshaker, configure_socket
 from palaver.links.port import NodeIncarnation
 from palaver.links.tcp import MAX_HANDSHAKES, ClusterLinks
@@ -28,6 +29,7 @@ class SocketWorld:
     until = staticmethod(wait_until)
 
     def __init__(self, directory: Path, host: str = "127.0.0.1") -> None:
+        self.allows_dormancy = False
         self._directory = directory
         self._host = host
         self.running: dict[str, tuple[ClusterMember, ClusterLinks]] = {}
@@ -43,7 +45,7 @@ class SocketWorld:
             ClusterSettings(host=self._host, port=0, seeds=seeds, leave_seconds=0.5), name=node, directory=directory
         )
         await cluster.start()
-        links = ClusterLinks(cluster)
+        links = ClusterLinks(cluster, allows_dormancy=self.allows_dormancy)
         self.running[node] = cluster, links
         return RecordingListener(links)
 
@@ -118,6 +120,31 @@ def test_inter_node_links_pass_the_delivery_flush_and_close_contract_tests_on_uv
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(hold())
+
+
+async def test_dormant_links_carry_messages_and_end_when_a_member_falls_silent(
+    world: SocketWorld, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    limits = {"FEW_LINKS": 2, "NEIGHBOURS": 1, "AWAKE_TICKS": 3, "ALARM_TICKS": 1, "OVERDUE_TICKS": 10_000}
+    for name, limit in limits.items():
+        monkeypatch.setattr(liveness, name, limit)
+    earlier = await world.start("earlier")
+    world.allows_dormancy = True
+    first, _, opposite, _ = sorted([await world.start(name) for name in "abcd"], key=lambda node: node.links.me)
+
+    def is_dormant() -> bool:
+        ends = first.links.link(opposite.links.me), opposite.links.link(first.links.me)
+        return all(link is not None and link.liveness.is_dormant for link in ends)
+
+    await wait_until(is_dormant)
+    first.links.send(opposite.links.me, b"message")
+    await wait_until(lambda: opposite.heard == {first.links.me: [b"message"]})
+    await wait_until(lambda: not is_dormant())
+    await wait_until(is_dormant)
+    opposite.links._heartbeat_timer.cancel()
+    monkeypatch.setattr(opposite.links, "received", lambda link, messages: None)
+    await wait_until(lambda: opposite.links.me in first.unlinked_from)
+    assert not earlier.heard and not first.heard
 
 
 def has_ipv6() -> bool:
