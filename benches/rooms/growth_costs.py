@@ -81,7 +81,7 @@ def measure_list(sizes: Sizes) -> Iterator[Row]:
 def idle_rate(count: int, seconds: float) -> float:
     """Return the bytes that a member sends each second, as the median of three members."""
     with real_nodes(count) as nodes:
-        time.sleep(seconds)
+        time.sleep(3 * seconds)  # members announce their load until its average has forgotten the start
         starts = [(node, total(node, *SENT_BYTES), time.monotonic()) for node in nodes[-3:]]
         time.sleep(seconds)
         return median((total(node, *SENT_BYTES) - sent) / (time.monotonic() - at) for node, sent, at in starts)

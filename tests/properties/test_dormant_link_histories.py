@@ -13,8 +13,10 @@ from harness.suites import for_release, seeds
 from palaver.links.indirect import SEARCH_SECONDS
 from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS
 
+pytestmark = [pytest.mark.slow, pytest.mark.untimed]
 
-@pytest.mark.parametrize("seed", seeds(27, quick=1))
+
+@pytest.mark.parametrize("seed", seeds(27, quick=2))
 def test_no_history_has_a_violation_with_dormant_links(seed: int) -> None:
     usual = scenario_of(seed)
     scenario = Scenario(seed, 5, usual.partition, usual.faults, usual.has_workers)

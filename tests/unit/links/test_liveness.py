@@ -123,6 +123,8 @@ def test_messages_that_cross_offers_between_continents_end_no_link_and_dormancy_
     assert (mesh.ends, mesh.dormant_links) == ({}, SIZE * (SIZE - 7) // 2)
 
 
+@pytest.mark.slow
+@pytest.mark.untimed
 def test_idle_node_sends_no_more_packets_among_24_nodes_than_among_8() -> None:
     assert Mesh(24).count_packets(10.0) <= Mesh(8).count_packets(10.0)
 
