@@ -12,7 +12,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-growth bench-records bench-regions bench-rooms bench-senders bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn bench-web fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-operations soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-hold bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-growth bench-records bench-regions bench-rooms bench-senders bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn bench-web fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-operations soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -185,10 +185,10 @@ rolling-restart: $(VENV)/.release ## restart three nodes under the full load of 
 # benches/targets.py has the program of each benchmark.
 MEASURE = @$(BIN)/python -m benches.program $@ $(if $(EARLIER),--earlier $(EARLIER)) $(ARGS)
 
-bench: $(VENV)/.release ## measure the rates of the README beside Centrifugo, in about seven minutes once built; writes a table and a chart to target/bench
+bench: $(VENV)/.release ## measure the costs and rates of the README beside Centrifugo, in about five minutes once built; writes tables and a chart to target/bench
 	$(MEASURE)
 
-bench-page: $(VENV)/.release ## measure all tables of the manual at one commit, in under an hour (needs root, ip, nft, go, node, chromium; ARGS=bench-rooms repeats one)
+bench-page: $(VENV)/.release ## measure all tables of the manual at one commit, in about an hour (needs root, ip, nft, go, node, chromium; ARGS=bench-rooms repeats one)
 	@$(BIN)/python -m benches.all_tables $(ARGS)
 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
@@ -203,7 +203,7 @@ bench-servers: $(VENV)/.release ## compare a node with Centrifugo and LiveKit's 
 bench-web: $(VENV)/.release ## compare Palaver in uvicorn with python-socketio (needs redis-server); ARGS=--write writes docs/benchmarks/
 	$(MEASURE)
 
-bench-machines: $(VENV)/.release ## as bench, and compare workers and a cluster with separate nodes (needs go, redis-server, and root or eight cores; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
+bench-machines: $(VENV)/.release ## as bench, and compare workers and a cluster with separate nodes (needs go, redis-server; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
 	$(MEASURE)
 
 bench-media: $(VENV)/.release ## compare the native media engine with pion and Janus (EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
@@ -239,6 +239,9 @@ bench-rooms: $(VENV)/.release ## measure the pause after a killed or frozen node
 bench-claims: bench-rooms ## the same as bench-rooms
 
 bench-people: $(VENV)/.release ## measure the signaling of whole calls: joining, staying and leaving; ARGS=--write writes docs/load-testing.md
+	$(MEASURE)
+
+bench-hold: $(VENV)/.release ## keep 100,000 people in calls, and kill a worker (ARGS=--hold=20000 sets the number); ARGS=--write writes docs/load-testing.md
 	$(MEASURE)
 
 bench-overload: $(VENV)/.release ## measure the loss of a busy node and a rush of calls (needs root, node, npm; ARGS=--help lists more cases); ARGS=--write writes docs/benchmarks/

@@ -38,11 +38,11 @@ _WITH_CALLERS: Final = "--quick --callers target/debug/palaver-callers"
 BENCHMARKS: Final = {
     "bench": Benchmark(
         "-m benches.servers.headline",
-        7,
+        5,
         quick=f"{_WITH_CALLERS} --alone --baselines --folder target/release-check/bench",
     ),
     "bench-machines": Benchmark(
-        "-m benches.servers.headline --scaling", 11, "--write", "--quick --folder target/release-check/bench-machines"
+        "-m benches.servers.headline --scaling", 6, "--write", "--quick --folder target/release-check/bench-machines"
     ),
     "bench-servers": Benchmark("-m benches.servers.compare_servers", 2, "--write", quick=None),
     "bench-web": Benchmark("-m benches.servers.web_servers", 1, "--write", quick=None),
@@ -52,7 +52,8 @@ BENCHMARKS: Final = {
     "bench-media": Benchmark("-m benches.media.compare_media", 3, "--write", f"{_WITH_CALLERS} --alone --only killed"),
     "bench-small-calls": Benchmark("-m benches.calls.small_calls", 1, "--write", f"{_WITH_CALLERS} --all"),
     "bench-recording": Benchmark("-m benches.calls.recorded_calls", 1, "--write"),
-    "bench-people": Benchmark("-m benches.rooms.people", 10),
+    "bench-people": Benchmark("-m benches.rooms.people", 10, "--write"),
+    "bench-hold": Benchmark("-m benches.rooms.people --hold=100000", 12, "--write", quick=None),
     "bench-turn": Benchmark("-m benches.media.turn_relay", 1, "--write"),
     "bench-networks": Benchmark("-m benches.networks.real_networks", 5, "--write", "--quick --only drop,network"),
     "bench-senders": Benchmark("-m benches.networks.poor_senders", 11, quick="--quick --conditions loss1"),

@@ -27,7 +27,7 @@ class Quantity(NamedTuple):
     """Noun for the figures. More is better only for `RATE`."""
 
     def ratios(self) -> list[float]:
-        head, *rows = table_of(self.section)
+        head, *rows = table_of(self.section) or [[]]
         return [
             float(row[-1].split()[0])
             for row in rows
@@ -48,10 +48,13 @@ SET_UP: Final = Quantity("set-ups", "servers", "CPU per person to set up", "Live
 PACKET: Final = Quantity("packets", "servers", "CPU per packet", "LiveKit", CPU)
 BROADCAST: Final = Quantity("broadcasts", "broadcasts", "CPU per delivery of 1 KiB", "Zenoh", CPU)
 QUANTITIES: Final = (
-    Quantity("messages", "rates", "messages", "Centrifugo", RATE),
-    Quantity("joins", "rates", "joins", "Centrifugo", RATE),
+    Quantity("peer-to-peer set-ups", "costs", "set-up", "Centrifugo", CPU),
+    Quantity("messages", "costs", "message", "Centrifugo", CPU),
+    Quantity("joins", "costs", "join", "Centrifugo", CPU),
+    Quantity("leaves", "costs", "leave", "Centrifugo", CPU),
+    Quantity("messages per second", "rates", "messages", "Centrifugo", RATE),
+    Quantity("joins per second", "rates", "joins", "Centrifugo", RATE),
     Quantity("messages at any delay", "machines", "at any delay", "Centrifugo", RATE),
-    Quantity("leaves", "machines", "leaves", "Centrifugo", RATE),
     Quantity("sessions", "machines", "memory", "Centrifugo", "memory"),
     Quantity("rooms of 50", "servers", "rooms of 50", "Centrifugo", CPU),
     SET_UP,
@@ -94,17 +97,20 @@ def row_of(section: str, label: str) -> dict[str, str]:
 
 
 def readme_figures() -> str:
-    """Return the table of `make bench` without its ranges, and sentences on its method."""
-    origin, rates, bounds, *notes = text_of("rates").strip().split("\n\n")
+    """Return the costs of `make bench` without their ranges, the rates of one core, and their chart."""
+    if not table_of("costs"):
+        return text_of("costs").strip()
+    origin, costs, *warnings = text_of("costs").strip().split("\n\n")
     processor = origin.split(", ")[3].partition(" (")[0]
-    machine = (
-        "The cores were [imitated](docs/benchmarks/machines.md#real-and-imitated-cores) by CPU quotas"
-        f" ({processor}): rates are scaled to whole cores, and delays are not."
-        if "Imitated cores" in origin
-        else f"The processor is {processor}."
+    messages, joins = (row_of("rates", f"{operation}, one core") for operation in ("messages", "joins"))
+    rate_notes = text_of("rates").strip().split("\n\n")[2]
+    summary = (
+        f"The times include all processes, which share one core ({processor}). On that core, one node"
+        f" [serves](docs/benchmarks.md#rates) {messages['Palaver']} messages or {joins['Palaver']} joins a second,"
+        f" and Centrifugo {messages['Centrifugo']} or {joins['Centrifugo']}. {rate_notes}"
     )
-    marks = [note for note in notes if note.startswith("‡")]
-    return "\n\n".join([re.sub(r" \([\d.]+ to [\d.]+\)", "", rates), fill(" ".join([bounds, machine, *marks]))])
+    chart = "![delay against served rate](docs/load.svg)"
+    return "\n\n".join([re.sub(r" \([\d.]+ to [\d.]+\)", "", costs), *warnings, fill(summary), chart])
 
 
 def readme_comparisons() -> str:

@@ -2,7 +2,7 @@
 
     make bench-people                                            # prints the table; --write puts it into docs/load-testing.md
     make bench-people ARGS="--earlier ../old/.venv/bin/python"   # in turns with the nodes and the client of 0.6
-    make bench-people ARGS="--hold 100000"                       # holds so many people for five minutes, then kills a worker
+    make bench-hold                                              # holds 100,000 people for five minutes, then kills a worker
 
 The load is the scenario `calls` of `palaver bench`, over loopback, with TLS, the admin API and default replicas. Nodes share one
 core and clients have another, except with --hold, where all processes use all cores. Calls cannot pause, so the sides of a
@@ -271,13 +271,14 @@ def parse_options() -> argparse.Namespace:
 def main() -> int:
     chosen = parse_options()
     if not chosen.hold:
-        section = Section("people", describe_origin("bench-people"), [*compare(chosen)])
+        origin = f"{describe_origin('bench-people')} Rounds: {chosen.rounds}."
+        section = Section("people", origin, [*compare(chosen)])
         return report(section, chosen, is_complete="current" in chosen.parts)
     rows = []
     for row in hold(chosen):
         print_progress(f"{row.what}: {row.figure}")
         rows.append(row)
-    return report(Section("held-people", describe_origin(f"bench-people ARGS=--hold={chosen.hold}"), rows), chosen)
+    return report(Section("held-people", describe_origin(f"bench-hold ARGS=--hold={chosen.hold}"), rows), chosen)
 
 
 if __name__ == "__main__":

@@ -1,1 +1,1 @@
-"""Comparisons of whole deployments with other servers, including the rates of the README."""
+"""Comparisons of whole deployments with other servers, including the figures of the README."""

@@ -1,14 +1,15 @@
-"""Measurements of `make bench`: one core, four workers and three nodes, beside Centrifugo and separate nodes.
+"""Measurements of `make bench`: one node, four workers and three nodes, beside Centrifugo and separate nodes.
 
-Each deployment gets a series of loads, which differ in the number of requests in flight. A machine with fewer than eight cores
-imitates them with CPU quotas. docs/benchmarks/machines.md describes the method.
+Costs are the CPU time of all processes of a deployment, which share one core. Rates are measured only if each process has a
+core of its own. docs/benchmarks.md describes the method.
 """
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from functools import cached_property, partial
 from itertools import islice
 from pathlib import Path
@@ -20,14 +21,19 @@ from benches.program import Skipped, WorkMissing, reason_of
 from benches.servers.deployments import SERVER_CORES, Launcher, Machine, Servers
 from benches.servers.load_curve import LoadPoint
 from benches.servers.machine_figures import (
+    CALL,
     CENTRIFUGO_1,
     CENTRIFUGO_4,
     CENTRIFUGO_CLUSTER,
     CLUSTER,
     EARLIER_SUFFIX,
     FOUR_SEPARATE,
+    JOIN,
+    LEAVE,
+    MESSAGE,
     NODE,
     RANDOM_CLUSTER,
+    SCALING_ONLY,
     THREE_SEPARATE,
     WORKERS,
     Results,
@@ -43,6 +49,7 @@ from benches.servers.rival_servers import (
     module_version,
 )
 from benches.servers.server_turns import CALLERS_PER_SECOND, CENTRIFUGO, SET_UP_PAUSE_MS
+from palaver.bench.sample_sdp import browser_description
 
 ROOM_PARTS: Final = {
     "node": (NODE, CENTRIFUGO_1),
@@ -50,7 +57,12 @@ ROOM_PARTS: Final = {
     "cluster": (CLUSTER, CENTRIFUGO_CLUSTER, THREE_SEPARATE, RANDOM_CLUSTER),
 }
 """Deployments that take turns. The parts run one after the other, because an idle node uses 1 % of a core."""
+PART_CORES: Final = {"node": 1, "workers": SERVER_CORES, "cluster": 3}
 ROOM_SIZE: Final = 4
+SDP_FLAGS: Final = (
+    f"-offer={json.dumps(browser_description('sendrecv'))}",
+    f"-answer={json.dumps(browser_description('sendrecv', setup='active'))}",
+)
 LANES: Final = 12
 """Number of groups of rooms that the clients give equal shares of the messages in flight."""
 UNPACED: Final = 1_000_000
@@ -62,9 +74,11 @@ Steps = Mapping[str, Sequence[Step]]
 
 
 class Effort(NamedTuple):
-    rounds: int = 4
+    rounds: int = 3
+    in_flight: int = 256
+    """Number of operations in flight while costs are measured. There are about twice as many rooms, so that each is quiet."""
     rooms: int = 250
-    """Number of rooms for each real core. Imitated cores get the share of rooms that they have of a core."""
+    """Number of rooms for each core while rates are measured."""
     join_loads: Sequence[float] = (0.1, 0.3, 0.9)
     """Numbers of joins in flight, as multiples of the number of rooms."""
     message_loads: Sequence[float] = (0.25, 0.5, 1, 1.5, 2, 3, 4, 6, 16, 64)
@@ -76,16 +90,18 @@ class Effort(NamedTuple):
     """Time for which the CPU use of event loops without calls is measured."""
 
 
-QUICK: Final = Effort(1, rooms=12, join_loads=(0.2,), message_loads=(1, 2), message_ms=100, calls=4, idle_seconds=0.2)
+QUICK: Final = Effort(
+    1, in_flight=6, rooms=12, join_loads=(0.2,), message_loads=(1, 2), message_ms=100, calls=4, idle_seconds=0.2
+)
 
 
 class Deployment(NamedTuple):
     servers: Servers
     clients: Side
 
-    def join(self, rooms: int, *arguments: int) -> Step:
+    def join(self, rooms: int, *arguments: int, command: str = "join") -> Step:
         """Fill new rooms. `arguments` follow the number of rooms in the command of the clients."""
-        return self.clients.run("join", rooms, *arguments, *islice(self.servers.room_numbers, rooms))
+        return self.clients.run(command, rooms, *arguments, *islice(self.servers.room_numbers, rooms))
 
 
 class MachineRun:
@@ -115,12 +131,36 @@ class MachineRun:
         if earlier:
             self._programs[EARLIER_SUFFIX] = earlier.absolute().with_name(PROGRAM.name)
 
-    def rooms(self, part: str) -> None:
-        """Measure joins, messages, leaves and memory at the deployments of one of `ROOM_PARTS`."""
-        clients, effort = build_clients("rooms"), self.effort
-        cores = {"node": 1, "workers": SERVER_CORES, "cluster": 3}[part]
-        share = self.machine.core_share(cores)
-        rooms = in_whole_lanes(effort.rooms * cores * share)
+    def costs(self, part: str) -> None:
+        """Measure the CPU time of each operation, and the memory of a session, at the deployments of one of `ROOM_PARTS`."""
+        in_flight = self.effort.in_flight
+        rooms = in_whole_lanes(2 * in_flight)
+
+        def set_up_calls(deployment: Deployment) -> Step:
+            step = deployment.join(in_flight, ROOM_SIZE, in_flight, command="call")
+            deployment.clients.run("leave", in_flight, UNPACED)
+            return step
+
+        schedule: dict[str, Callable[[Deployment], Step]] = {
+            JOIN: lambda deployment: deployment.join(rooms, ROOM_SIZE, in_flight),
+            MESSAGE: lambda deployment: deployment.clients.run("talk", self.effort.message_ms, in_flight),
+            LEAVE: lambda deployment: deployment.clients.run("leave", rooms, UNPACED, in_flight),
+        }
+        with self._deployed(part, self.machine.with_one_server_core()) as deployments:
+            memory = {name: [run_named(name, warm_up, deployments[name], rooms) / 1024] for name in deployments}
+            measured = dict(zip(schedule, self._take_turns(deployments, [*schedule.values()]), strict=True))
+            # Calls come last, because Centrifugo keeps their SDP for a minute, which changes the pace of its garbage collector.
+            compared = {name: deployments[name] for name in deployments if name not in SCALING_ONLY}
+            (measured[CALL],) = self._take_turns(compared, [set_up_calls])
+        self.results.memory |= memory
+        for operation, steps_by_name in measured.items():
+            for name, steps in steps_by_name.items():
+                self.results.cpu_micros[operation][name] = [step.cpu / step.units * 1e6 for step in steps]
+
+    def rates(self, part: str) -> None:
+        """Measure rates and delays under a series of loads at the deployments of one of `ROOM_PARTS`."""
+        effort = self.effort
+        rooms = in_whole_lanes(effort.rooms * PART_CORES[part])
         joins = [("join", max(1, round(load * rooms))) for load in effort.join_loads]
         talks = [("talk", in_whole_lanes(load * rooms)) for load in effort.message_loads]
         # The rooms of the last joins carry the messages.
@@ -133,21 +173,14 @@ class MachineRun:
             arguments = (effort.message_ms, in_flight) if command == "talk" else (rooms, UNPACED)
             return deployment.clients.run(command, *arguments)
 
-        with isolated_network(), ExitStack() as stack:
-            launcher = Launcher(stack, self.machine, self._flags)
-            deployments = dict(self._deploy_rooms(launcher, part, clients))
-            growth = {name: run_named(name, warm_up, deployment, rooms) for name, deployment in deployments.items()}
-            for deployment in deployments.values():
-                launcher.limit(deployment.servers, share)
+        with self._deployed(part, self.machine) as deployments:
+            for name, deployment in deployments.items():
+                run_named(name, warm_up, deployment, rooms)
             measured = self._take_turns(deployments, [partial(run, *command) for command in schedule])
-        for name in deployments:
-            by_command: dict[str, list[Sequence[Step]]] = {"join": [], "talk": [], "leave": []}
-            for (command, _), steps in zip(schedule, measured, strict=True):
-                by_command[command].append(steps[name])
-            curves = {"messages": by_command["talk"], "joins": by_command["join"], "leaves": by_command["leave"][-1:]}
-            for operation, loads in curves.items():
-                self.results.curves[operation][name] = [load_point(steps, share) for steps in loads]
-            self.results.memory[name] = [growth[name] / 1024]
+        for operation, wanted in ("messages", "talk"), ("joins", "join"):
+            loads = [steps for (command, _), steps in zip(schedule, measured, strict=True) if command == wanted]
+            for name in deployments:
+                self.results.curves[operation][name] = [load_point(steps[name]) for steps in loads]
 
     def calls(self) -> None:
         """Calculate the rate of set-ups from the CPU time of the busiest event loop, because the clients cannot saturate it."""
@@ -183,6 +216,12 @@ class MachineRun:
             return program
         return None
 
+    @contextmanager
+    def _deployed(self, part: str, machine: Machine) -> Iterator[dict[str, Deployment]]:
+        clients = build_clients("rooms")
+        with isolated_network(), ExitStack() as stack:
+            yield dict(self._deploy_rooms(Launcher(stack, machine, self._flags), part, clients))
+
     def _deploy_rooms(self, launcher: Launcher, part: str, clients: Path) -> Iterator[tuple[str, Deployment]]:
         """Start the deployments with their clients, and skip those of Centrifugo that this machine cannot run."""
         cluster = partial(launcher.cluster, size=3)
@@ -210,7 +249,7 @@ class MachineRun:
                 with self.skipped.unless_possible(name):
                     started = {name: rivals[name](self._centrifugo)}
             for label, servers in started.items():
-                flags = ["-random"] if name == RANDOM_CLUSTER else []
+                flags = ["-random", *SDP_FLAGS] if name == RANDOM_CLUSTER else SDP_FLAGS
                 side = launcher.connect(servers, clients, *flags, servers.protocol, ",".join(servers.urls))
                 yield label, Deployment(servers, side)
 
@@ -235,12 +274,11 @@ def in_whole_lanes(count: float) -> int:
     return LANES * max(1, round(count / LANES))
 
 
-def load_point(steps: Sequence[Step], core_share: float) -> LoadPoint:
-    """Return the point of one load from its step in each round. Leaves have no delay."""
+def load_point(steps: Sequence[Step]) -> LoadPoint:
+    """Return the point of one load from its step in each round."""
     return LoadPoint(
-        rates=[step.reply.get("served", step.units / step.seconds) / core_share for step in steps],
-        delays_ms=[step.reply.get("p99Milliseconds", 0) for step in steps],
-        cpu_micros=[step.cpu / step.units * 1e6 for step in steps],
+        rates=[step.reply.get("served", step.units / step.seconds) for step in steps],
+        delays_ms=[step.reply["p99Milliseconds"] for step in steps],
         doubt=find_doubts(median(step.client_load for step in steps), median(step.foreign_load for step in steps)),
     )
 
@@ -254,7 +292,7 @@ def run_named(name: str, work: Callable[..., T], *arguments: object) -> T:
 
 
 def warm_up(deployment: Deployment, rooms: int) -> float:
-    """Run a turn at full speed, and return the growth of the servers' memory per session, in bytes.
+    """Run a turn, and return the growth of the servers' memory per session, in bytes.
 
     Only new processes grow. The first rooms stay open meanwhile, so that later sessions do not reuse their memory.
     """

@@ -1,17 +1,16 @@
-"""Deployments of Palaver and Centrifugo on several cores, which are real ones or CPU quotas, each with its clients."""
+"""Deployments of Palaver and Centrifugo on one or several cores, each with its clients."""
 
 from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from http import HTTPStatus
 from itertools import count, cycle
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
-from benches.common.cpu_quota import CpuQuota
 from benches.common.gateway_tls import HOST
 from benches.common.loaded_node import ADMIN_TOKEN, LoadedNode
 from benches.common.server import PEERS, Server
@@ -24,9 +23,6 @@ from palaver.core import rendezvous
 
 SERVER_CORES: Final = 4
 """Number of cores of the largest deployment."""
-QUOTA_CORES: Final = 0.72
-"""Share of one real core that the quotas of a deployment add up to at most. The rest is for the idle deployments, and
-clients on one core could not saturate much more."""
 
 _logs = count()
 
@@ -35,10 +31,8 @@ class Machine(NamedTuple):
     """Division of this machine's processors between servers and clients."""
 
     server_cpus: Sequence[int]
-    """Processor for each of the `SERVER_CORES` cores. Imitated cores are all on the same processor."""
+    """Processor for each of `SERVER_CORES` processes. On a small machine, they all share one."""
     client_cpus: Collection[int]
-    has_quotas: bool = True
-    """Whether this process may set CPU quotas. Without them, a small machine has only the deployments of one core."""
 
     @classmethod
     def of(cls, cores: Sequence[Sequence[int]]) -> Self:
@@ -48,22 +42,11 @@ class Machine(NamedTuple):
         return cls(server_cpus, {cpu for threads in cores[taken:] or cores for cpu in threads})
 
     @property
-    def has_real_cores(self) -> bool:
+    def has_core_per_process(self) -> bool:
         return len(set(self.server_cpus)) == SERVER_CORES
 
-    def core_share(self, cores: int) -> float:
-        """Return the share of a real core that each core of a deployment gets. Three cores get the same share as four."""
-        return 1 if self.has_real_cores or not self.has_quotas else QUOTA_CORES / (1 if cores == 1 else SERVER_CORES)
-
-
-def quota_obstacle() -> str:
-    """Return why this process cannot set CPU quotas, or "" if it can."""
-    with Server(("sleep", "infinity")) as child:
-        try:
-            with CpuQuota(child.pid, QUOTA_CORES, is_whole_process=True):
-                return ""
-        except OSError as error:
-            return str(error)
+    def with_one_server_core(self) -> Self:
+        return self._replace(server_cpus=[self.server_cpus[0]] * SERVER_CORES)
 
 
 def physical_cores() -> list[list[int]]:
@@ -80,12 +63,9 @@ class Servers(NamedTuple):
 
     protocol: str
     urls: Sequence[str]
-    cores: Mapping[int, int]
-    """Number of cores of each process that serves clients, by process ID."""
+    pids: Sequence[int]
     room_numbers: Iterator[int]
     """Source of the numbers in the names of new rooms."""
-    supervisors: Sequence[int] = ()
-    """IDs of the processes that only add their CPU time and memory."""
 
 
 def evenly_spread_rooms(side_port: str) -> Iterator[int]:
@@ -106,14 +86,13 @@ def evenly_spread_rooms(side_port: str) -> Iterator[int]:
 
 
 class Launcher:
-    """Starter of deployments with TLS, which end with the stack. They run at full speed until `limit` gives them their quotas.
+    """Starter of deployments with TLS, which end with the stack.
 
     All nodes get `flags`. The argument `palaver` of the methods is the command of this or another checkout.
     """
 
     def __init__(self, stack: ExitStack, machine: Machine, flags: Sequence[str] = ()) -> None:
         self._stack, self._machine, self._flags = stack, machine, flags
-        self._limited: set[int] = set()
 
     def separate_nodes(self, palaver: Path, size: int, *flags: str) -> Servers:
         return self._servers_of([self._node(palaver, [cpu], *flags) for cpu in self._machine.server_cpus[:size]])
@@ -136,12 +115,12 @@ class Launcher:
             for thread in os.listdir(f"/proc/{worker['pid']}/task"):
                 with suppress(ProcessLookupError):  # the thread has ended
                     os.sched_setaffinity(int(thread), {cpu})
-        cores = {worker["pid"]: 1 for worker in workers}
-        return Servers("palaver", [node.url], cores, evenly_spread_rooms(node.where["http"]), [node.pid])
+        pids = [node.pid, *(worker["pid"] for worker in workers)]
+        return Servers("palaver", [node.url], pids, evenly_spread_rooms(node.where["http"]))
 
     def centrifugo(self, program: Path, cores: int) -> Servers:
         pid, url = start_centrifugo(self._stack, program, self._machine.server_cpus[:cores])
-        return Servers("centrifugo", [url], {pid: cores}, count())
+        return Servers("centrifugo", [url], [pid], count())
 
     def centrifugo_cluster(self, program: Path, size: int) -> Servers:
         """Start Centrifugos, and Redis on a further core. Raise OSError if Redis is not installed."""
@@ -153,17 +132,11 @@ class Launcher:
         broker.wait_for(port)
         engine = {"type": "redis", "redis": {"address": f"{HOST}:{port}"}}
         urls = dict(start_centrifugo(self._stack, program, [cpu], engine=engine) for cpu in cpus[:size])
-        return Servers("centrifugo", [*urls.values()], dict.fromkeys([*urls, broker.pid], 1), count())
+        return Servers("centrifugo", [*urls.values()], [*urls, broker.pid], count())
 
     def connect(self, servers: Servers, *clients: str | Path) -> Side:
         """Start a program of clients for a deployment."""
-        return Side(self._stack, [*servers.cores, *servers.supervisors], *clients, cores=self._machine.client_cpus)
-
-    def limit(self, servers: Servers, core_share: float) -> None:
-        """Give each process this share of a real core for each of its cores. Raise OSError if quotas are not permitted."""
-        for pid in servers.cores.keys() - self._limited if core_share < 1 else ():
-            self._stack.enter_context(CpuQuota(pid, servers.cores[pid] * core_share, is_whole_process=True))
-            self._limited.add(pid)
+        return Side(self._stack, servers.pids, *clients, cores=self._machine.client_cpus)
 
     def _node(self, palaver: Path, cpus: Collection[int], *flags: str) -> LoadedNode:
         log = PEERS / f"machines-{next(_logs)}.log"
@@ -171,4 +144,4 @@ class Launcher:
 
     @staticmethod
     def _servers_of(nodes: Sequence[LoadedNode]) -> Servers:
-        return Servers("palaver", [node.url for node in nodes], {node.pid: 1 for node in nodes}, count())
+        return Servers("palaver", [node.url for node in nodes], [node.pid for node in nodes], count())

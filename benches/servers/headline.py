@@ -1,17 +1,17 @@
-"""The rates of the README on this machine: one core, four cores and three nodes beside Centrifugo, with their chart.
+"""The figures of the README on this machine: costs and rates of one node, four workers and three nodes beside Centrifugo.
 
     make bench                                             # writes target/bench/report.md, with the chart
     make bench-machines                                    # also compares workers and the cluster with separate nodes
     make bench-machines ARGS=--write                       # and puts the tables and the chart into the manual
     make bench ARGS=--alone                                # builds no rival
-    make bench ARGS="--only workers --rounds 3"            # one part, with fewer rounds
+    make bench ARGS="--only workers --rounds 5"            # one part, with more rounds
     make bench ARGS=--baselines                            # also costs beside plain baselines in C and Python
     make bench ARGS=--all                                  # also those of fan-outs, workers, large rooms and small broadcasts
     make bench-machines EARLIER=../old/.venv/bin/python    # adds the deployments of another checkout
 
-The clients need Go. Without Go, the program measures the costs beside plain baselines. Several cores need a machine with eight,
-root or a delegated cgroup, and Centrifugo's cluster needs `redis-server`. The program names what it leaves out, and exits with 1
-if a server refuses a request, or if a message, event or track does not arrive.
+The clients need Go. Without Go, the program measures the costs beside plain baselines. Rates on several cores need a machine with
+eight, and Centrifugo's cluster needs `redis-server`. The program names what it leaves out, and exits with 1 if a server refuses a
+request, or if a message, event or track does not arrive.
 """
 
 from __future__ import annotations
@@ -22,7 +22,6 @@ import shutil
 import signal
 import sys
 import time
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -43,16 +42,9 @@ from benches.media.compare_media import CALLERS
 from benches.program import Skipped, WorkMissing, reason_of
 from benches.servers import baselines
 from benches.servers.compare_machines import QUICK, ROOM_PARTS, Effort, MachineRun
-from benches.servers.deployments import Machine, physical_cores, quota_obstacle
+from benches.servers.deployments import Machine, physical_cores
 from benches.servers.load_curve import BOUNDS_MS, draw_curves
-from benches.servers.machine_figures import (
-    FOUR_SEPARATE,
-    MACHINES_HEAD,
-    RANDOM_CLUSTER,
-    RATES_HEAD,
-    RIVALS,
-    THREE_SEPARATE,
-)
+from benches.servers.machine_figures import COSTS_HEAD, RATES_HEAD, RIVALS, SCALING_ONLY
 from palaver.bench.load_test import raise_file_limit
 
 REPORT: Final = ROOT / "target" / "bench"
@@ -64,6 +56,7 @@ RULE: Final = (
     f"Each rate is the highest measured with a p99 delay below {BOUNDS_MS['messages']} ms for messages,"
     f" and {BOUNDS_MS['joins']} ms for joins."
 )
+FEW_CORES: Final = "Rates of workers and clusters need a machine with eight cores."
 INTERRUPTED: Final = "ended before it was measured"
 QUICK_RUN: Final = "**This is a run with `--quick`**, whose figures mean nothing."
 DEBUG_BUILD: Final = "**This is a debug build**, whose figures mean nothing. `make bench` installs the optimized one."
@@ -91,6 +84,15 @@ def measure_baselines(callers: Path, amount: baselines.WorkAmount, folder: Path)
     return f"\n## Costs beside plain baselines\n\n{text}\n\n![ratios](report.png)\n"
 
 
+def measure_part(run: MachineRun, part: str) -> None:
+    if part == "calls":
+        run.calls()
+        return
+    run.costs(part)
+    if part == "node" or run.machine.has_core_per_process:
+        run.rates(part)
+
+
 def measure_parts(run: MachineRun, parts: list[str]) -> list[str]:
     """Measure the parts, and return a sentence for each one whose work did not arrive.
 
@@ -101,7 +103,7 @@ def measure_parts(run: MachineRun, parts: list[str]) -> list[str]:
         print_progress(f"part {index + 1} of {len(parts)}: {part}")
         try:
             with run.skipped.unless_possible(part):
-                (run.calls if part == "calls" else partial(run.rooms, part))()
+                measure_part(run, part)
         except WorkMissing as error:
             failures.append(f"**Failed**: {part} ({reason_of(error)}).")
             print_progress(failures[-1])
@@ -114,13 +116,15 @@ def measure_parts(run: MachineRun, parts: list[str]) -> list[str]:
 def publish(run: MachineRun, chosen: argparse.Namespace, notes: list[str], *, is_complete: bool) -> tuple[int, str]:
     """Print the tables, draw the chart, and write both to the manual if asked. Return the exit status and the report."""
     results = run.results
-    is_imitated = run.machine.core_share(1) < 1
-    method = f"{'Imitated' if is_imitated else 'Real'} cores. Rounds: {run.effort.rounds}."
+    method = f"Rounds: {run.effort.rounds}."
     origin = " ".join([describe_origin("bench-machines" if chosen.scaling else "bench"), *run.versions, method])
     (rates, rate_doubts), (others, other_doubts) = results.rates_table(), results.machines_table()
+    costs, remarks = results.costs_table(), "\n\n".join(filter(None, notes))
+    rate_notes = [RULE, rate_doubts, "" if run.machine.has_core_per_process else FEW_CORES]
     sections = [
-        Section("rates", origin, rates, "\n\n".join(filter(None, [RULE, rate_doubts, *notes])), RATES_HEAD),
-        Section("machines", origin, others, other_doubts, MACHINES_HEAD),
+        Section("costs", origin, costs, remarks, COSTS_HEAD),
+        Section("rates", origin, rates, "\n".join(filter(None, rate_notes)), RATES_HEAD),
+        Section("machines", origin, others, other_doubts),
     ]
     status, text = 0, f"# Benchmark\n\n{origin}\n"
     for section in sections:
@@ -128,8 +132,8 @@ def publish(run: MachineRun, chosen: argparse.Namespace, notes: list[str], *, is
             print()
             status = max(status, report(section, chosen, is_complete=is_complete))
             text += f"\n{terminal_table(section.rows, section.head)}\n\n{section.notes}\n"
-    if not rates:
-        print(remarks := "\n\n".join(filter(None, notes)))
+    if not costs:
+        print(remarks)
         text += f"\n{remarks}\n"
     if panels := results.panels():
         draw_curves(panels, chosen.folder / CHART)
@@ -141,7 +145,7 @@ def publish(run: MachineRun, chosen: argparse.Namespace, notes: list[str], *, is
 
 def parse_arguments() -> argparse.Namespace:
     parser = options(__doc__)
-    parser.add_argument("--alone", action="store_true", help="measure the rates without Centrifugo")
+    parser.add_argument("--alone", action="store_true", help="measure without Centrifugo")
     parser.add_argument("--scaling", action="store_true", help="also measure separate nodes, as bench-machines does")
     parser.add_argument("--baselines", action="store_true", help="also measure costs beside plain baselines")
     parser.add_argument("--all", action="store_true", help="as --baselines, with fan-outs, workers and large rooms")
@@ -156,7 +160,7 @@ def parse_arguments() -> argparse.Namespace:
     chosen = parser.parse_args()
     if chosen.rounds is not None and chosen.rounds < 1:
         parser.error("--rounds must be at least 1")
-    chosen.scaling |= chosen.write  # both tables of the manual are from one run
+    chosen.scaling |= chosen.write  # all tables of the manual are from one run
     return chosen
 
 
@@ -165,24 +169,21 @@ def main() -> int:
     folder: Path = chosen.folder
     folder.mkdir(parents=True, exist_ok=True)
     effort, machine = QUICK if chosen.quick else Effort(), Machine.of(physical_cores())
-    raise_file_limit(20_000 if machine.has_real_cores else 10_000)
-    obstacle = "" if machine.has_real_cores else quota_obstacle()
+    raise_file_limit(20_000 if machine.has_core_per_process else 10_000)
     omitted = {rival for _, rival in RIVALS.values() if chosen.alone}
     if not chosen.scaling:
-        omitted |= {FOUR_SEPARATE, THREE_SEPARATE, RANDOM_CLUSTER}
+        omitted |= SCALING_ONLY
     run = MachineRun(
         effort._replace(rounds=chosen.rounds or effort.rounds),
-        machine._replace(has_quotas=not obstacle),
+        machine,
         settings=chosen.set,
         earlier=chosen.earlier,
         omitted=omitted,
     )
     parts = [*dict.fromkeys(PARTS[name] for name in chosen.only or ROOM_PARTS)]
-    if obstacle:
-        run.skipped |= {part: obstacle for part in parts if part in ("workers", "cluster")}
     began, busy = time.monotonic(), busy_seconds()
     os.sched_setaffinity(0, machine.client_cpus)
-    failures = measure_parts(run, [part for part in parts if part not in run.skipped])
+    failures = measure_parts(run, parts)
     warnings = [describe_disturbance(began, busy), QUICK_RUN * chosen.quick, DEBUG_BUILD * has_debug_build()]
     is_complete = not (chosen.only or chosen.set or chosen.alone or failures or run.skipped)
     status, text = publish(run, chosen, [*failures, str(run.skipped), *warnings], is_complete=is_complete)

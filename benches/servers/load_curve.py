@@ -21,11 +21,9 @@ class LoadPoint(NamedTuple):
     """Measurements of one deployment at one load, with a value for each round."""
 
     rates: Sequence[float]
-    """Operations a second, scaled to whole cores."""
+    """Operations a second."""
     delays_ms: Sequence[float]
-    """The p99 of the delays as the clients have measured it, without scaling."""
-    cpu_micros: Sequence[float]
-    """CPU time of all processes for one operation."""
+    """The p99 of the delays as the clients have measured it."""
     doubt: str = ""
     """Reason why the rates may show a limit of the benchmark."""
 
@@ -49,16 +47,16 @@ def highest_within(curve: Curve, bound_ms: float) -> LoadPoint | None:
 
 
 def draw_curves(panels: Mapping[str, Mapping[str, Mapping[str, Curve]]], file: Path) -> None:
-    """Draw a column for each deployment and a row for each operation. `panels` has curves by deployment, operation and server."""
-    chart = Figure(figsize=(1.5 + 2.8 * len(panels), 6), layout="constrained")
-    grid = chart.subplots(len(BOUNDS_MS), len(panels), sharey="row", squeeze=False)
-    for row, (operation, bound_ms) in zip(grid, BOUNDS_MS.items(), strict=True):
-        for axes, (deployment, curves) in zip(row, panels.items(), strict=True):
+    """Draw a row for each deployment and a column for each operation. `panels` has curves by deployment, operation and server."""
+    chart = Figure(figsize=(9, 0.6 + 2.8 * len(panels)), layout="constrained")
+    grid = chart.subplots(len(panels), len(BOUNDS_MS), sharey="col", squeeze=False)
+    for row, (deployment, curves) in zip(grid, panels.items(), strict=True):
+        for axes, (operation, bound_ms) in zip(row, BOUNDS_MS.items(), strict=True):
             _draw_panel(axes, curves[operation], bound_ms)
             axes.set(title=f"{operation}, {deployment}", xlabel="served per second")
         row[0].set_ylabel("p99 of the delay, ms")
     first = grid[0][0]
-    first.plot([], [], "o", color="black", markerfacecolor="none", markersize=11, label="rate in the table")
+    first.plot([], [], "o", color="black", markerfacecolor="none", markersize=11, label="published rate")
     chart.legend(*first.get_legend_handles_labels(), loc="outside upper center", ncols=4, frameon=False)
     with rc_context({"svg.fonttype": "none", "svg.hashsalt": "palaver"}):
         chart.savefig(file, metadata={"Date": None} if file.suffix == ".svg" else None)

@@ -13,7 +13,9 @@ from benches.servers.load_curve import BOUNDS_MS, Curve, highest_within
 NODE, WORKERS, CLUSTER = "one node", "four workers", "three nodes"
 RANDOM_CLUSTER: Final = "three random nodes"
 FOUR_SEPARATE, THREE_SEPARATE = "four separate nodes", "three separate nodes"
-CENTRIFUGO_1, CENTRIFUGO_4 = "Centrifugo on one core", "Centrifugo on four cores"
+SCALING_ONLY: Final = frozenset({FOUR_SEPARATE, THREE_SEPARATE, RANDOM_CLUSTER})
+"""Deployments that only `make bench-machines` starts."""
+CENTRIFUGO_1, CENTRIFUGO_4 = "Centrifugo beside one node", "Centrifugo beside four workers"
 CENTRIFUGO_CLUSTER: Final = "three Centrifugos with Redis"
 EARLIER_SUFFIX: Final = ", earlier release"
 """End of the name of a deployment of another checkout."""
@@ -22,14 +24,15 @@ RIVALS: Final = {
     "four cores": (WORKERS, CENTRIFUGO_4),
     "three nodes": (CLUSTER, CENTRIFUGO_CLUSTER),
 }
-"""Deployments of Palaver and Centrifugo, by their common title in the README."""
+"""Deployments of Palaver and Centrifugo, by their common title in the table of rates."""
 SHORT_NAMES: Final = {
     **dict.fromkeys((FOUR_SEPARATE, THREE_SEPARATE), "separate nodes"),
     **dict.fromkeys((CENTRIFUGO_1, CENTRIFUGO_4, CENTRIFUGO_CLUSTER), "Centrifugo"),
 }
 """Names of baselines in a row whose label has the size."""
+CALL, MESSAGE, JOIN, LEAVE = "set-up of a call", "message", "join", "leave"
+COSTS_HEAD: Final = ("CPU time", "Palaver", "Centrifugo", "ratio")
 RATES_HEAD: Final = ("per second", "Palaver", "Centrifugo", "ratio")
-MACHINES_HEAD: Final = ("rates per second", "Palaver", "baseline", "ratio")
 
 Bars = tuple[float, float] | None
 """Bar and goal of a ratio."""
@@ -38,7 +41,9 @@ SCALING: Final[Mapping[tuple[str, str], Mapping[str, Bars]]] = {
     (CLUSTER, THREE_SEPARATE): {"messages": (0.75, 0.85), "joins": (0.7, 0.85)},
     (RANDOM_CLUSTER, THREE_SEPARATE): {"messages": None, "joins": None},
 }
-"""Deployments that are compared with separate nodes, with the bars of each operation."""
+"""Deployments that are compared with separate nodes, with the bars of each rate."""
+COST_BARS: Final = {(JOIN, WORKERS): (1.0, 0.6), (LEAVE, WORKERS): (2.0, 0.6)}
+"""Bar and goal of a cost divided by Centrifugo's, by operation and deployment."""
 CALL_BARS: Final = (2.5, 3.5)
 EARLIER_BARS: Final = (1.05, 1)
 """Bar and goal of a cost divided by that of another checkout. Paired rounds of the same checkout differ by some percent."""
@@ -47,7 +52,7 @@ DOUBTFUL: Final = "‡"
 MAX_CLIENT_LOAD: Final = 0.9
 """Share of their cores from which the clients may limit a rate."""
 MAX_FOREIGN_CORES: Final = 0.25
-"""Number of cores that other processes may use during a turn, a little less than the quotas leave of the servers' core."""
+"""Number of cores that other processes may use during a turn."""
 NO_RATE: Final = "none"
 """Cell of a deployment whose delay was above the bound at every load."""
 
@@ -86,6 +91,12 @@ class Series(NamedTuple):
         ratio, rounds = three_digits(own) / three_digits(other), [a / b for a, b in zip(own, other, strict=True)]
         return format_ratio(ratio, (min(rounds), max(rounds)) if len(rounds) > 1 else None), check_bars(ratio, bars)
 
+    def beside_rival(self, title: str, ours: str, rival: str, bars: Bars = None) -> Iterator[Row]:
+        """Yield the row of a measured deployment, for a table with a column for its rival."""
+        if ours in self.values:
+            beside = (self.text(rival), *self.ratio(ours, rival, bars)) if rival in self.values else ()
+            yield Row(f"{self.what}, {title}", self.text(ours), *beside)
+
     def compare(self, ours: str, baseline: str, bars: Bars = None, *, is_published: bool = True) -> Iterator[Row]:
         """Yield the row of a deployment and its baseline, if both were measured."""
         if ours in self.values and baseline in self.values:
@@ -102,47 +113,49 @@ class Results:
     """Measurements of one run, each by the name of the deployment. The tables and the chart are views of them."""
 
     def __init__(self) -> None:
-        self.curves: dict[str, dict[str, Curve]] = {"messages": {}, "joins": {}, "leaves": {}}
-        """Curves by operation. Those of leaves have one point."""
+        self.cpu_micros: dict[str, dict[str, list[float]]] = {CALL: {}, MESSAGE: {}, JOIN: {}, LEAVE: {}}
+        """CPU time of all processes in each round, by operation."""
+        self.curves: dict[str, dict[str, Curve]] = {"messages": {}, "joins": {}}
+        """Curves by operation."""
         self.memory: dict[str, list[float]] = {}
         """Memory per session, in KiB."""
         self.set_ups: dict[str, list[float]] = {}
         """Set-ups of a person in a call, per second."""
         self.set_up_millis: dict[str, list[float]] = {}
 
+    def costs_table(self) -> list[Row]:
+        """Return the rows of the README."""
+        return [
+            row
+            for series in self._costs("{}")
+            for ours, rival in RIVALS.values()
+            for row in series.beside_rival(ours, ours, rival, COST_BARS.get((series.what, ours)))
+        ]
+
     def rates_table(self) -> tuple[list[Row], str]:
-        """Return the rows of the README, and the note on their marks."""
-        rows, shown = [], []
-        for operation, bound_ms in BOUNDS_MS.items():
-            shown.append(series := self._rates(operation, operation, bound_ms))
-            for title, (ours, rival) in RIVALS.items():
-                if ours in series.values:
-                    beside = (series.text(rival), series.ratio(ours, rival)[0]) if rival in series.values else ("", "")
-                    rows.append(Row(f"{operation}, {title}", series.text(ours), *beside))
+        """Return the rates beside Centrifugo's, and the note on their marks."""
+        shown = [self._rates(operation, operation, bound_ms) for operation, bound_ms in BOUNDS_MS.items()]
+        rows = [row for series in shown for title, pair in RIVALS.items() for row in series.beside_rival(title, *pair)]
         return rows, describe_doubts(rows, shown)
 
     def machines_table(self) -> tuple[list[Row], str]:
         """Return the further rows, and the note on their marks."""
-        bounded = {name: self._rates(name, name, bound_ms) for name, bound_ms in BOUNDS_MS.items()}
-        rows = [
-            row
-            for pair, operations in SCALING.items()
-            for operation, bars in operations.items()
-            for row in bounded[operation].compare(*pair, bars)
-        ]
-        leaves = self._rates("leaves", "leaves", inf)
-        unbounded = self._rates("messages at any delay", "messages", inf)
+        costs = self._costs("CPU per {}")
+        bounded = {name: self._rates(f"{name} per second", name, bound_ms) for name, bound_ms in BOUNDS_MS.items()}
+        rows = [row for series in costs for pair in SCALING for row in series.compare(*pair)]
+        for pair, operations in SCALING.items():
+            rows += [row for operation, bars in operations.items() for row in bounded[operation].compare(*pair, bars)]
+        unbounded = self._rates("messages per second at any delay", "messages", inf)
         memory = Series("memory per session", "{:.1f} KiB", self.memory)
-        rows += [row for series in (unbounded, leaves) for pair in RIVALS.values() for row in series.compare(*pair)]
-        rows += [row for pair in RIVALS.values() for row in memory.compare(*pair, is_published=NODE in pair)]
-        set_ups = Series("set-ups of a person in a video call", "{:,.0f}", self.set_ups)
+        rows += [row for series in (unbounded, memory) for pair in RIVALS.values() for row in series.compare(*pair)]
+        set_ups = Series("set-ups of a person in a video call per second", "{:,.0f}", self.set_ups)
         set_up_cost = Series("CPU of all threads per set-up", "{:.1f} ms", self.set_up_millis)
         rows += [*set_ups.compare(WORKERS, NODE, CALL_BARS), *set_up_cost.compare(WORKERS, NODE)]
-        for series in (*bounded.values(), leaves, set_ups, set_up_cost):
+        for series in (*bounded.values(), set_ups, set_up_cost):
             rows += series.compare_with_earlier()
-        for series in (*self._costs(), memory):
+        for series in (*costs, memory):
             rows += series.compare_with_earlier(EARLIER_BARS)
-        return rows, describe_doubts(rows, [*bounded.values(), unbounded, leaves])
+        return rows, describe_doubts(rows, [*bounded.values(), unbounded])
 
     def panels(self) -> dict[str, dict[str, dict[str, Curve]]]:
         """Return the curves behind `rates_table`, by title, operation and server."""
@@ -156,7 +169,7 @@ class Results:
                 for operation in BOUNDS_MS
             }
             for title, names in RIVALS.items()
-            if names[0] in self.memory
+            if names[0] in self.curves["joins"]
         }
 
     def _rates(self, what: str, operation: str, bound_ms: float) -> Series:
@@ -165,11 +178,9 @@ class Results:
         rates = {name: point.rates if point else () for name, point in points.items()}
         return Series(what, "{:,.0f}", rates, {name: point.doubt for name, point in points.items() if point})
 
-    def _costs(self) -> Iterator[Series]:
-        """Yield the CPU time of each operation at the middle load, which is the same for all deployments of a part."""
-        for operation, curves in self.curves.items():
-            micros = {name: curve[len(curve) // 2].cpu_micros for name, curve in curves.items()}
-            yield Series(f"CPU per {operation.removesuffix('s')}", "{:,.0f} µs", micros)
+    def _costs(self, label: str) -> list[Series]:
+        """Return the CPU time of each operation. `label` is a format of the operation's name."""
+        return [Series(label.format(operation), "{:,.0f} µs", micros) for operation, micros in self.cpu_micros.items()]
 
 
 def describe_doubts(rows: Sequence[Row], series: Sequence[Series]) -> str:

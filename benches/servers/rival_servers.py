@@ -44,17 +44,18 @@ CALL_FLAGS: Final = (
     "--set=media.port=0",
 )
 """Flags of a node for the clients `calls`, which also needs `media.addresses`."""
+CENTRIFUGO_RECOVERY: Final = {"history_size": 100, "history_ttl": "60s", "force_recovery": True}
 CENTRIFUGO_CHANNELS: Final = {
     "presence": True,
     "allow_presence_for_subscriber": True,
     "join_leave": True,
     "force_push_join_leave": True,
-    "history_size": 100,
-    "history_ttl": "60s",
-    "force_recovery": True,
+    **CENTRIFUGO_RECOVERY,
     "allow_publish_for_subscriber": True,
 }
 """Options with which a channel does the work of a room: a list of people, their joins and leaves, and recovery of messages."""
+CENTRIFUGO_INBOXES: Final = {"name": "inbox", "allow_publish_for_client": True, **CENTRIFUGO_RECOVERY}
+"""Namespace of the channels that carry offers, answers and candidates to one person each."""
 
 
 class Step(NamedTuple):
@@ -75,7 +76,7 @@ class Step(NamedTuple):
 
     @property
     def units(self) -> int:
-        """Number of joins, messages, leaves or packets."""
+        """Number of joins, calls, messages, leaves or packets."""
         count: int = self.reply["count"]
         return count
 
@@ -205,7 +206,7 @@ def start_centrifugo(
     settings = {
         "http_server": {"address": HOST, "port": port, "tls": tls},
         "client": {"token": {"hmac_secret_key": SECRET}},
-        "channel": {"without_namespace": CENTRIFUGO_CHANNELS},
+        "channel": {"without_namespace": CENTRIFUGO_CHANNELS, "namespaces": [CENTRIFUGO_INBOXES]},
         "prometheus": {"enabled": True},
         "usage_stats": {"disabled": True},
         "log": {"file": str(PROGRAMS / "centrifugo.log")},

@@ -1,4 +1,4 @@
-"""`make bench` measures the rates of the README and the costs beside baselines, and writes them as tables and charts."""
+"""`make bench` measures the figures of the README and the costs beside baselines, and writes them as tables and charts."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from matplotlib.image import imread
 from benches.broadcasts.broadcast_members import MESSAGE_BYTES, Run, Tally, messages
 from benches.common.loaded_node import LoadedNode
 from benches.program import Skipped, WorkMissing, install
-from benches.servers.deployments import Machine
+from benches.servers.deployments import Machine, physical_cores
 from benches.servers.load_curve import LoadPoint
 from benches.servers.machine_figures import CENTRIFUGO_1, NODE, Results, find_doubts
 from benches.servers.rival_servers import Side, build_clients
@@ -29,6 +29,11 @@ from palaver.core import BroadcastReceived
 ROOT = Path(__file__).parents[3]
 CALLERS = ROOT / "target" / "debug" / "palaver-callers"
 pytestmark = pytest.mark.timeout(600)
+COSTS = [
+    f"{operation}, {deployment}"
+    for operation in ("set-up of a call", "message", "join", "leave")
+    for deployment in ("one node", "four workers", "three nodes")
+]
 FIGURES = (
     "relay",
     "relay",
@@ -62,7 +67,7 @@ def run_benchmark(module: str, *arguments: str | Path) -> str:
 
 @pytest.mark.skipif(GO is None, reason="needs Go")
 @pytest.mark.parametrize("option", ["", *for_release("--all")], ids=["rates", "all"])
-def test_benchmark_report_has_the_rates_of_the_readme_first_and_every_figure_in_a_chart(
+def test_benchmark_report_has_the_figures_of_the_readme_first_and_every_figure_in_a_chart(
     option: str, tmp_path: Path
 ) -> None:
     (make_bench,) = commands("Run the benchmarks")
@@ -72,11 +77,9 @@ def test_benchmark_report_has_the_rates_of_the_readme_first_and_every_figure_in_
     with terminal(tmp_path / "state") as shell:
         output = shell.run(f"""GOFLAGS="{go_flags}" {make_bench} {WITHOUT_BUILDS} ARGS='{arguments}'""")
     rates, _, text = (tmp_path / "report.md").read_text("utf-8").partition("## Costs beside plain baselines")
-    row = re.compile(r"^\| ((?:messages|joins), [^|]+) \| (?:[1-9][\d,]*(?: ‡)?|none) \|", re.MULTILINE)
-    expected = row.findall((ROOT / "README.md").read_text("utf-8"))
-    if "a CPU quota needs root" in rates:
-        expected = [label for label in expected if "one core" in label]
-    assert row.findall(rates) == expected != [], output
+    assert re.findall(r"^\| ([^|]+) \| [1-9][\d,]* µs \|", rates, re.MULTILINE) == COSTS, output
+    with_rates = re.findall(r"^\| (?:messages|joins), ([^|]+) \| (?:[1-9][\d,]*(?: ‡)?|none) \|", rates, re.MULTILINE)
+    assert with_rates == ["one core", *(["four cores", "three nodes"] if len(physical_cores()) >= 8 else [])] * 2
     assert "(load.svg)" in rates
     assert "Palaver" in ElementTree.parse(tmp_path / "load.svg").getroot().itertext()
     if not option:
@@ -170,11 +173,12 @@ def test_machine_benchmark_compares_every_deployment_with_its_baselines_and_an_e
     def baselines(what: str) -> list[str]:
         return re.findall(rf"^\| {what} \|[^|]+\| ([\w ,]+): ", output, re.MULTILINE)
 
-    for rate in ("joins", "messages"):
+    for operation in ("message", "join", "leave"):
         for ours in ("four workers", "three nodes"):
-            assert baselines(f"{rate}, {ours}") == ["separate nodes", f"{ours}, earlier release"], output
-    redis = ["Centrifugo"] if shutil.which("redis-server") else []
-    assert baselines("leaves, three nodes") == [*redis, "three nodes, earlier release"]
+            assert baselines(f"CPU per {operation}, {ours}") == ["separate nodes", f"{ours}, earlier release"], output
+    compared = re.findall(r"^\| ([^|]+)(?: \| [\d,]+ µs){2} \| \d", output, re.MULTILINE)
+    assert compared == [cost for cost in COSTS if shutil.which("redis-server") or "three nodes" not in cost]
+    assert baselines("joins per second, one node") == ["one node, earlier release"]
     assert baselines("memory per session, one node") == ["Centrifugo", "one node, earlier release"]
     assert baselines("CPU per join, one node") == ["one node, earlier release"]
     assert baselines("set-ups [^|]+, four workers") == ["one node", "four workers, earlier release"]
@@ -192,7 +196,7 @@ def test_published_rate_is_the_highest_within_the_bound_and_is_marked_if_the_cli
     rival_delay_ms: int, client_load: float, cells: tuple[str, ...], note: str
 ) -> None:
     def curve(*points: tuple[int, int], doubt: str = "") -> list[LoadPoint]:
-        return [LoadPoint([rate], [delay_ms], [1], doubt) for rate, delay_ms in points]
+        return [LoadPoint([rate], [delay_ms], doubt) for rate, delay_ms in points]
 
     results = Results()
     results.curves["messages"] = {
@@ -205,22 +209,24 @@ def test_published_rate_is_the_highest_within_the_bound_and_is_marked_if_the_cli
 
 
 @pytest.mark.parametrize(
-    ("cores", "server_cpus", "client_cpus", "core_share"),
+    ("cores", "server_cpus", "client_cpus", "has_all_rates"),
     [
-        ([[0]], [0, 0, 0, 0], {0}, 0.18),
-        ([[0], [1]], [0, 0, 0, 0], {1}, 0.18),
-        ([[0, 4], [1, 5], [2, 6], [3, 7]], [0, 0, 0, 0], {1, 2, 3, 5, 6, 7}, 0.18),
-        ([[cpu, cpu + 8] for cpu in range(8)], [0, 1, 2, 3], {4, 5, 6, 7, 12, 13, 14, 15}, 1),
+        ([[0]], [0, 0, 0, 0], {0}, False),
+        ([[0], [1]], [0, 0, 0, 0], {1}, False),
+        ([[0, 4], [1, 5], [2, 6], [3, 7]], [0, 0, 0, 0], {1, 2, 3, 5, 6, 7}, False),
+        ([[cpu, cpu + 8] for cpu in range(8)], [0, 1, 2, 3], {4, 5, 6, 7, 12, 13, 14, 15}, True),
     ],
 )
-def test_machine_benchmark_imitates_cores_unless_servers_and_clients_have_four_physical_ones_each(
+def test_machine_benchmark_has_all_rates_only_if_servers_and_clients_have_four_physical_cores_each(
     cores: list[list[int]],
     server_cpus: list[int],
     client_cpus: set[int],
-    core_share: float,
+    has_all_rates: bool,
 ) -> None:
     machine = Machine.of(cores)
-    assert (machine.server_cpus, machine.client_cpus, machine.core_share(4)) == (server_cpus, client_cpus, core_share)
+    assert (machine.server_cpus, machine.client_cpus) == (server_cpus, client_cpus)
+    assert machine.has_core_per_process == has_all_rates
+    assert machine.with_one_server_core() == ([0, 0, 0, 0], client_cpus)
 
 
 @pytest.mark.release  # test_livekit_agents.py has the same takeovers

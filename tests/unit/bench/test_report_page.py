@@ -18,6 +18,7 @@ ROWS = [
     page.Row("CPU per packet", "8 µs", "floor: 2 µs", "4.00 (3.90 to 4.20)", page.check_bars(4, (2, 1.5))),
     page.Row("one step", "1 µs", is_published=False),
 ]
+ORIGIN = re.compile(r", (commit \w+, .*?, \d+ cores)")
 EMPTY = "## Media node\n<!-- media -->\n<!-- /media -->\nprose\n"
 WRITTEN = """## Media node
 <!-- media -->
@@ -141,9 +142,16 @@ def test_benchmark_without_a_table_says_that_it_writes_nothing(capsys: pytest.Ca
     assert "the manual has no table" in capsys.readouterr().err
 
 
-def test_all_measured_tables_name_the_same_commit_and_machine() -> None:
+def test_each_measured_table_names_its_commit_and_machine() -> None:
+    manual = "".join(path.read_text("utf-8") for path in page.BENCHMARK_PAGES)
+    lines = re.findall(r"-->\n(`make .*)\n(?!<!--)", manual)
+    assert lines and [line for line in lines if not ORIGIN.search(line)] == []
+
+
+@pytest.mark.release  # between releases, a change measures only the tables that it affects
+def test_all_tables_are_measured_at_the_same_commit_and_machine() -> None:
     """To fix: `make bench-page`."""
     manual = "".join(path.read_text("utf-8") for path in page.BENCHMARK_PAGES)
     lines = re.findall(r"-->\n`make .*", manual)
-    origins = [re.search(r", (commit \w+, .*?, \d+ cores)", line) for line in lines]
+    origins = [ORIGIN.search(line) for line in lines]
     assert len({origin and origin[1] for origin in origins}) == 1 and all(origins), lines

@@ -1,16 +1,17 @@
 // Clients that do the same signaling with TLS at a node or at Centrifugo.
 //
-//	rooms [-random] palaver|centrifugo URL[,URL…] KEY SECRET
+//	rooms [-random] [-offer SDP -answer SDP] palaver|centrifugo URL[,URL…] KEY SECRET
 //
 // The rooms get the URLs in turn, which is how a load balancer's hash spreads many rooms. With -random, each person selects any URL.
 //
 //	join ROOMS SIZE IN_FLIGHT    fills new rooms, while IN_FLIGHT people at a time wait for their admission;
 //	                             ROOMS further numbers, if given, name the rooms: 7 stands for room-7
+//	call ROOMS SIZE IN_FLIGHT    as join, and each newcomer negotiates a peer-to-peer connection with everybody in the room
 //	send MILLISECONDS RATE       sends RATE messages a second to the rooms
 //	talk MILLISECONDS IN_FLIGHT  keeps IN_FLIGHT messages unanswered, and measures how many the server delivers
-//	leave ROOMS RATE             empties the oldest rooms, with RATE people a second
+//	leave ROOMS RATE             empties the oldest rooms, with RATE people a second; a further number limits the leaves in flight
 //
-// Each reply has the count of joins, messages or leaves. The replies to join and talk also have the p99 of the delays.
+// Each reply has the count of joins, calls, messages or leaves. The replies to join and talk also have the p99 of the delays.
 package main
 
 import (
@@ -54,6 +55,8 @@ type protocol struct {
 	join string
 	// send is a format of id, room and text.
 	send string
+	// signal is a format of id, method, recipient and further params.
+	signal string
 	// leave precedes the closing handshake, if the protocol has such a request.
 	leave                  string
 	joinedEvent, leftEvent []byte
@@ -66,6 +69,7 @@ var protocols = map[string]protocol{
 	"palaver": {
 		join:        `{"jsonrpc":"2.0","id":2,"method":"join","params":{"room":%[1]q,"token":%[2]q,"call":"p2p"}}`,
 		send:        `{"jsonrpc":"2.0","id":%[1]d,"method":"sendMessage","params":{"topic":"t","data":{"text":"%[3]s"}}}`,
+		signal:      `{"jsonrpc":"2.0","id":%d,"method":%q,"params":{"to":%q,%s}}`,
 		leave:       `{"jsonrpc":"2.0","method":"leave"}`,
 		joinedEvent: []byte(`"peerJoined"`),
 		leftEvent:   []byte(`"peerLeft"`),
@@ -74,6 +78,7 @@ var protocols = map[string]protocol{
 	"centrifugo": {
 		join:        `{"id":1,"connect":{"token":%[2]q}}` + "\n" + `{"id":2,"presence":{"channel":%[1]q}}`,
 		send:        `{"id":%[1]d,"publish":{"channel":%[2]q,"data":{"text":"%[3]s"}}}`,
+		signal:      `{"id":%d,"publish":{"data":{"method":%q,%[4]s},"channel":"inbox:%[3]s"}}`,
 		joinedEvent: []byte(`"join":{`),
 		leftEvent:   []byte(`"leave":{`),
 		reply:       []byte(`"publish":{`),
@@ -110,10 +115,14 @@ type room struct {
 	url    string
 	people []*person
 	lane   int
+	// signals reports the arrival of each offer, answer and list of candidates. It is nil unless the room is a call.
+	signals chan *person
 }
 
 type person struct {
-	name      string
+	name string
+	// address is the name by which signals reach the person.
+	address   string
 	room      *room
 	socket    *websocket.Conn
 	writing   sync.Mutex
@@ -155,6 +164,8 @@ func (p *person) read(listed chan<- string) {
 				listed <- string(line)
 			case bytes.Contains(line, server.reply):
 				p.room.countReply()
+			case p.room.signals != nil && bytes.Contains(line, []byte(transport)):
+				p.room.signals <- p
 			case bytes.Contains(line, server.joinedEvent):
 				p.joins.Add(1)
 			case bytes.Contains(line, server.leftEvent):
@@ -215,11 +226,15 @@ func (p *person) finish(reason error) {
 }
 
 // token returns a token that both servers accept: `channels` subscribes at Centrifugo, and `video` admits at a node.
-func token(room, name string) string {
+func (r *room) token(name string) string {
+	channels := []string{r.name}
+	if r.signals != nil {
+		channels = append(channels, "inbox:"+name)
+	}
 	encode := base64.RawURLEncoding.EncodeToString
 	claims, err := json.Marshal(map[string]any{
 		"iss": key, "sub": name, "exp": time.Now().Add(time.Hour).Unix(),
-		"channels": []string{room}, "video": map[string]any{"room": room, "roomJoin": true},
+		"channels": channels, "video": map[string]any{"room": r.name, "roomJoin": true},
 	})
 	commands.Check(err)
 	signed := encode([]byte(`{"alg":"HS256","typ":"JWT"}`)) + "." + encode(claims)
@@ -238,11 +253,14 @@ func (r *room) addPerson() {
 	newcomer := &person{name: fmt.Sprintf("%s-person-%d", r.name, len(r.people)), room: r, socket: socket}
 	listed := make(chan string, 1)
 	go newcomer.read(listed)
-	newcomer.write(fmt.Appendf(nil, server.join, r.name, token(r.name, newcomer.name)))
+	newcomer.write(fmt.Appendf(nil, server.join, r.name, r.token(newcomer.name)))
 	select {
 	case list := <-listed:
 		if len(r.people) > 0 && !strings.Contains(list, r.people[0].name) {
 			commands.Fail("the list of people lacks %s: %s", r.people[0].name, list)
+		}
+		if r.signals != nil {
+			newcomer.negotiate(list)
 		}
 	case <-time.After(commands.Timeout):
 		commands.Fail("the join of %s got no reply", newcomer.name)
@@ -252,6 +270,11 @@ func (r *room) addPerson() {
 }
 
 func join(arguments []int) commands.Reply {
+	fillRooms(arguments, false)
+	return commands.Reply{"count": arguments[0] * arguments[1], "p99Milliseconds": p99Milliseconds()}
+}
+
+func fillRooms(arguments []int, areCalls bool) {
 	count, size, inFlight := arguments[0], arguments[1], arguments[2]
 	forgetDelays()
 	// A room gets one person at a time and then queues again, so that consecutive joins are in different rooms.
@@ -263,8 +286,12 @@ func join(arguments []int) commands.Reply {
 			number = numbers[index]
 		}
 		url := urls[roomCount%len(urls)]
-		rooms = append(rooms, &room{name: fmt.Sprint("room-", number), url: url, lane: roomCount % lanes})
-		queue <- rooms[len(rooms)-1]
+		added := &room{name: fmt.Sprint("room-", number), url: url, lane: roomCount % lanes}
+		if areCalls {
+			added.signals = make(chan *person, 1)
+		}
+		rooms = append(rooms, added)
+		queue <- added
 	}
 	var unfilled sync.WaitGroup
 	unfilled.Add(count)
@@ -286,7 +313,6 @@ func join(arguments []int) commands.Reply {
 			commands.Await("join events", size-1-index+server.echoes, person.joins.Load)
 		}
 	}
-	return commands.Reply{"count": count * size, "p99Milliseconds": p99Milliseconds()}
 }
 
 // send writes a message that is due at a given time. The buffer is returned for the next call.
@@ -386,6 +412,9 @@ func leave(arguments []int) commands.Reply {
 	count, began := len(emptied)*size, time.Now()
 	for index := range count {
 		commands.Pace(began, index, rate)
+		if len(arguments) > 2 {
+			commands.Await("closed sockets", index+1-arguments[2], closings.Load)
+		}
 		position := index / len(emptied)
 		person := emptied[index%len(emptied)].people[position]
 		commands.Await("leave events", position, person.leaves.Load)
@@ -404,5 +433,5 @@ func main() {
 	flag.Parse()
 	server, urls, key, secret = protocols[flag.Arg(0)], strings.Split(flag.Arg(1), ","), flag.Arg(2), flag.Arg(3)
 	debug.SetGCPercent(400) // the clients have one core, and memory to spare
-	commands.Serve(map[string]func([]int) commands.Reply{"join": join, "send": send, "talk": talk, "leave": leave})
+	commands.Serve(map[string]func([]int) commands.Reply{"join": join, "call": call, "send": send, "talk": talk, "leave": leave})
 }
