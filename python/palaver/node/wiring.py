@@ -149,7 +149,7 @@ class ClusterRoomDirectory(SingleNodeRoomDirectory):
     def nodes(self, host: str) -> Sequence[str]:
         router = self._forwarding.router
         urls = () if router is None else router.roster.failover_urls
-        return _shuffled_urls(urls, host, random.randrange(SHUFFLE_ORDERS)) if urls else ()
+        return _shuffled_urls(urls, host, int(random.random() * SHUFFLE_ORDERS)) if urls else ()
 
     def closed(self, room: str) -> None:
         if (router := self._forwarding.router) is not None:

@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from palaver.protocol.codec import JSON, MSGPACK
-from palaver.protocol.events import Event, Message
+from palaver.protocol.events import ActiveSpeakers, Event, Message
 from palaver.protocol.methods.consumer import CreateConsumerResult
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.methods.producer import ChangeEncodingResult, CreateProducerResult
@@ -472,7 +472,7 @@ def restore_in_steps(
     room.knocks = KnockThrottle(
         {identity: when + clock_offset for identity, when in record.knocks.announced_at.items()}
     )
-    room.speakers = record.speakers.after_takeover(room.opened_at)
+    room.speakers = record.speakers.after_takeover(room.opened_at, _latest_speakers(events), room.dispatcher.listed)
     room.leases = record.leases.shift_clock(clock_offset)
     room.messages.retained = RetainedMessages(snapshot.messages)
     restorer.register_sessions()
@@ -480,6 +480,15 @@ def restore_in_steps(
         manager.room_timers.set(room, kind, when + clock_offset)
     manager.room_timers.set(room, "speakers", room.speakers.next_expiry)
     return room
+
+
+def _latest_speakers(events: list[EventRecord]) -> ActiveSpeakers | None:
+    for record in reversed(events):
+        if record.kind == ActiveSpeakers.method:
+            event = CODECS[record.codec].decode_event(ActiveSpeakers, record.body)
+            assert isinstance(event, ActiveSpeakers), "the record has the method of ActiveSpeakers"
+            return event
+    return None
 
 
 def _append_event(record: EventRecord, log: RoomLog) -> None:

@@ -41,12 +41,21 @@ class RoomTimers:
                 self.expire_leases(room)
 
     def report_audio_level(self, room: Room, peer: str, level: float, seconds: float) -> None:
-        """Count a participant as speaking for `seconds`, and announce changes of the active speakers."""
-        now = self.context.clock()
-        if room.speakers.report_level(peer, level, now, seconds):
-            room.announce_speakers()
+        """Count a participant as speaking for `seconds`, and announce changes of the active speakers.
+
+        A change needs no record of the room, because a successor finds the speakers in the event log.
+        """
+        now, speakers = self.context.clock(), room.speakers
+        if speakers.extend_steady(peer, level, now, seconds):
+            self.set(room, "speakers", now + seconds)  # cheaper than a timer that fires and finds nothing expired
+            return
+        longest_hold = speakers.longest_hold
+        if speakers.report_level(peer, level, now, seconds):
+            room.notify(speakers.announce())
         else:
             self.announce_audio_levels(room)
+        if speakers.longest_hold != longest_hold:
+            room.mark_changed("")
         if "speakers" not in room.timers or now + seconds < room.timers["speakers"].when:
             self._update_speakers(room)
 
@@ -60,12 +69,12 @@ class RoomTimers:
     def announce_audio_levels(self, room: Room) -> None:
         """Announce the unchanged speakers of a room again, if their levels have changed and the room's size allows an update."""
         if room.speakers.claim_level_update(len(room.participants), self.context.clock()):
-            room.notify(room.speakers.announce())  # levels change too often to be replicated
+            room.notify(room.speakers.announce())
 
     def _update_speakers(self, room: Room) -> None:
         """Expire the active speakers who have stopped reporting, announce the change, and schedule the next check."""
         if room.speakers.expire(self.context.clock()):
-            room.announce_speakers()
+            room.notify(room.speakers.announce())
         self.set(room, "speakers", room.speakers.next_expiry)
 
     def expire_leases(self, room: Room) -> None:

@@ -68,12 +68,14 @@ class SpeakerTracker(
         self.levels[peer] = level, now + seconds
         return has_started
 
-    def extend_steady(self, peer: str, level: float, now: float) -> bool:
+    def extend_steady(self, peer: str, level: float, now: float, seconds: float = HOLD_SECONDS) -> bool:
         """Do what `report_level` does if `peer` is the only speaker, and needs no event or earlier timer. Return whether so."""
         if peer not in self.levels or self.detected or not len(self.levels) == len(self.announced_levels) == 1:
             return False
-        until = now + HOLD_SECONDS
-        if until < self.levels[peer][1] or not _is_similar(round(level, LEVEL_DIGITS), self.announced_levels[0]):
+        until = now + seconds
+        if until < self.levels[peer][1] or seconds > self.longest_hold:
+            return False
+        if not _is_similar(round(level, LEVEL_DIGITS), self.announced_levels[0]):
             return False
         self.levels[peer] = level, until
         return True
@@ -130,18 +132,26 @@ class SpeakerTracker(
             self.detected = [speaker for speaker in self.detected if speaker != peer]
         return was_speaking
 
-    def after_takeover(self, now: float) -> SpeakerTracker:
+    def after_takeover(self, now: float, latest: ActiveSpeakers | None, listed: Collection[str]) -> SpeakerTracker:
         """Return a copy for the node that takes the room over. Repeated reports are not replicated, so all start anew.
 
+        `latest` is the newest event in the replicated log, which may be newer than this tracker. Only `listed` peers remain.
         Speakers that the old media node had detected are kept for HOLD_SECONDS, until the new media node reports its own.
         """
-        levels = {peer: (level, now + self.longest_hold) for peer, (level, _) in self.levels.items()}
-        detected = {peer: (self.detected_levels.get(peer, 1.0), now + HOLD_SECONDS) for peer in self.detected}
-        return SpeakerTracker(levels | detected, announced_levels=self.announced_levels, longest_hold=self.longest_hold)
+        shown = latest or ActiveSpeakers(self.loudest, self._levels_of(self.loudest))
+        known = dict(zip(shown.peers, shown.levels, strict=False))
+        levels = {
+            peer: (known.get(peer, 1.0), now + (HOLD_SECONDS if peer in self.detected else self.longest_hold))
+            for peer in shown.peers
+            if peer in listed
+        }
+        return SpeakerTracker(levels, announced_levels=shown.levels, longest_hold=self.longest_hold)
 
     @property
     def loudest(self) -> list[str]:
-        return [*self.detected, *sorted(self.levels, key=lambda peer: -self.levels[peer][0])][:MAX_SPEAKERS]
+        levels = self.levels
+        reported = sorted(levels, key=lambda peer: -levels[peer][0]) if len(levels) > 1 else levels
+        return [*self.detected, *reported][:MAX_SPEAKERS]
 
     @property
     def next_expiry(self) -> float | None:

@@ -304,7 +304,7 @@ def test_acknowledgment_that_extends_to_events_for_others_is_replicated_at_once(
     assert sessions[alice.peer].seq_done == bob.seq > alice.seq
 
 
-def test_continued_speech_is_not_replicated() -> None:
+def test_continued_speech_and_its_end_replicate_no_room_record() -> None:
     cluster = Cluster("a", "b")
     alice = cluster.enter_at("a", "alice")
     alice.call("audioLevel", level=0.2)
@@ -313,6 +313,7 @@ def test_continued_speech_is_not_replicated() -> None:
     for level in (0.2, 0.9, 0.2):
         cluster.advance(1.0)
         alice.call("audioLevel", level=level)
+    alice.call("audioLevel", level=0, holdMs=0)
     assert copy.room is before
 
 

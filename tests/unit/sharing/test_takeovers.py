@@ -179,6 +179,21 @@ def test_speaker_with_a_long_hold_is_shown_without_interruption_through_a_room_t
 
 
 @pytest.mark.parametrize("fault", KNOWN)
+def test_latest_speaker_keeps_the_hold_and_then_expires_after_a_room_takeover(fault: str) -> None:
+    takeover = Takeover(fault)
+    first, second, listener = takeover.away
+    first.call("audioLevel", level=0.5, holdMs=7000)
+    second.call("audioLevel", level=0.2, holdMs=7000)
+    first.call("audioLevel", level=0, holdMs=0)
+    assert listener.take("activeSpeakers")[-1]["peers"] == [second.peer]
+    takeover.cause_failure()
+    takeover.cluster.advance(5.0)
+    assert takeover.room.speakers.loudest == [second.peer]
+    takeover.cluster.advance(5.0)
+    assert [event["peers"] for event in listener.take("activeSpeakers")] == [[]]
+
+
+@pytest.mark.parametrize("fault", KNOWN)
 def test_active_speaker_who_falls_silent_still_expires_after_a_room_takeover(fault: str) -> None:
     takeover = Takeover(fault)
     speaker, listener, _ = takeover.away

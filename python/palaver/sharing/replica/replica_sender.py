@@ -599,7 +599,7 @@ class ReplicaSender:
             connections = list(room.negotiation.connections.values())
             message_numbers = list(retained)
         messages: list[wire.ReplicaUpdate] = []
-        if peers or is_new:
+        if peers or is_new or not state.rules:  # earlier releases take the speakers from the room's record
             messages += self._room_updates(room, state, is_new, follows_slices)
         for peer in filter(None, peers):
             messages.append(wire.ReplicatedParticipant(room.id, peer, _encode_participant(room, peer)))
