@@ -241,7 +241,7 @@ bench-claims: bench-rooms ## the same as bench-rooms
 bench-people: $(VENV)/.release ## measure the signaling of whole calls: joining, staying and leaving; ARGS=--write writes docs/load-testing.md
 	$(MEASURE)
 
-bench-hold: $(VENV)/.release ## keep 100,000 people in calls, and kill a worker (ARGS=--hold=20000 sets the number); ARGS=--write writes docs/load-testing.md
+bench-hold: $(VENV)/.release ## keep up to 100,000 people in calls, and kill a worker (ARGS=--hold=20000 sets the number); ARGS=--write writes docs/load-testing.md
 	$(MEASURE)
 
 bench-overload: $(VENV)/.release ## measure the loss of a busy node and a rush of calls (needs root, node, npm; ARGS=--help lists more cases); ARGS=--write writes docs/benchmarks/

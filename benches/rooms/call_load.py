@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from benches.common.loaded_node import LoadedNode, print_progress
+from benches.common.loaded_node import LoadedNode
 from benches.program import WorkMissing
 from palaver.bench.load_test import SPARE_FILES, LoadGeneratorReport, raise_file_limit
 from palaver.bench.plan import PhaseDurations, Plan
@@ -20,7 +20,7 @@ from palaver.bench.scenario import CallsStage, Scenario
 from palaver.native import LoadRun
 
 PEOPLE_PER_GENERATOR: Final = 18_000
-"""Number of clients in one process. Containers often allow only 20,000 open files."""
+"""Maximum number of clients in one process. Containers often allow only 20,000 open files."""
 PEOPLE_PER_ADDRESS: Final = 4_000
 """Number of clients with one source address. The kernel's search for a free port slows down with more."""
 IN_FLIGHT: Final = 64
@@ -46,31 +46,38 @@ class CallLoad:
     """Calls that run from `join` until `leave`. Each `measure` observes them for `seconds`."""
 
     def __init__(self, stack: ExitStack, node: LoadedNode, calls: CallsStage, seconds: float) -> None:
+        self.people = 0
+        """Number of people who have been prepared."""
+        self._stack, self._node, self._calls = stack, node, calls
+        self._timing = PhaseDurations(connect=900, settle=0, warm_up=0, measure=seconds, drain=15, rounds=True)
         self._runs: list[LoadRun] = []
         self._plans: list[tuple[GeneratorProcess, Plan]] = []
-        timing = PhaseDurations(connect=900, settle=0, warm_up=0, measure=seconds, drain=15, rounds=True)
-        for first in range(0, calls.sessions, PEOPLE_PER_GENERATOR):
-            share = replace(calls, sessions=min(PEOPLE_PER_GENERATOR, calls.sessions - first))
-            plan = node.plan(Scenario([share], connecting=IN_FLIGHT), timing)
+
+    def prepare(self, people: int) -> None:
+        """Sign the tokens of further people, and start the processes from which they will join."""
+        total = self.people + people
+        for first in range(self.people, total, PEOPLE_PER_GENERATOR):
+            share = replace(self._calls, sessions=min(PEOPLE_PER_GENERATOR, total - first))
+            plan = self._node.plan(Scenario([share], connecting=IN_FLIGHT), self._timing)
             clients = tuple(
                 replace(client, source=f"127.0.1.{1 + index // PEOPLE_PER_ADDRESS}")
                 for index, client in enumerate(plan.clients, first)
             )
-            process = stack.enter_context(GeneratorProcess(ctx=multiprocessing.get_context("spawn")))
+            process = self._stack.enter_context(GeneratorProcess(ctx=multiprocessing.get_context("spawn")))
             self._plans.append((process, replace(plan, clients=clients)))
+        self.people = total
 
     def join(self) -> None:
-        """Let all people join and negotiate, one generator after the other. Raise WorkMissing if somebody cannot join."""
-        for process, plan in self._plans:
+        """Let the prepared people join and negotiate, one generator after the other. Raise WorkMissing if somebody cannot."""
+        while self._plans:
+            process, plan = self._plans.pop(0)
             self._runs.append(run := process.load_run(plan))
-            while run.progress()["phase"] in ("connecting", "settling"):
+            while run.progress()["phase"] in ("connecting", "settling") and not run.is_finished():
                 time.sleep(POLL_SECONDS)
             if failed := self.count("failed"):
                 ready = self.count("ready")
                 run.stop()
                 raise WorkMissing(f"{failed:,} people could not join {ready:,} others: {run.finish()['errors']}")
-            if len(self._plans) > 1:
-                print_progress(f"  {time.strftime('%X')}: {self.count('ready'):,} people are in calls")
 
     def count(self, field: str) -> int:
         """Return the sum of a field of `RunProgress` over all generators."""
@@ -85,6 +92,7 @@ class CallLoad:
     def leave(self) -> None:
         for run in self._runs:
             run.stop()
+        for run in self._runs:
             run.finish()
 
 

@@ -2,7 +2,7 @@
 
     make bench-people                                            # prints the table; --write puts it into docs/load-testing.md
     make bench-people ARGS="--earlier ../old/.venv/bin/python"   # in turns with the nodes and the client of 0.6
-    make bench-hold                                              # holds 100,000 people for five minutes, then kills a worker
+    make bench-hold                                              # holds up to 100,000 for five minutes, then kills a worker
 
 The load is the scenario `calls` of `palaver bench`, over loopback, with TLS, the admin API and default replicas. Nodes share one
 core and clients have another, except with --hold, where all processes use all cores. Calls cannot pause, so the sides of a
@@ -57,6 +57,10 @@ CALL_SECONDS: Final = 1800
 """Duration of the calls for which the cores of PLANNED_PEOPLE are calculated."""
 PEOPLE_PER_WORKER: Final = 12_500
 """Default for --hold, which leaves room for the clients of a killed worker below a limit of 20,000 open files."""
+PEOPLE_PER_STEP: Final = 5_000
+MAX_BUSY_SHARE: Final = 0.7
+"""Share of the cores that node and clients may use before --hold adds no more people. A takeover needs the rest."""
+PROBE_SECONDS: Final = 3
 HOLD_SECONDS: Final = 300
 RECOVERY_SECONDS: Final = 3 * RECONNECT_SECONDS
 """Time from the kill until seats are counted. Longer than a node keeps the seat of an absent client."""
@@ -137,6 +141,7 @@ def measure_costs(workload: Workload, warm_up: float, seconds: float) -> Costs:
     with ExitStack() as stack:
         server = CallNode(stack, workload, [SERVER_CORE])
         load = CallLoad(stack, server.node, workload.calls, seconds)
+        load.prepare(workload.calls.sessions)
         server.lap()
         load.join()
         joining, _ = server.lap()
@@ -203,6 +208,30 @@ def describe_durations(histograms: Iterator[Buckets]) -> str:
     return "none" if durations is None else f"{durations.p50:,.1f}; {durations.p99:,.0f}; {durations.max:,.0f} ms"
 
 
+def busy_share(server: CallNode, load: CallLoad) -> float:
+    """Return the share of the cores that node and clients use for the running calls."""
+    time.sleep(HEARTBEAT_SECONDS / 2)  # newcomers send extra heartbeats until they get keepalives
+    server.lap()
+    generators_before = load.count("cpu")
+    time.sleep(PROBE_SECONDS)
+    cpu, elapsed = server.lap()
+    return (cpu + (load.count("cpu") - generators_before) / 1e9) / elapsed / len(os.sched_getaffinity(0))
+
+
+def fill(server: CallNode, load: CallLoad, people: int) -> float:
+    """Add people in steps until all have joined or the machine is busy. Return the duration of the joins, in seconds."""
+    seconds = share = 0.0
+    while load.people < people and share < MAX_BUSY_SHARE:
+        load.prepare(min(PEOPLE_PER_STEP, people - load.people))
+        server.lap()
+        load.join()
+        seconds += server.lap()[1]
+        if load.people < people:
+            share = busy_share(server, load)
+            print_progress(f"  {load.people:,} people have joined in {seconds:.0f} s, and use {share:.0%} of the cores")
+    return seconds
+
+
 def hold(chosen: argparse.Namespace) -> Iterator[Row]:
     """Keep people in calls, and then kill a worker. Raise WorkMissing if somebody cannot join."""
     people, seconds = chosen.hold, 1 if chosen.quick else chosen.seconds or HOLD_SECONDS
@@ -212,9 +241,11 @@ def hold(chosen: argparse.Namespace) -> Iterator[Row]:
     with ExitStack() as stack:
         server = CallNode(stack, workload, os.sched_getaffinity(0))
         load = CallLoad(stack, server.node, workload.calls, round_seconds)
+        joining = fill(server, load, people)
+        check = check_condition(f"{people:,}", load.people == people)
+        yield Row(f"people in calls at {workers} workers", f"{load.people:,}", check=check)
+        yield Row("time to join and negotiate", f"{joining:.0f} s")
         server.lap()
-        load.join()
-        yield Row(f"{people:,} people join and negotiate at {workers} workers", f"{server.lap()[1]:.0f} s")
         generators_before = load.count("cpu")
         reports: list[LoadGeneratorReport] = []
         for _ in range(math.ceil(seconds / round_seconds)):
@@ -234,7 +265,7 @@ def hold(chosen: argparse.Namespace) -> Iterator[Row]:
         yield Row("requests refused or unanswered; connections ended", "{:,}; {:,}".format(*faults), check=check)
         os.kill(server.worker_pids[-1], signal.SIGKILL)
         time.sleep(RECONNECT_SECONDS if chosen.quick else RECOVERY_SECONDS - round_seconds)
-        yield from recovery_rows(people, load.measure())
+        yield from recovery_rows(load.people, load.measure())
         load.leave()
 
 
@@ -256,7 +287,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=3, help="number of measurements of each side (3)")
     parser.add_argument("--people", type=int, help=f"number of people in each part ({PEOPLE:,})")
     parser.add_argument("--seconds", type=float, help=f"duration of a measurement (10; {HOLD_SECONDS} with --hold)")
-    parser.add_argument("--hold", type=int, metavar="PEOPLE", help="hold so many people, and then kill a worker")
+    parser.add_argument("--hold", type=int, metavar="PEOPLE", help="hold up to so many people, and then kill a worker")
     parser.add_argument("--workers", type=int, help=f"for --hold (one for {PEOPLE_PER_WORKER:,} people, at least 3)")
     chosen = parser.parse_args()
     if (chosen.hold or chosen.people or 0) % CallsStage().room_size:

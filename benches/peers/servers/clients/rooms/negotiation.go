@@ -37,9 +37,11 @@ func call(arguments []int) commands.Reply {
 
 // negotiate connects a newcomer to everybody who has joined earlier.
 func (p *person) negotiate(joinReply string) {
-	var reply struct{ Result struct{ Peer string } }
+	var reply struct {
+		Result struct{ You struct{ Peer string } }
+	}
 	commands.Check(json.Unmarshal([]byte(joinReply), &reply))
-	p.address = cmp.Or(reply.Result.Peer, p.name)
+	p.address = cmp.Or(reply.Result.You.Peer, p.name)
 	for _, other := range p.room.people {
 		p.signal(other, "sdpOffer", `"direction":"p2p","sdp":`+*offer)
 		other.signal(p, "sdpAnswer", `"sdp":`+*answer)
