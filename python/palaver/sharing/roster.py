@@ -84,6 +84,8 @@ class NodeRoster:
         """Whether this node and its linked members are in more than one region."""
         self.lost_at: dict[str, float] = {}
         """Times at which links ended, by node id, for unreachable nodes that may still own rooms."""
+        self._returning: set[NodeIncarnation] = set()
+        """Lost members that have a new link, and have sent no status yet. They count as lost again if that link ends."""
         self._linked_at: dict[NodeIncarnation, float] = {}
         self.closed_at: dict[str, float] = {}
         """Times at which links were closed without a drain, by node id. A killed process looks the same as a failed proxy."""
@@ -278,7 +280,8 @@ class NodeRoster:
     def linked(self, member: NodeIncarnation) -> None:
         self._statuses[member] = UNANNOUNCED
         self._linked_at[member] = self.clock()
-        self.lost_at.pop(member.node, None)
+        if self.lost_at.pop(member.node, None) is not None:
+            self._returning.add(member)
         self.closed_at.pop(member.node, None)
         self.refused.discard(member.node)
         if self.is_settled:
@@ -292,8 +295,9 @@ class NodeRoster:
     def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
         self.disconnects_until = max(self.disconnects_until, self.clock())
         is_closed = has_ended and self.clock() > self._linked_at[member] + REPLACED_LINK_SECONDS
-        if self._statuses.pop(member).weight:
+        if self._statuses.pop(member).weight or member in self._returning:
             (self.closed_at if is_closed else self.lost_at)[member.node] = self.clock()
+        self._returning.discard(member)
         new_since = max(self._linked_at.pop(member), self.clock() - NEW_MEMBER_SECONDS)
         if has_ended:
             self._slotless.discard(member.node)
@@ -309,6 +313,7 @@ class NodeRoster:
         self.links.send(member, wire.encode(replace(self._own_status, lost_nodes=ages)))
 
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
+        self._returning.discard(member)
         if status.lost_nodes:
             for node in status.lost_nodes.keys() - self.statuses.keys():
                 self.lost_at[node] = max(self.lost_at.get(node, -math.inf), self.clock() - status.lost_nodes[node])
