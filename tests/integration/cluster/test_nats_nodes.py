@@ -144,8 +144,8 @@ async def test_all_nodes_refuse_clients_during_a_nats_outage_if_set_to_refuse_in
 
 
 def example(server: NatsServer, keys: list[str]) -> str:
-    """The settings of docs/clusters.md, with this server and the keys of these nodes."""
-    page = (Path(__file__).parents[3] / "docs/clusters.md").read_text()
+    """The settings of docs/cluster-reference.md, with this server and the keys of these nodes."""
+    page = (Path(__file__).parents[3] / "docs/cluster-reference.md").read_text()
     settings = page.partition("## Over a NATS server")[2].partition("```toml\n")[2].partition("```")[0]
     settings = settings.replace("nats.example.org:4222", server.url.removeprefix("nats://"))
     for place, key in zip(("first", "second"), keys, strict=True):
