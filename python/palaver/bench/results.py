@@ -229,7 +229,8 @@ def server_usage(scenario: Scenario, measurement: RunMeasurement, pids: Sequence
     wall, cpu = last.time - first.time, last.cpu - first.cpu
     messages = measurement.report.ready if scenario.is_storm else last.messages - first.messages
     settled, joins = measurement.settled, measurement.report.ready
-    person_seconds = joins * wall if all(isinstance(stage, CallsStage) for stage in scenario.stage) else 0
+    has_only_calls = all(isinstance(stage, CallsStage) for stage in scenario.stage)
+    person_seconds = joins * wall if has_only_calls and measurement.report.measured else 0
     return ServerUsage(
         pids=list(pids),
         cpu_share=cpu / wall if wall > 0 else None,

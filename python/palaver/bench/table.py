@@ -132,7 +132,7 @@ def _server_observations(server: ServerUsage, stages: list[StageResults]) -> Ite
     elif server.cpu_micros_per_message is not None and len(stages) == 1:
         yield f"{server.cpu_micros_per_message:.2f} µs CPU per message"
     yield f"memory {_mib(server.memory_before)} before, {_mib(server.memory_after)} after, {_mib(server.memory_peak)} at most"
-    if server.memory_per_session is not None:
+    if server.memory_per_session is not None and server.memory_per_session >= 0:
         yield f"{server.memory_per_session / 1024:.1f} KiB per session"
 
 
