@@ -37,6 +37,8 @@ class RoomTimers:
                 self.trim_log(room)
             case "speakers":
                 self._update_speakers(room)
+                if not room.speakers.announced_levels:  # see `repeat_speakers`
+                    self.announce_audio_levels(room)
             case "leases":
                 self.expire_leases(room)
 
@@ -65,6 +67,11 @@ class RoomTimers:
             level, until = room.speakers.levels[peer]
             room.speakers.levels[peer] = level, min(until, self.context.clock() + seconds)
             self._update_speakers(room)
+
+    def repeat_speakers(self, room: Room) -> None:
+        """Announce the reported speakers again after a snapshot, which lacks them. A large room waits for a later report."""
+        room.speakers.announced_levels = []
+        self.set(room, "speakers", self.context.clock())
 
     def announce_audio_levels(self, room: Room) -> None:
         """Announce the unchanged speakers of a room again, if their levels have changed and the room's size allows an update."""

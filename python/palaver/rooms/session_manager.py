@@ -603,6 +603,7 @@ class SessionManager:
         assert room is not None and participant is not None, "the timer is cancelled when the participant leaves"
         session.suspended_shown = True
         room.announce_suspension(participant)
+        self.room_timers.limit_speech(room, participant.peer, 0.0)  # a takeover has renewed the hold
 
     def end(
         self, session: SignalingSession, reason: LeaveReason, by: str | None = None, cause: RemovalCause | None = None

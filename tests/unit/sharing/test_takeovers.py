@@ -194,6 +194,16 @@ def test_latest_speaker_keeps_the_hold_and_then_expires_after_a_room_takeover(fa
 
 
 @pytest.mark.parametrize("fault", KNOWN)
+def test_speaker_who_does_not_resume_after_a_room_takeover_is_no_longer_shown(fault: str) -> None:
+    takeover = Takeover(fault)
+    speaker = takeover.enter(takeover.owner, "carol")
+    speaker.call("audioLevel", level=0.5, holdMs=7000)
+    takeover.cause_failure()
+    takeover.cluster.advance(3.0)
+    assert [event["peers"] for event in takeover.away[0].take("activeSpeakers")] == [[speaker.peer], []]
+
+
+@pytest.mark.parametrize("fault", KNOWN)
 def test_active_speaker_who_falls_silent_still_expires_after_a_room_takeover(fault: str) -> None:
     takeover = Takeover(fault)
     speaker, listener, _ = takeover.away

@@ -101,6 +101,14 @@ def test_speaker_with_a_long_hold_is_shown_until_the_end_of_the_speech(
     assert speakers(bob) == [[alice.peer], []]
 
 
+def test_newcomer_learns_of_a_speaker_with_a_long_hold(stage: Stage, alice: Client) -> None:
+    alice.call("audioLevel", level=0.2, holdMs=7000)
+    stage.advance(1.0)
+    carol = stage.enter("carol")
+    stage.advance(0.2)
+    assert speakers(carol) == [[alice.peer]]
+
+
 def test_default_hold_expires_during_the_long_hold_of_another_speaker(stage: Stage, alice: Client, bob: Client) -> None:
     alice.call("audioLevel", level=0.2, holdMs=7000)
     assert bob.call("audioLevel", level=0.1) == {}

@@ -595,6 +595,8 @@ class SessionHandler:
         session = message.caller.session
         room, participant = message.room_and_participant
         message.caller.nodes = NO_NODES  # a join result contains the full list
+        if room.speakers.levels:
+            self.sessions.room_timers.repeat_speakers(room)
         limits = self.settings.limits
         return JoinResult(
             session=SessionInfo(
