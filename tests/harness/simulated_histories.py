@@ -404,7 +404,7 @@ class SimulatedSession:
             self._drop_socket()
             raise
         is_first, missed = not self._resume, reply.get("missed")
-        self._sent_messages.refused_after = None
+        self._sent_messages.follow_resume(None, None)
         for event in missed if isinstance(missed, list) else ():
             self._see(event["method"], event["params"])
         self._late_messages.correct(reply.get("messages", ()))
@@ -415,7 +415,9 @@ class SimulatedSession:
         self.peer, self._is_joined = reply["you"]["peer"], True
         if reply["resumed"]:
             self._see("resumed", {"at": machine, "snapshot": missed == "snapshot"})
-            self._repeat_messages(reply["you"]["lastMessage"], reply["room"].get("chat"))
+            self._sent_messages.follow_resume(reply["you"]["lastMessage"], reply["room"].get("chat"))
+            for message in self._sent_messages.repeat_after(reply["you"]["lastMessage"]):
+                socket.submit(message)
             for message, _ in self._pending.values():
                 socket.submit(message)
         elif not is_first:
@@ -424,11 +426,6 @@ class SimulatedSession:
             self._give_up_lease()
             self._fail_pending("session lost")
         return reply
-
-    def _repeat_messages(self, last_id: str | None, chat: str | None) -> None:
-        self._sent_messages.refused_after = last_id if chat == "moderators" else None
-        for message in self._sent_messages.repeat_after(last_id):
-            self._socket.submit(message)
 
     def _request_join(self, params: dict[str, Any]) -> Outcome:
         outcome = self._join_reply = Outcome()
@@ -481,8 +478,9 @@ class SimulatedSession:
             self._message_ids.add(params["id"])
             if self._late_messages.record(params, id is None):
                 params["late"] = True
-        elif name == "roomUpdated" and params.get("chat") != "moderators":
-            self._repeat_messages(self._sent_messages.refused_after, params.get("chat"))
+        elif name == "roomUpdated":
+            for message in self._sent_messages.follow_chat(params.get("chat")):
+                self._socket.submit(message)
         elif name == "leaseEnded" and self._held is not None:
             grant = self._held[0]
             if (params["name"], params["number"]) == (grant.lease, grant.number):

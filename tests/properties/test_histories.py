@@ -52,6 +52,7 @@ RARE_SEEDS = {
     "a node that is added during a partition replaces the missing voter": 403,
     "all sessions of a locked room expire while it has no majority": 677,
     "the new link with a lost owner ends before the owner's status": 691,
+    "the chat closes between a resume and its repetitions": 1231,
     "an abandoned resume arrives late at the other side": 1750,
     "the owner closes its new link with a restarted node": 2506,
     "the chat is closed when a sender repeats a message": 2779,

@@ -11,11 +11,12 @@ const MAX_SENDERS = 1000;
 export class SentMessages {
   /** Encoded request and the `at` of its reply by message id, oldest first. The empty id is the session's start. */
   #requests = new Map<string, { text: string; at: number } | null>([["", null]]);
-  /** Id of the last message that the room has, while its closed chat may have refused the later ones. */
-  refusedAfter: string | null | undefined;
+  /** Id of the last message that the room had at the resume. A closed chat may have refused the later ones. */
+  #unconfirmedAfter: string | null | undefined;
+  #isChatClosed = false;
 
   add(text: string, { id, at }: SendMessageResult): void {
-    this.refusedAfter = null;
+    this.#unconfirmedAfter = null;
     this.#requests.set(id, { text, at });
     if (this.#requests.size > MAX_REPEATED + 1) this.#requests.delete(this.#requests.keys().next().value ?? "");
   }
@@ -23,6 +24,20 @@ export class SentMessages {
   /** Exclude the messages so far from repetition, which could undo a moderator's deletion. */
   withdraw(): void {
     for (const id of this.#requests.keys()) this.#requests.set(id, null);
+  }
+
+  /** Record the room's last message of this sender, and its chat mode. */
+  followResume(lastId?: string | null, chat?: string | null): void {
+    [this.#unconfirmedAfter, this.#isChatClosed] = [lastId, chat === "moderators"];
+  }
+
+  /** Record the room's chat mode. When the chat opens, yield the repetitions of the last resume once more. */
+  *followChat(chat?: string): Generator<string, void> {
+    const wasClosed = this.#isChatClosed;
+    this.#isChatClosed = chat === "moderators";
+    if (!wasClosed || this.#isChatClosed) return;
+    yield* this.repeatAfter(this.#unconfirmedAfter);
+    this.#unconfirmedAfter = null;
   }
 
   /** Yield notifications that repeat the messages after `lastId`. Yield none for an unknown id, so that none is overtaken. */

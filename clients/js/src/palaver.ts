@@ -655,14 +655,8 @@ export class Palaver extends Emitter<ClientEvents> {
   #deliver(type: string, params: any, isInSnapshot: boolean): void {
     if (type === "message" && this.#lateMessages.record(params, isInSnapshot)) params.late = true;
     else if (type === "messagesDeleted" && params.identity === this.you?.identity) this.#sentMessages.withdraw();
-    else if (type === "roomUpdated" && params.chat !== "moderators") this.#repeatMessages(this.#sentMessages.refusedAfter);
+    else if (type === "roomUpdated") for (const text of this.#sentMessages.followChat(params.chat)) this.#socket?.send(text);
     this.emit(type, params);
-  }
-
-  /** Send the messages that the room lacks. */
-  #repeatMessages(lastId: string | null | undefined): void {
-    this.#sentMessages.refusedAfter = null;
-    for (const text of this.#sentMessages.repeatAfter(lastId)) this.#socket?.send(text);
   }
 
   /** Pass an event to the parts of the client. Return true if the application must not get the event. */
@@ -704,8 +698,9 @@ export class Palaver extends Emitter<ClientEvents> {
       this.#sentMessages = new SentMessages();
     }
     this.#leaseKeeper.setPeer(reply.you.peer);
+    this.#sentMessages.followResume(); // a missed event must not cause the previous repetitions
     // Before the events, because their listeners may send newer requests.
-    this.#repeatMessages(reply.you.lastMessage);
+    for (const text of this.#sentMessages.repeatAfter(reply.you.lastMessage)) this.#socket?.send(text);
     for (const message of this.#requests.messages) this.#send(message);
     this.state = "joined";
     if (resumed && Array.isArray(reply.missed)) {
@@ -720,7 +715,7 @@ export class Palaver extends Emitter<ClientEvents> {
       this.emit("changed", {});
     }
     this.#seq = reply.seq;
-    if (reply.room.chat === "moderators") this.#sentMessages.refusedAfter = reply.you.lastMessage;
+    this.#sentMessages.followResume(reply.you.lastMessage, reply.room.chat);
     if (this.#credentials.isDue) void this.#credentials.renew(this); // `setToken` was called while the join was in flight
     const onTimeout = (timeoutMs: number) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
     this.#heartbeat.start(reply.session.pingMs, () => this.#sendHeartbeat(), onTimeout, () => this.rttMs ?? 0);

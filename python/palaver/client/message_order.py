@@ -21,11 +21,12 @@ class SentMessages:
         self._codec = codec
         self._requests: dict[str, tuple[bytes, int] | None] = {"": None}
         """Encoded request and the `at` of its reply by message id, oldest first. The empty id is the session's start."""
-        self.refused_after: str | None = None
-        """Id of the last message that the room has, while its closed chat may have refused the later ones."""
+        self._unconfirmed_after: str | None = None
+        """Id of the last message that the room had at the resume. A closed chat may have refused the later ones."""
+        self._is_chat_closed = False
 
     def add(self, request: bytes, result: Mapping[str, Any]) -> None:
-        self.refused_after = None
+        self._unconfirmed_after = None
         self._requests[result["id"]] = request, result["at"]
         if len(self._requests) > MAX_REPEATED + 1:
             del self._requests[next(iter(self._requests))]
@@ -33,6 +34,17 @@ class SentMessages:
     def withdraw(self) -> None:
         """Exclude the messages so far from repetition, which could undo a moderator's deletion."""
         self._requests = dict.fromkeys(self._requests)
+
+    def follow_resume(self, last_id: str | None, chat: str | None) -> None:
+        """Record the room's last message of this sender, and its chat mode."""
+        self._unconfirmed_after, self._is_chat_closed = last_id, chat == "moderators"
+
+    def follow_chat(self, chat: str | None) -> Iterator[bytes]:
+        """Record the room's chat mode. When the chat opens, yield the repetitions of the last resume once more."""
+        was_closed, self._is_chat_closed = self._is_chat_closed, chat == "moderators"
+        if was_closed and not self._is_chat_closed:
+            last_id, self._unconfirmed_after = self._unconfirmed_after, None
+            yield from self.repeat_after(last_id)
 
     def repeat_after(self, id: str | None) -> Iterator[bytes]:
         """Yield notifications that repeat the messages after `id`. Yield none for an unknown id, so that none is overtaken."""

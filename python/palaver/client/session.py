@@ -11,7 +11,7 @@ import logging
 import random
 import ssl
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -424,22 +424,22 @@ class Session:
             ]
         self.state = "joined"
         self.last_seq = reply["seq"]
-        self._sent_messages.refused_after = None
+        self._sent_messages.follow_resume(None, None)  # a missed event must not cause the previous repetitions
         for event in changes:
             self._emit(event, is_applied=not isinstance(missed, list))
         if is_rejoin:
             self._emit(Event("resumed" if resumed else "rejoined", {}))
         if resumed and self._socket is not None:
-            self._repeat_messages(reply["you"].get("lastMessage"))
+            last_id = reply["you"].get("lastMessage")
+            self._sent_messages.follow_resume(last_id, self.room.chat)
+            self._repeat_messages(self._sent_messages.repeat_after(last_id))
             for request in waiting:
                 self._send(request)
         self._start_task("heartbeats", self._send_heartbeats(reply["session"]["pingMs"] / 1000))
 
-    def _repeat_messages(self, last_id: str | None) -> None:
-        """Send the messages that the room lacks. If its chat is closed, they are sent again when it opens."""
-        if self._socket is not None and self.room is not None:
-            self._sent_messages.refused_after = last_id if self.room.chat == "moderators" else None
-            for repetition in self._sent_messages.repeat_after(last_id):
+    def _repeat_messages(self, repetitions: Iterable[bytes]) -> None:
+        for repetition in repetitions:
+            if self._socket is not None:
                 self._socket.socket.send(repetition, self._codec.binary)
 
     def _stop_task(self, name: str) -> None:
@@ -575,8 +575,8 @@ class Session:
             event = Event(event.name, {**event.params, "late": True}, event.epoch, event.seq)
         elif event.name == "messagesDeleted" and self.room and event["identity"] == self.room.you.identity:
             self._sent_messages.withdraw()
-        elif event.name == "roomUpdated" and event.get("chat") != "moderators":
-            self._repeat_messages(self._sent_messages.refused_after)
+        elif event.name == "roomUpdated":
+            self._repeat_messages(self._sent_messages.follow_chat(event.get("chat")))
         for listener in list(self.listeners.get(event.name, {}).values()):
             try:
                 listener(event)

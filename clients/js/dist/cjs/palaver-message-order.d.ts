@@ -3,11 +3,13 @@ import type { Events, SendMessageResult } from "./protocol.js";
 /** Last acknowledged messages of one session. An owner that was cut off may have acknowledged them alone. */
 export declare class SentMessages {
     #private;
-    /** Id of the last message that the room has, while its closed chat may have refused the later ones. */
-    refusedAfter: string | null | undefined;
     add(text: string, { id, at }: SendMessageResult): void;
     /** Exclude the messages so far from repetition, which could undo a moderator's deletion. */
     withdraw(): void;
+    /** Record the room's last message of this sender, and its chat mode. */
+    followResume(lastId?: string | null, chat?: string | null): void;
+    /** Record the room's chat mode. When the chat opens, yield the repetitions of the last resume once more. */
+    followChat(chat?: string): Generator<string, void>;
     /** Yield notifications that repeat the messages after `lastId`. Yield none for an unknown id, so that none is overtaken. */
     repeatAfter(lastId: string | null | undefined): Generator<string, void>;
 }

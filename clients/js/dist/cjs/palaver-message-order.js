@@ -5,9 +5,10 @@ const MAX_REPEATED = 64;
 const MAX_SENDERS = 1000;
 class SentMessages {
     #requests = new Map([["", null]]);
-    refusedAfter;
+    #unconfirmedAfter;
+    #isChatClosed = false;
     add(text, { id, at }) {
-        this.refusedAfter = null;
+        this.#unconfirmedAfter = null;
         this.#requests.set(id, { text, at });
         if (this.#requests.size > MAX_REPEATED + 1)
             this.#requests.delete(this.#requests.keys().next().value ?? "");
@@ -15,6 +16,17 @@ class SentMessages {
     withdraw() {
         for (const id of this.#requests.keys())
             this.#requests.set(id, null);
+    }
+    followResume(lastId, chat) {
+        [this.#unconfirmedAfter, this.#isChatClosed] = [lastId, chat === "moderators"];
+    }
+    *followChat(chat) {
+        const wasClosed = this.#isChatClosed;
+        this.#isChatClosed = chat === "moderators";
+        if (!wasClosed || this.#isChatClosed)
+            return;
+        yield* this.repeatAfter(this.#unconfirmedAfter);
+        this.#unconfirmedAfter = null;
     }
     *repeatAfter(lastId) {
         let isMissing = false;

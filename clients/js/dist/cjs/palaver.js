@@ -540,14 +540,10 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             params.late = true;
         else if (type === "messagesDeleted" && params.identity === this.you?.identity)
             this.#sentMessages.withdraw();
-        else if (type === "roomUpdated" && params.chat !== "moderators")
-            this.#repeatMessages(this.#sentMessages.refusedAfter);
+        else if (type === "roomUpdated")
+            for (const text of this.#sentMessages.followChat(params.chat))
+                this.#socket?.send(text);
         this.emit(type, params);
-    }
-    #repeatMessages(lastId) {
-        this.#sentMessages.refusedAfter = null;
-        for (const text of this.#sentMessages.repeatAfter(lastId))
-            this.#socket?.send(text);
     }
     #intercept(type, params) {
         return this.#peerRequests.handleEvent(type, params, this.peers) || this.#leaseKeeper.handleEvent(type, params);
@@ -585,7 +581,9 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             this.#sentMessages = new palaver_message_order_js_1.SentMessages();
         }
         this.#leaseKeeper.setPeer(reply.you.peer);
-        this.#repeatMessages(reply.you.lastMessage);
+        this.#sentMessages.followResume();
+        for (const text of this.#sentMessages.repeatAfter(reply.you.lastMessage))
+            this.#socket?.send(text);
         for (const message of this.#requests.messages)
             this.#send(message);
         this.state = "joined";
@@ -605,8 +603,7 @@ class Palaver extends palaver_emitter_js_1.Emitter {
             this.emit("changed", {});
         }
         this.#seq = reply.seq;
-        if (reply.room.chat === "moderators")
-            this.#sentMessages.refusedAfter = reply.you.lastMessage;
+        this.#sentMessages.followResume(reply.you.lastMessage, reply.room.chat);
         if (this.#credentials.isDue)
             void this.#credentials.renew(this);
         const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === palaver_heartbeat_js_1.NETWORK_CHANGED_MS);

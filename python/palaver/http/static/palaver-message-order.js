@@ -7,10 +7,11 @@ const MAX_SENDERS = 1000;
 export class SentMessages {
     /** Encoded request and the `at` of its reply by message id, oldest first. The empty id is the session's start. */
     #requests = new Map([["", null]]);
-    /** Id of the last message that the room has, while its closed chat may have refused the later ones. */
-    refusedAfter;
+    /** Id of the last message that the room had at the resume. A closed chat may have refused the later ones. */
+    #unconfirmedAfter;
+    #isChatClosed = false;
     add(text, { id, at }) {
-        this.refusedAfter = null;
+        this.#unconfirmedAfter = null;
         this.#requests.set(id, { text, at });
         if (this.#requests.size > MAX_REPEATED + 1)
             this.#requests.delete(this.#requests.keys().next().value ?? "");
@@ -19,6 +20,19 @@ export class SentMessages {
     withdraw() {
         for (const id of this.#requests.keys())
             this.#requests.set(id, null);
+    }
+    /** Record the room's last message of this sender, and its chat mode. */
+    followResume(lastId, chat) {
+        [this.#unconfirmedAfter, this.#isChatClosed] = [lastId, chat === "moderators"];
+    }
+    /** Record the room's chat mode. When the chat opens, yield the repetitions of the last resume once more. */
+    *followChat(chat) {
+        const wasClosed = this.#isChatClosed;
+        this.#isChatClosed = chat === "moderators";
+        if (!wasClosed || this.#isChatClosed)
+            return;
+        yield* this.repeatAfter(this.#unconfirmedAfter);
+        this.#unconfirmedAfter = null;
     }
     /** Yield notifications that repeat the messages after `lastId`. Yield none for an unknown id, so that none is overtaken. */
     *repeatAfter(lastId) {

@@ -629,15 +629,10 @@ export class Palaver extends Emitter {
             params.late = true;
         else if (type === "messagesDeleted" && params.identity === this.you?.identity)
             this.#sentMessages.withdraw();
-        else if (type === "roomUpdated" && params.chat !== "moderators")
-            this.#repeatMessages(this.#sentMessages.refusedAfter);
+        else if (type === "roomUpdated")
+            for (const text of this.#sentMessages.followChat(params.chat))
+                this.#socket?.send(text);
         this.emit(type, params);
-    }
-    /** Send the messages that the room lacks. */
-    #repeatMessages(lastId) {
-        this.#sentMessages.refusedAfter = null;
-        for (const text of this.#sentMessages.repeatAfter(lastId))
-            this.#socket?.send(text);
     }
     /** Pass an event to the parts of the client. Return true if the application must not get the event. */
     #intercept(type, params) {
@@ -678,8 +673,10 @@ export class Palaver extends Emitter {
             this.#sentMessages = new SentMessages();
         }
         this.#leaseKeeper.setPeer(reply.you.peer);
+        this.#sentMessages.followResume(); // a missed event must not cause the previous repetitions
         // Before the events, because their listeners may send newer requests.
-        this.#repeatMessages(reply.you.lastMessage);
+        for (const text of this.#sentMessages.repeatAfter(reply.you.lastMessage))
+            this.#socket?.send(text);
         for (const message of this.#requests.messages)
             this.#send(message);
         this.state = "joined";
@@ -699,8 +696,7 @@ export class Palaver extends Emitter {
             this.emit("changed", {});
         }
         this.#seq = reply.seq;
-        if (reply.room.chat === "moderators")
-            this.#sentMessages.refusedAfter = reply.you.lastMessage;
+        this.#sentMessages.followResume(reply.you.lastMessage, reply.room.chat);
         if (this.#credentials.isDue)
             void this.#credentials.renew(this); // `setToken` was called while the join was in flight
         const onTimeout = (timeoutMs) => this.#onSilence(timeoutMs === NETWORK_CHANGED_MS);
