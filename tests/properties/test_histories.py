@@ -58,6 +58,7 @@ RARE_SEEDS = {
     "the chat is closed when a sender repeats a message": 2779,
     "a thawed home has an old request of a suspended session": 5042,
     "only another member has recently reached the session's owner": 5136,
+    "a restarted node claims a room while its link with the replica's holder is replaced": 5766,
     "an abandoned socket follows the room before a resume is answered": 9059,
 }
 

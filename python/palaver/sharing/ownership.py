@@ -38,6 +38,8 @@ UNOPENED_SECONDS: Final = 30.0
 """Time after which this node releases a claimed room that nobody opens, in seconds. Exceeds a join's wait for a media node."""
 MAX_PASSES: Final = 16
 """Maximum number of times that claimants pass a room on. Ends a cycle of nodes that disagree about each other's status."""
+MAX_RELINK_WAITS: Final = 10
+"""Maximum number of times that a claim waits RETRY_SECONDS for a member's next link, so that a flapping link blocks no room."""
 MAX_CLAIM_NUMBER: Final = 0xFFFF
 """Number after which the numbers of claims start again at 1, which keeps them short."""
 MAX_CLAIM_ROOMS: Final = 100
@@ -116,6 +118,9 @@ class _Claim(Struct):
     rival that won now would open the room without its state."""
     has_unreachable_owner: bool = False
     """Whether a member has reported an owner that this node cannot reach. The room may exist there, so the claim must fail."""
+    relink_waits: int = 0
+    """Number of completed waits for the next link with a member."""
+    is_waiting: bool = False
 
 
 @dataclass(eq=False, repr=False)
@@ -227,6 +232,8 @@ class Ownership:
     def claim_locally(self, room: str) -> bool:
         """Become the owner of a new room if that needs no message to another node. Return whether this node got the room."""
         if room in self._cached_owners or not (self.census.is_unused(room) and self.is_first(room)):
+            return False
+        if self.roster.expects_relink():
             return False
         self.rooms.announce_space()
         if room in self._searches or self._me.node not in self._owner_candidates(self.roster.own_status.region):
@@ -638,7 +645,7 @@ class Ownership:
     def _complete_claim(self, room: str) -> None:
         """Decide a claim when all asked members have answered: pass the room on, or own it once the newest replica is here."""
         claim = self._claims[room]
-        if claim.unanswered or not self._is_settled:
+        if claim.unanswered or not self._is_settled or self._wait_for_relink(room, claim):
             return
         if claim.has_unreachable_owner:
             del self._claims[room]
@@ -673,6 +680,25 @@ class Ownership:
             self._become_owner(room, replica, claim.newest_version[0])
             if replica is None and self.owns(room) and (first := self._first_member(room)) != self._me:
                 self._send(first, wire.OwnerReply(room, self._me))  # for its cache, from which it answers other members
+
+    def _wait_for_relink(self, room: str, claim: _Claim) -> bool:
+        """Postpone a claim that has found no replica while a member's link is being replaced. Return whether the claim waits.
+
+        The member may hold the only replica, without which the room would open empty.
+        """
+        has_replica = room in self.replicas or claim.holder in self._members
+        if has_replica or claim.relink_waits >= MAX_RELINK_WAITS or not self.roster.expects_relink():
+            return False
+        if not claim.is_waiting:
+            claim.is_waiting = True
+            self.later(RETRY_SECONDS, lambda: self._end_relink_wait(room, claim))
+        return True
+
+    def _end_relink_wait(self, room: str, claim: _Claim) -> None:
+        claim.is_waiting = False
+        claim.relink_waits += 1
+        if self._claims.get(room) is claim:
+            self._complete_claim(room)
 
     def _pass_on(self, room: str, holder: NodeIncarnation | None, holder_region: str) -> bool:
         """Pass a claimed room without an owner on to a more suitable node. Return False if this node should keep the room.

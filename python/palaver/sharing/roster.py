@@ -16,6 +16,8 @@ from palaver.sharing import wire
 
 REPLACED_LINK_SECONDS: Final = 0.05
 """Age up to which a closed link suggests no exit, in seconds. A member closes a new link that crosses an indirect one."""
+RELINK_SECONDS: Final = 0.3
+"""Time within which the next link is expected after the end of a link younger than REPLACED_LINK_SECONDS, in seconds."""
 NEW_MEMBER_SECONDS: Final = 10.0
 """Time after its link began in which a member is told of lost nodes, in seconds. A loss is noticed only at the link timeout."""
 SETTLE_TIMEOUT_SECONDS: Final = 5.0
@@ -87,6 +89,8 @@ class NodeRoster:
         self._returning: set[NodeIncarnation] = set()
         """Lost members that have a new link, and have sent no status yet. They count as lost again if that link ends."""
         self._linked_at: dict[NodeIncarnation, float] = {}
+        self._relink_deadlines: dict[str, float] = {}
+        """Times until which a new link is expected, by node id."""
         self.closed_at: dict[str, float] = {}
         """Times at which links were closed without a drain, by node id. A killed process looks the same as a failed proxy."""
         self.disconnects_until = -math.inf
@@ -283,6 +287,7 @@ class NodeRoster:
         if self.lost_at.pop(member.node, None) is not None:
             self._returning.add(member)
         self.closed_at.pop(member.node, None)
+        self._relink_deadlines.pop(member.node, None)
         self.refused.discard(member.node)
         if self.is_settled:
             self._send_status_with_losses(member)
@@ -294,7 +299,10 @@ class NodeRoster:
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
         self.disconnects_until = max(self.disconnects_until, self.clock())
-        is_closed = has_ended and self.clock() > self._linked_at[member] + REPLACED_LINK_SECONDS
+        is_young = self.clock() <= self._linked_at[member] + REPLACED_LINK_SECONDS
+        if is_young and member.node not in self.refused:
+            self._relink_deadlines[member.node] = self.clock() + RELINK_SECONDS
+        is_closed = has_ended and not is_young
         if self._statuses.pop(member).weight or member in self._returning:
             (self.closed_at if is_closed else self.lost_at)[member.node] = self.clock()
         self._returning.discard(member)
@@ -306,6 +314,12 @@ class NodeRoster:
                 self._send_status_with_losses(newcomer)
         self._unconfirmed.discard(member)
         self.report_change()
+
+    def expects_relink(self) -> bool:
+        """Return whether a member is probably only missing because its new link is being replaced by another."""
+        if self._relink_deadlines and max(self._relink_deadlines.values()) <= self.clock():
+            self._relink_deadlines.clear()
+        return bool(self._relink_deadlines)
 
     def _send_status_with_losses(self, member: NodeIncarnation) -> None:
         """Tell a member that may have started during a partition about the other side, where clients may have their sessions."""
