@@ -3,13 +3,17 @@
 //! Small tags travel in the member's signed record. Of larger ones, the record has only the hash, and members fetch the tags from the member
 //! or from anybody who has them. Encoded tags are sorted by name: the length of the name (1 byte), the name, the length of the value (2
 //! bytes, little-endian), the value.
+//!
+//! Tags may change faster than a fetch takes. Their owner therefore keeps its recent values, and a reader takes any value that a signed record
+//! has named since the one that the reader holds. A reader asks again only after an answer or a timeout, so a slow link skips values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::Engine;
+use super::message_sending::STREAM_VERSION;
 use super::packets::Transport;
-use super::timers::{Alarm, Timer};
+use super::timers::{Alarm, ROUNDING, Timer};
 use super::wire::Message;
 use crate::node_record::TagsField;
 use crate::{Error, NodeId, Status, Time};
@@ -26,6 +30,12 @@ const FETCH_INTERVAL: f64 = 0.25;
 const FETCHES_PER_INTERVAL: usize = 32;
 /// Maximum size of tags that are sent in a datagram, in bytes.
 const MAX_DATAGRAM: usize = 800;
+/// Number of recent values that an owner keeps and a reader waits for. At the highest rate of changes, a fetch may take six seconds.
+const MAX_VERSIONS: usize = 32;
+/// Maximum time between two values of tags that count as changing continually, in seconds.
+const CHANGING_INTERVAL: f64 = 2.0;
+
+type Hash = [u8; 32];
 
 /// Validated tags of a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -86,6 +96,26 @@ fn split_pair(bytes: &[u8]) -> Option<(&str, &str, &[u8])> {
     Some((str::from_utf8(name).ok()?, str::from_utf8(value).ok()?, rest))
 }
 
+/// Latest tags that this node has of a member.
+#[derive(Debug, Clone)]
+struct KnownTags {
+    hash: Hash,
+    tags: Tags,
+    since: Time,
+    /// Whether the previous value was at most `CHANGING_INTERVAL` older.
+    follows_closely: bool,
+}
+
+/// Fetch of a member's tags.
+#[derive(Debug, Clone)]
+struct Fetch {
+    /// Hashes that the member's records have named since the known tags, oldest first.
+    hashes: VecDeque<Hash>,
+    /// Number of requests since the last answer.
+    attempts: u32,
+    next_request: Time,
+}
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct TagStore {
     /// Field of this node's record.
@@ -94,11 +124,19 @@ pub(super) struct TagStore {
     own: Tags,
     published_at: Option<Time>,
     is_publishing: bool,
-    /// Latest known tags of each member that has any, including this node, with their hash.
-    known: BTreeMap<NodeId, ([u8; 32], Tags)>,
-    /// Hash of the tags that are missing for a member, and the number of requests so far.
-    missing: BTreeMap<NodeId, ([u8; 32], u32)>,
+    /// Latest values that this node has published, oldest first.
+    recent: VecDeque<(Hash, Tags)>,
+    /// Tags of each member that has any, including this node.
+    known: BTreeMap<NodeId, KnownTags>,
+    missing: BTreeMap<NodeId, Fetch>,
     alarm: Alarm,
+}
+
+fn push_bounded<T>(versions: &mut VecDeque<T>, newest: T) {
+    if versions.len() == MAX_VERSIONS {
+        versions.pop_front();
+    }
+    versions.push_back(newest);
 }
 
 impl Engine {
@@ -107,7 +145,7 @@ impl Engine {
         if *id == self.id {
             self.tags.own.clone()
         } else {
-            self.tags.known.get(id).map(|known| known.1.clone()).unwrap_or_default()
+            self.tags.known.get(id).map(|known| known.tags.clone()).unwrap_or_default()
         }
     }
 
@@ -162,30 +200,41 @@ impl Engine {
         (self.tags.is_publishing, self.tags.published_at) = (false, Some(self.clock.now));
         if !self.leaving.is_leaving() {
             self.tags.published = self.field_for(&self.tags.own);
-            self.tags.known.insert(self.id, (self.tags.own.hash(), self.tags.own.clone()));
+            let (hash, tags) = (self.tags.own.hash(), self.tags.own.clone());
+            push_bounded(&mut self.tags.recent, (hash, tags.clone()));
+            self.store_tags(self.id, hash, tags);
             let _ = self.publish_record(self.incarnation(), Status::Alive); // cannot fail, because the size was checked
         }
     }
 
     /// Take the tags from a member's new record, or begin to fetch them. Drop the tags of a member that was forgotten.
     pub(super) fn update_tags(&mut self, id: &NodeId) {
-        let attempts = self.tags.missing.remove(id).map_or(0, |(_, attempts)| attempts);
+        let fetch = self.tags.missing.remove(id);
         match self.contacts.get(id).map(|contact| &contact.tags) {
             None | Some(TagsField::None) => drop(self.tags.known.remove(id)),
-            Some(TagsField::Inline(bytes)) => {
-                drop(self.tags.known.insert(*id, ([0; 32], Tags::decode(bytes).unwrap_or_default())))
-            }
+            Some(TagsField::Inline(bytes)) => self.store_tags(*id, [0; 32], Tags::decode(bytes).unwrap_or_default()),
             Some(TagsField::Hash(hash)) => {
-                if self.is_current_member(id) && self.tags.known.get(id).is_none_or(|known| known.0 != *hash) {
-                    self.tags.missing.insert(*id, (*hash, attempts));
-                    self.wake_fetch(0.0);
+                if self.is_current_member(id) && self.tags.known.get(id).is_none_or(|known| known.hash != *hash) {
+                    let mut fetch =
+                        fetch.unwrap_or(Fetch { hashes: VecDeque::new(), attempts: 0, next_request: self.clock.now });
+                    if fetch.hashes.back() != Some(hash) {
+                        push_bounded(&mut fetch.hashes, *hash);
+                    }
+                    self.wake_fetch(fetch.next_request.max(self.clock.now));
+                    self.tags.missing.insert(*id, fetch);
                 }
             }
         }
     }
 
-    fn wake_fetch(&mut self, seconds: f64) {
-        let at = self.clock.after(seconds);
+    fn store_tags(&mut self, id: NodeId, hash: Hash, tags: Tags) {
+        let since = self.clock.now;
+        let follows_closely =
+            self.tags.known.get(&id).is_some_and(|known| since.since(known.since) < CHANGING_INTERVAL);
+        self.tags.known.insert(id, KnownTags { hash, tags, since, follows_closely });
+    }
+
+    fn wake_fetch(&mut self, at: Time) {
         if self.tags.alarm.advance_to(at) {
             self.timers.set(at, Timer::FetchTags);
         }
@@ -196,35 +245,58 @@ impl Engine {
         if !self.tags.alarm.rings(self.clock.now) {
             return;
         }
-        let mut missing: Vec<(u32, NodeId)> =
-            self.tags.missing.iter().map(|(id, (_, attempts))| (*attempts, *id)).collect();
-        missing.sort_unstable();
-        for (attempts, subject) in missing.into_iter().take(FETCHES_PER_INTERVAL) {
+        // Without the tolerance of the timers, the alarm could ring again and again just before a request is due.
+        let (now, retry_at) = (self.clock.after(ROUNDING), self.clock.after(FETCH_INTERVAL));
+        let due = self.tags.missing.iter().filter(|(_, fetch)| fetch.next_request <= now);
+        let mut due: Vec<_> = due.map(|(id, fetch)| (fetch.next_request, fetch.attempts, *id)).collect();
+        due.sort_unstable();
+        for (_, attempts, subject) in due.into_iter().take(FETCHES_PER_INTERVAL) {
             let other = if attempts % 2 == 1 || !self.is_reachable(&subject) { self.random_member(true) } else { None };
-            let Some((hash, attempts)) = self.tags.missing.get_mut(&subject) else { continue };
-            *attempts += 1;
-            let request = Message::TagsRequest { subject, hash: *hash };
-            self.send(&other.unwrap_or(subject), &request);
+            let Some(fetch) = self.tags.missing.get_mut(&subject) else { continue };
+            (fetch.attempts, fetch.next_request) = (attempts + 1, retry_at);
+            if let Some(&hash) = fetch.hashes.back() {
+                self.send(&other.unwrap_or(subject), &Message::TagsRequest { subject, hash });
+            }
         }
-        if !self.tags.missing.is_empty() {
-            self.wake_fetch(FETCH_INTERVAL);
-        }
-    }
-
-    pub(super) fn handle_tags_request(&mut self, sender: &NodeId, subject: NodeId, hash: &[u8; 32]) {
-        if let Some((_, tags)) = self.tags.known.get(&subject).filter(|known| known.0 == *hash).cloned() {
-            let transport = if tags.0.len() <= MAX_DATAGRAM { Transport::Udp } else { Transport::Tcp };
-            self.send_as(sender, &Message::Tags { subject, tags: &tags.0 }, transport, false);
+        if let Some(next) = self.tags.missing.values().map(|fetch| fetch.next_request).min() {
+            self.wake_fetch(if next > now { next } else { retry_at });
         }
     }
 
-    /// Take fetched tags if they have the hash in their member's signed record.
+    /// Send the requested tags. Of another member's changing tags, send the latest value here, because the requested one is rarely here yet.
+    pub(super) fn handle_tags_request(&mut self, sender: &NodeId, subject: NodeId, hash: &Hash) {
+        let Some(known) = self.tags.known.get(&subject) else { return };
+        let is_changing = known.follows_closely && self.clock.now.since(known.since) < CHANGING_INTERVAL;
+        let is_own = subject == self.id;
+        let tags = if is_own {
+            self.tags.recent.iter().find(|recent| recent.0 == *hash).map(|recent| recent.1.clone())
+        } else {
+            (known.hash == *hash || is_changing).then(|| known.tags.clone())
+        };
+        let Some(tags) = tags else { return };
+        let transport = if tags.0.len() <= MAX_DATAGRAM {
+            Transport::Udp
+        } else if is_own && is_changing && self.supports(sender, STREAM_VERSION) {
+            Transport::Bulk // the connection stays open for the next value
+        } else {
+            Transport::Tcp
+        };
+        self.send_as(sender, &Message::Tags { subject, tags: &tags.0 }, transport, false);
+    }
+
+    /// Take fetched tags if a signed record of their member has named their hash since the known tags.
     pub(super) fn handle_tags(&mut self, subject: &NodeId, bytes: &[u8]) {
+        let Some(fetch) = self.tags.missing.get_mut(subject) else { return };
         let hash = *blake3::hash(bytes).as_bytes();
-        if self.tags.missing.get(subject).is_some_and(|missing| missing.0 == hash) {
+        let Some(position) = fetch.hashes.iter().rposition(|wanted| *wanted == hash) else { return };
+        fetch.hashes.drain(..=position);
+        (fetch.attempts, fetch.next_request) = (0, self.clock.now);
+        if fetch.hashes.is_empty() {
             self.tags.missing.remove(subject);
-            self.tags.known.insert(*subject, (hash, Tags::decode(bytes).unwrap_or_default()));
-            self.record_local_change(subject);
+        } else {
+            self.wake_fetch(self.clock.now);
         }
+        self.store_tags(*subject, hash, Tags::decode(bytes).unwrap_or_default());
+        self.record_local_change(subject);
     }
 }

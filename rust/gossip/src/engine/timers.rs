@@ -88,7 +88,7 @@ impl Alarm {
 }
 
 /// Tolerance for rounding errors of the clock conversion, in seconds, so that a timer is due at its own deadline.
-const ROUNDING: f64 = 1e-6;
+pub(super) const ROUNDING: f64 = 1e-6;
 
 /// Timers of one engine, by the engine's own clock.
 #[derive(Debug, Clone, Default)]

@@ -16,6 +16,7 @@ mod messages;
 mod mutations;
 mod promises;
 mod scenarios;
+mod tags;
 mod time;
 mod twins;
 mod verdicts;
