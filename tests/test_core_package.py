@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 
 import palaver
+import palaver_core
 from harness.command import clean_environ
 from harness.manual import code_blocks
 from harness.namespaces import machine_network
@@ -95,6 +96,22 @@ def test_the_example_of_the_readme_prints_its_broadcast(python: Path) -> None:
     assert run(python, HELLO) == "b'hello'\n"
 
 
+def test_the_package_has_a_description_with_the_example(python: Path) -> None:
+    """`make dist` also runs `twine check --strict`."""
+    (installed,) = distributions(path=[str(site_packages(python))])
+    assert installed.metadata["Description-Content-Type"].startswith("text/markdown")
+    assert HELLO.read_text() in installed.read_text("METADATA")
+
+
+def test_the_examples_and_the_building_blocks_need_only_the_package(python: Path, tmp_path: Path) -> None:
+    """Servers and interactive programs are only imported here. Other tests operate them."""
+    statements = (each for path in HELLO.parent.glob("*.py") for each in ast.walk(ast.parse(path.read_text())))
+    imports = {ast.unparse(each) for each in statements if isinstance(each, ast.Import | ast.ImportFrom)}
+    blocks = [each for each in code_blocks("docs/building-blocks.md", "python") if "sys.argv" not in each]
+    run(python, "-c", "\n".join([*imports, *blocks]), folder=tmp_path)
+    run(python, HELLO.with_name("without_asyncio.py"))
+
+
 def test_the_package_works_without_palaver_and_under_its_own_name(python: Path) -> None:
     run(python, "-P", USER_PROGRAMS, "alone")
 
@@ -110,7 +127,7 @@ def test_the_bindings_name_python_modules_only_through_their_package() -> None:
 def test_the_package_and_its_stub_have_all_names_of_the_core_but_those_of_a_node(python: Path) -> None:
     code = "from palaver_core import *; import palaver_core as core; print((core.__all__, core._native.__all__))"
     exported, compiled = map(set, ast.literal_eval(run(python, "-c", code)))
-    assert exported == set(core.__all__) - NODE_ONLY
+    assert exported == set(palaver_core.__all__) - NODE_ONLY >= set(core.__all__) - NODE_ONLY
     assert compiled == set(_native.__all__) - NODE_ONLY
     stub = ast.parse((site_packages(python) / "palaver_core/_native.pyi").read_text("utf-8"))
     declared = {node.name for node in stub.body if isinstance(node, ast.ClassDef | ast.FunctionDef)}
@@ -130,7 +147,7 @@ def test_both_packages_form_a_cluster_in_one_process_and_are_replaced_independen
     python, other = empty_environment(tmp_path / "venv"), node_wheel(tmp_path)
     with zipfile.ZipFile(other) as node_files, zipfile.ZipFile(wheel) as core_files:
         folders = [{name.partition("/")[0] for name in files.namelist()} for files in (node_files, core_files)]
-    assert folders[0].isdisjoint(folders[1])
+    assert folders[0].isdisjoint({*folders[1], "palaver_core.py"})
     install = ("install", "--no-index", "--no-deps", "--no-compile")
     pip(python, *install, other, wheel)
     pip(python, *install, "--force-reinstall", wheel)

@@ -133,6 +133,7 @@ def main() -> None:
     for old in (*out.glob("palaver*-*"), *out.glob("SHA256SUMS")):
         old.unlink()
     build(out, triples)
+    run(BIN / "twine", "check", "--strict", *out.glob("palaver_*-*"))
     (wheel,), (core_wheel,) = (out.glob(f"{name}-*_{own}.whl") for name in PROJECTS)
     run(BIN / "pytest", "tests/test_core_package.py", "-m", "not release", PALAVER_CORE_WHEEL=str(core_wheel))
     test_wheel_install(wheel, out)

@@ -2,7 +2,7 @@ import asyncio
 import os
 from tempfile import TemporaryDirectory
 
-from palaver.core import AsyncCluster
+from palaver_core import AsyncCluster
 
 
 async def main(directory):

@@ -1,7 +1,7 @@
 import socket
 import sys
 
-from palaver.core import MembershipTable
+from palaver_core import MembershipTable
 
 name, port, other = sys.argv[1:]
 peer = "127.0.0.1", int(other)

@@ -1,8 +1,17 @@
 import asyncio
 from tempfile import TemporaryDirectory
 
-from palaver.cluster import BootstrapConfig, Cluster, DiagnosticTool, UdpTransport
-from palaver.core import FailureDetector, MembershipTable, ProductionNode, StateStore, WriteAheadLog
+from palaver_core import (
+    BootstrapConfig,
+    Cluster,
+    DiagnosticTool,
+    FailureDetector,
+    MembershipTable,
+    ProductionNode,
+    StateStore,
+    UdpTransport,
+    WriteAheadLog,
+)
 
 
 class FirstPeer:

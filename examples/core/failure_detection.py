@@ -1,4 +1,4 @@
-from palaver.core import FailureDetector
+from palaver_core import FailureDetector
 
 detector = FailureDetector(threshold=8.0)
 for second in range(10):

@@ -3,7 +3,7 @@ import os
 import sys
 from contextlib import suppress
 
-from palaver.core import AsyncCluster, BroadcastReceived, BroadcastsLost, ViewChanged
+from palaver_core import AsyncCluster, BroadcastReceived, BroadcastsLost, ViewChanged
 
 
 async def answer(origin, payload):

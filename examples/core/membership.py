@@ -1,4 +1,4 @@
-from palaver.cluster import GossipMessage, ProductionNode
+from palaver_core import GossipMessage, ProductionNode
 
 dia, eva = ProductionNode("dia"), ProductionNode("eva")
 assert eva.node_id in dia.membership.merge(eva.membership.snapshot())

@@ -1,4 +1,4 @@
-from palaver.core import MembershipTable
+from palaver_core import MembershipTable
 
 mine, yours = MembershipTable("mine"), MembershipTable("yours")
 yours.update("carol", incarnation=3, status="suspect", now=1.0)

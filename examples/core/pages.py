@@ -2,7 +2,7 @@ import asyncio
 import os
 import sqlite3
 
-from palaver.core import AsyncCluster, BroadcastReceived, BroadcastsLost, StreamInterrupted, ViewChanged
+from palaver_core import AsyncCluster, BroadcastReceived, BroadcastsLost, StreamInterrupted, ViewChanged
 
 ADDRESSES = [f"127.0.0.1:{port}" for port in range(7946, 7954)]
 database = sqlite3.connect("pages.db", isolation_level=None)

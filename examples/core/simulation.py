@@ -1,5 +1,4 @@
-from palaver.cluster import Cluster, DiagnosticTool, MetricsExporter, NodeMetadata, ProductionNode
-from palaver.core import MessageReceived
+from palaver_core import Cluster, DiagnosticTool, MessageReceived, NodeMetadata, ProductionNode
 
 cluster = Cluster()
 ada, ben, cem = (ProductionNode(name, metadata=NodeMetadata("eu", "eu-1"), now=0.0) for name in ("ada", "ben", "cem"))
@@ -16,4 +15,4 @@ for second in range(5, 40):
 assert MessageReceived(ada.node_id, b"hello") in ben.drain()
 assert ada.membership[cem.node_id][1] == "dead"
 assert cem.node_id in str(DiagnosticTool(ada.metrics).report_failures())
-assert b"palaver_gossip_probes_total" in MetricsExporter(ada.metrics).export()
+assert ada.metrics.counters["probes"] > 0

@@ -1,6 +1,6 @@
 from selectors import EVENT_READ, DefaultSelector
 
-from palaver.core import BroadcastReceived, ClusterDriver, KeyManager
+from palaver_core import BroadcastReceived, ClusterDriver, KeyManager
 
 with ClusterDriver(KeyManager()) as reader, DefaultSelector() as selector:
     reader.start("127.0.0.1:0")

@@ -3,7 +3,7 @@ import sqlite3
 from contextlib import closing
 from threading import Lock
 
-from palaver.core import BlockingCluster, BroadcastReceived, BroadcastsLost, StreamInterrupted, ViewChanged
+from palaver_core import BlockingCluster, BroadcastReceived, BroadcastsLost, StreamInterrupted, ViewChanged
 
 ADDRESSES = [f"127.0.0.1:{port}" for port in range(7946, 7954)]
 cache, lock = {}, Lock()

@@ -14,6 +14,7 @@ __all__ = ["build_sdist", "build_wheel", "get_requires_for_build_wheel", "prepar
 
 PROJECT: Final = Path(__file__).resolve().parent
 NODE_ONLY: Final = "# The package palaver-core omits the rest of this file."
+CORE_ONLY: Final = "# The package palaver-core adds the rest of this file."
 OUTSIDE_IMPORT: Final = re.compile(r"\bfrom palaver\.((?:\w+\.)*(\w+)) import")
 """Import from a module outside `palaver.core`. The generated package gets a private copy of that module."""
 
@@ -29,6 +30,8 @@ def generate_package(source: Path, package: Path) -> None:
         if origins.setdefault(name, path) != path:
             raise RuntimeError(f"both {origins[name]} and {path} would become {package / name}")
         text = path.read_text("utf-8").partition(NODE_ONLY)[0]
+        if name == "__init__.py":
+            text += source.with_name("palaver_core.py").read_text("utf-8").partition(CORE_ONLY)[2]
         text = re.sub(r'\bpalaver[./]core\b|(?<=getLogger\(")palaver\b', package.name, text)
         imported = {
             (source / f"{module.replace('.', '/')}.py", f"_{stem}.py") for module, stem in OUTSIDE_IMPORT.findall(text)

@@ -52,6 +52,7 @@ def alone() -> None:
     for module in pkgutil.iter_modules(palaver_core.__path__):
         importlib.import_module(f"palaver_core.{module.name}")
     use_modules_that_the_library_imports(palaver_core)
+    assert "palaver-rtc" in str(raised(exec, "from palaver_core import MetricsExporter"))
     assert "palaver.core" not in str(raised(getattr, palaver_core.KeyManager(), "missing"))
     assert {name.partition(".")[0] for name in logging.root.manager.loggerDict if "palaver" in name} == {"palaver_core"}
 

@@ -12,10 +12,11 @@ from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
 from palaver.doctor.nats import check_cluster_subjects
 from palaver.errors import SettingsError
-from palaver.gossip.bootstrap import Address, BootstrapConfig, other_nodes
+from palaver.gossip.bootstrap import Address, BootstrapConfig
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.identity import IDENTITY_FILE, Credentials, IdentityStore, check_invitation
 from palaver.gossip.manager import format_address
+from palaver.gossip.seed_filter import other_nodes
 from palaver.net.outgoing import is_loopback
 from palaver.node.expiry import WARNING_SECONDS
 from palaver.settings import ClusterSettings

@@ -17,8 +17,9 @@ from palaver.doctor.cluster import (
     reachable_seeds,
 )
 from palaver.doctor.finding import Finding, warning
-from palaver.gossip.bootstrap import BootstrapConfig, other_nodes
+from palaver.gossip.bootstrap import BootstrapConfig
 from palaver.gossip.manager import format_address
+from palaver.gossip.seed_filter import other_nodes
 from palaver.rooms.event_ids import SLOTS
 from palaver.settings import ClusterSettings
 from palaver.tasks import run_in_daemon_thread

@@ -316,7 +316,11 @@ class WebSocketConnection(Outbox):
 
     tls: TlsTransport | None
 
-    def __new__(cls, table: ConnectionTable, *_: object) -> Self:
+    def __new__(cls, table: ConnectionTable | None = None, *_: object, **_named: object) -> Self:
+        if table is None or not hasattr(table, "outboxes"):
+            raise TypeError(
+                "WebSocketConnection is not constructed directly: use `await gateway.accept()` of a ClientGateway"
+            )
         return super().__new__(cls, table.outboxes)
 
     def __init__(

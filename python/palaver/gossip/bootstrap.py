@@ -10,10 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from palaver.errors import SettingsError
-from palaver.net.outgoing import is_loopback
-from palaver.settings.addresses import ANY_ADDRESS, host_addresses
-from palaver.settings.cluster_rules import parse_advertised, parse_seed
-from palaver.settings.keys import read_text
+from palaver.net.host_and_port import parse_seed
+from palaver.text.text_files import read_text
 
 MAX_SEEDS: Final = 64
 """Maximum number of seeds that the engine contacts (EngineConfig::MAX_SEEDS)."""
@@ -108,17 +106,3 @@ class BootstrapConfig:
                 continue
             lines = (line.partition("#")[0].strip() for line in text.splitlines())
             yield from filter(None, lines)
-
-
-def other_nodes(seeds: Iterable[Address], bound: str, advertised: str) -> list[Address]:
-    """Return the seeds that do not lead to the node itself. `bound` and `advertised` are the node's addresses as host:port."""
-    own = {address for text in (bound, advertised) if (address := parse_advertised(text)) is not None}
-    bound_host, bound_port = parse_advertised(bound) or ("", None)
-
-    def is_own(host: str, port: int) -> bool:
-        if (host, port) in own:
-            return True
-        is_served = bound_host == "::" or (bound_host in ANY_ADDRESS and ":" not in host)
-        return is_served and port == bound_port and (is_loopback(host) or host in host_addresses())
-
-    return [seed for seed in seeds if not is_own(*seed)]

@@ -5,8 +5,7 @@ from __future__ import annotations
 from palaver.core import ArgumentError, ClusterDriver, Member, Node, ProductionNode, Status
 from palaver.gossip.bootstrap import MAX_SEEDS, Address, check_address
 from palaver.gossip.cluster import LATEST, Cluster, find_node
-from palaver.settings.addresses import url_host
-from palaver.settings.cluster_rules import parse_seed
+from palaver.net.host_and_port import parse_seed, url_host
 
 
 class ClusterManager:

@@ -20,11 +20,12 @@ from msgspec import Struct
 
 from palaver.core import ClusterDriver, CoreError, DecodeError, NodeMetadata, StoppedError, events
 from palaver.errors import StartError
-from palaver.gossip.bootstrap import Address, BootstrapConfig, other_nodes
+from palaver.gossip.bootstrap import Address, BootstrapConfig
 from palaver.gossip.credential_keeper import NodeCredentialManager, log_notice_error
 from palaver.gossip.journal import EventJournal, log_entries
 from palaver.gossip.manager import ClusterManager, format_address
 from palaver.gossip.notice import is_notice
+from palaver.gossip.seed_filter import other_nodes
 from palaver.net.listening import explain_bind_error
 from palaver.observe import MetricsTracker, member_names
 from palaver.settings.cluster_rules import parse_advertised

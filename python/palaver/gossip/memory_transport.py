@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import count
 from weakref import WeakValueDictionary
 
+from palaver.construction import obtained_by
 from palaver.gossip.transport import DatagramTransport, Inbox
 
 
@@ -25,6 +26,7 @@ class MemoryNetwork:
             transport._receive_datagram(source, payload)
 
 
+@obtained_by("use `MemoryNetwork().transport(node_id)`")
 class MemoryTransport(DatagramTransport):
     """Datagram transport of one node over a MemoryNetwork."""
 

@@ -12,7 +12,7 @@ import struct
 from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, Self
 
 from palaver.core import CoreError, GossipMessage
 from palaver.core.payloads import MARKER, decode_payload, encode_payload
@@ -39,6 +39,11 @@ class TransportError(PalaverError):
 
 class Transport(Protocol):
     """Datagram transport between this node and the peers that were added with `add_peer`."""
+
+    def __new__(cls, *_arguments: object, **_named: object) -> Self:
+        if cls is Transport:
+            raise TypeError("Transport is an interface: use `await UdpTransport.open(node_id)`, or a MemoryNetwork")
+        return super().__new__(cls)
 
     @property
     def node_id(self) -> str: ...

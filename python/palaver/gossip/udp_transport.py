@@ -9,10 +9,11 @@ from contextlib import suppress
 from socket import AF_INET, AF_INET6, IPPROTO_IP, IPPROTO_IPV6, SOCK_DGRAM, inet_ntop, inet_pton
 from typing import Final
 
+from palaver.construction import obtained_by
 from palaver.gossip.bootstrap import check_address
 from palaver.gossip.transport import MAX_PAYLOAD_BYTES, DatagramTransport, Inbox, TransportError
+from palaver.net.host_and_port import ANY_ADDRESS
 from palaver.net.platform import IP_PKTINFO, IPV6_RECVPKTINFO
-from palaver.settings.addresses import ANY_ADDRESS
 
 PKTINFO_BYTES: Final = 20
 """Size of the ancillary data with a datagram's local address, in bytes. Fits IPV6_PKTINFO and the smaller IP_PKTINFO."""
@@ -20,6 +21,7 @@ MAX_DATAGRAMS_PER_READ: Final = 64
 """Maximum number of datagrams that are read before other tasks of the event loop run."""
 
 
+@obtained_by("use `await UdpTransport.open(node_id)`")
 class UdpTransport(DatagramTransport):
     """Transport (palaver.gossip.transport) over UDP. Create one with `open`.
 

@@ -17,9 +17,10 @@ from typing import Final
 
 from palaver.core import CoreError, StoppedError, events
 from palaver.errors import SettingsError
-from palaver.gossip.bootstrap import Address, other_nodes
+from palaver.gossip.bootstrap import Address
 from palaver.gossip.manager import format_address
 from palaver.gossip.member import ClusterMember, Vitals
+from palaver.gossip.seed_filter import other_nodes
 from palaver.links.identity_query import IdentityAnswer, IdentityQueries
 from palaver.links.port import NodeIncarnation
 from palaver.settings import ClusterSettings

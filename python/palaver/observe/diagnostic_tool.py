@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import time
-from typing import Final
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
 
-from msgspec import Struct
-
+from palaver.core.metrics_tracker import MetricsTracker
 from palaver.core.node_views import NodeMetrics
-from palaver.observe.metrics_tracker import MetricsTracker
 
 LATE_INTERVALS: Final = 3.0
 """Silence after which a member counts as late, in multiples of its average heartbeat interval. Corresponds to φ ≈ 1.3 in a
@@ -23,7 +22,8 @@ QUIET_SHARE: Final = 0.1
 """Fraction of the average number of gossip exchanges below which a member is reported."""
 
 
-class DiagnosticReport(Struct, frozen=True):
+@dataclass(frozen=True)
+class DiagnosticReport:
     """Verdict and findings about one aspect of the cluster's health: gossip activity, failures or heartbeats."""
 
     subject: str
@@ -96,3 +96,16 @@ def _members(count: int) -> str:
 
 def _times(count: int) -> str:
     return "once" if count == 1 else f"{count} times"
+
+
+# The package palaver-core omits the rest of this file.
+if not TYPE_CHECKING:  # programs of earlier releases may pass a report to the functions of msgspec.structs
+    from msgspec import defstruct
+
+    DiagnosticReport = defstruct(
+        "DiagnosticReport",
+        [("subject", str), ("healthy", bool), ("findings", tuple[str, ...])],
+        module=__name__,
+        namespace={"__doc__": DiagnosticReport.__doc__, "__str__": DiagnosticReport.__str__},
+        frozen=True,
+    )

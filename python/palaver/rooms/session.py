@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeVar
 import msgspec
 from msgspec import Struct
 
+from palaver.construction import part_of_node
 from palaver.native import EventLogTail, RoomEventListener
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import BINARY, JSON, MSGPACK, TEXT, Codec, codec_of, data_frame
@@ -231,6 +232,7 @@ def _remove_from(groups: dict[str, dict[int, SignalingSession]], name: str, sess
         del groups[name]
 
 
+@part_of_node("node.sessions.get_active_sessions()")
 class SignalingSession(RoomEventListener):
     """State of one client, with the position of the client in the room's event log.
 

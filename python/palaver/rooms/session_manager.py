@@ -13,6 +13,7 @@ from zlib import crc32
 
 from msgspec import Struct
 
+from palaver.construction import part_of_node
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mix
@@ -304,6 +305,7 @@ class JoinMessage(Protocol):
     def method(self) -> str: ...
 
 
+@part_of_node("node.sessions")
 class SessionManager:
     """Owner of all rooms and sessions of a node.
 

@@ -12,6 +12,8 @@ from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from palaver.errors import StartError
+from palaver.net.host_and_port import ANY_ADDRESS as ANY_ADDRESS
+from palaver.net.host_and_port import url_host as url_host
 
 
 class InvalidSetting(NamedTuple):
@@ -31,7 +33,6 @@ def invalid_value(path: str, rule: str, value: str, *, index: int | None = None,
 
 # --- addresses of this machine ---
 
-ANY_ADDRESS: Final = ("0.0.0.0", "::")  # noqa: S104 - only compared with, never bound
 LOOPBACK: Final = "127.0.0.1"
 LOCAL_HOSTS: Final = (LOOPBACK, "localhost", "::1")
 _UNASSIGNED_ADDRESSES: Final = ("192.0.2.1", "2001:db8::1")
@@ -68,11 +69,6 @@ def local_address(address: tuple[str, int]) -> str:
     """Return host:port for clients on this machine. An address for all interfaces is replaced by loopback."""
     host, port = address[:2]
     return f"{url_host(LOOPBACK if host in ANY_ADDRESS else host)}:{port}"
-
-
-def url_host(host: str) -> str:
-    """Return the host as part of a URL, with brackets around an IPv6 address (RFC 3986 § 3.2.2)."""
-    return f"[{host}]" if ":" in host else host
 
 
 @lru_cache(maxsize=4096)

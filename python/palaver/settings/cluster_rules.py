@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from typing import Final
 from unicodedata import category
 
+from palaver.net.host_and_port import parse_seed as parse_seed
 from palaver.settings.addresses import InvalidSetting, invalid_value, is_address
-from palaver.settings.groups import DEFAULT_PORT, ClusterSettings, Settings
+from palaver.settings.groups import ClusterSettings, Settings
 from palaver.settings.keys import MIN_SECRET_BYTES, normalize_secret, public_key_error
 
 _NAME = re.compile(r"[!-~]{1,64}\Z")
@@ -21,7 +22,6 @@ ADMISSION_ADVICE: Final = (
     'one that was invited before needs cluster.admission = "authorities", or its state directory (PALAVER_STATE_DIR)'
 )
 """Advice in the error for a cluster that would admit any node although other machines can reach its gossip address."""
-_SEED = re.compile(r"(?:\[(?P<six>[0-9A-Fa-f:.]+)\]|(?P<host>[^\s:\[\]/]+))(?::(?P<port>[0-9]{1,5}))?")
 
 
 def is_cluster_name(text: str) -> bool:
@@ -81,19 +81,6 @@ def broken_secret_rules(settings: Settings) -> Iterator[InvalidSetting]:
     if cluster.admission == "keys":
         message = f"{path} and cluster.admission by keys exclude each other: keep the one that the other nodes use"
         yield InvalidSetting(("cluster.admission", path), message)
-
-
-def parse_seed(entry: str) -> tuple[str, int]:
-    """Parse `host`, `host:port` or `[IPv6]:port`. Raises ValueError with the violated rule."""
-    match = _SEED.fullmatch(entry)
-    if match is None:
-        raise ValueError(f"a seed is host:port or [IPv6]:port, not {entry!r}")
-    port = int(match["port"] or DEFAULT_PORT)
-    if not 1 <= port <= 65535:
-        raise ValueError(f"the port of a seed is from 1 to 65535, not {port}")
-    if match["six"] is not None:
-        ipaddress.IPv6Address(match["six"])
-    return match["six"] or match["host"], port
 
 
 def broken_record_rules(settings: Settings) -> Iterator[InvalidSetting]:

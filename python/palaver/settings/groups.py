@@ -10,6 +10,8 @@ from urllib.parse import urlsplit
 
 from msgspec import Meta, Struct, field
 
+from palaver.net.host_and_port import DEFAULT_PORT as DEFAULT_PORT
+
 SECRET: Final = Meta(extra={"secret": True})
 """Annotation for a setting whose value must never be printed."""
 Secret = Annotated[str, SECRET]
@@ -558,10 +560,6 @@ def _host(url: str) -> str:
         return parts.hostname or ""
     except ValueError:  # invalid URL, reported by palaver.settings.remarks
         return ""
-
-
-DEFAULT_PORT: Final = 7882
-"""Default port for gossip, also for seeds that are given without a port."""
 
 
 class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):

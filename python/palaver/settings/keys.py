@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import fcntl
-import json
 import os
 import re
 import secrets
@@ -19,46 +18,13 @@ from palaver.settings.groups import Settings
 from palaver.text.shared_secrets import MIN_SECRET_BYTES as MIN_SECRET_BYTES
 from palaver.text.shared_secrets import normalize_secret as normalize_secret
 from palaver.text.shared_secrets import secret_variants
+from palaver.text.text_files import MAX_FILE_BYTES as MAX_FILE_BYTES
+from palaver.text.text_files import TextFileError as TextFileError
+from palaver.text.text_files import decode as decode
+from palaver.text.text_files import read_text as read_text
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
-
-
-# --- text files ---
-
-MAX_FILE_BYTES: Final = 1 << 20
-"""Maximum size of a settings, secret or scenario file, in bytes. A file with all settings has 10 KiB."""
-
-
-class TextFileError(ValueError):
-    """Error for a text file that cannot be read or parsed. The caller prefixes the file's name; `line` is the line, if known."""
-
-    def __init__(self, message: str, line: int | None = None) -> None:
-        super().__init__(message)
-        self.line = line
-
-
-def read_text(path: Path, max_bytes: int = MAX_FILE_BYTES) -> str:
-    """Read a text file in UTF-8, UTF-16 or UTF-32. Raises TextFileError."""
-    try:
-        with path.open("rb") as file:
-            raw = file.read(max_bytes + 1)
-        if len(raw) > max_bytes:
-            raise TextFileError(f"is larger than {max_bytes} bytes")
-        return decode(raw)
-    except OSError as error:
-        raise TextFileError(f"cannot be read: {error.strerror or error}") from error
-    except UnicodeDecodeError as error:
-        line = raw.count(b"\n", 0, error.start) + 1
-        raise TextFileError("is not UTF-8: save it in that encoding", line) from None
-
-
-def decode(raw: bytes) -> str:
-    """Decode text in UTF-8, UTF-16 or UTF-32, and remove the byte-order mark.
-
-    PowerShell's `>` writes UTF-16. Raises UnicodeDecodeError.
-    """
-    return raw.decode(json.detect_encoding(raw))
 
 
 # --- keys that verify tokens ---

@@ -12,6 +12,7 @@ from typing import Final, Literal, NoReturn, get_args
 import msgspec
 from msgspec import Struct
 
+from palaver.construction import part_of_node
 from palaver.native import RateLimit
 from palaver.observe.logs import remove_secrets
 from palaver.protocol.close_codes import CloseCode
@@ -170,6 +171,7 @@ class RequestBudget(Struct, frozen=True):
     """State shared by all viewers of one token or guests of one invitation, who can choose new identities at will."""
 
 
+@part_of_node("node.admission")
 class AdmissionController:
     """Admission of requests by rate, session state and grants, and of joins by the work that already waits.
 

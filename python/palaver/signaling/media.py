@@ -15,6 +15,7 @@ from functools import lru_cache, partial
 from itertools import chain, islice
 from typing import Any, Final, Protocol, TypeVar
 
+from palaver.construction import part_of_node
 from palaver.native import first_bad_sdp_line
 from palaver.protocol.errors import ExceededLimit, NodeBusyError, ProtocolError, optional_data
 from palaver.protocol.events import ConsumerLayers
@@ -111,6 +112,7 @@ MEDIA_RESTART_SECONDS: Final = 120.0
 """Time after the loss of the last media node in which new rooms wait for one instead of becoming peer to peer, in seconds."""
 
 
+@part_of_node("node.streams")
 @dataclass(eq=False, repr=False)
 class StreamRouter:
     """Assignment of participants to media nodes. A participant gets a media node when it first needs one, and keeps it."""

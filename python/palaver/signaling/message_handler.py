@@ -14,6 +14,7 @@ from typing import Any, Final, cast
 import msgspec
 from msgspec import UNSET, Raw, Struct
 
+from palaver.construction import part_of_node
 from palaver.observe import Histogram
 from palaver.observe.histogram import JOIN_SECONDS
 from palaver.observe.logs import trace_context
@@ -85,6 +86,7 @@ _DICT_KEYS: Final = ("sender", "method", "params", "jsonrpc", "id")
 _MessageOrCaller = MessageOrDict | ClientConnectionState | None
 
 
+@part_of_node("node.message_handler")
 @dataclass(eq=False, repr=False, kw_only=True)
 class SignalingMessageHandler:
     """Entry point for client messages.

@@ -10,6 +10,7 @@ from typing import Any, Final, Protocol
 import msgspec
 from msgspec import UNSET, Raw, Struct
 
+from palaver.construction import part_of_node
 from palaver.native import FastPath, FastPathContext
 from palaver.observe import Histogram
 from palaver.observe.histogram import REQUEST_SECONDS
@@ -44,6 +45,7 @@ _APP_METHOD: Final = Method("App", Params, dict, "Call the application.", copied
 """Table row of every method of an application. AppMethod decodes the params, and admin operations replicate their own changes."""
 
 
+@part_of_node("node.router")
 class SignalingRouter:
     """Table of a node's methods, which directs each request to its handler."""
 

@@ -11,7 +11,8 @@ from palaver.cluster import BootstrapConfig, ClusterManager, ClusterMember
 from palaver.core import ArgumentError, ClusterDriver, KeyManager
 from palaver.errors import SettingsError
 from palaver.gossip import member
-from palaver.gossip.bootstrap import MAX_SEEDS, other_nodes
+from palaver.gossip.bootstrap import MAX_SEEDS
+from palaver.gossip.seed_filter import other_nodes
 from palaver.settings.addresses import host_addresses
 from palaver.settings.groups import ClusterSettings
 

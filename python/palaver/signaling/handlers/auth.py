@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, get_args
 
+from palaver.construction import part_of_node
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import MAX_BATCH, MAX_NESTING
 from palaver.protocol.errors import ProtocolError
@@ -54,6 +55,7 @@ _ACTION_GRANTS: Final[dict[str, RequiredGrant]] = {"subscribe": "canSubscribe", 
 """Required grant for each action of validateToken that depends on nothing but that grant."""
 
 
+@part_of_node("node.router.route(message)")
 @dataclass(eq=False, repr=False, kw_only=True)
 class AuthHandler:
     """Handler of `auth`, `validateToken` and `refreshToken`, which also authenticates handshakes and joins."""

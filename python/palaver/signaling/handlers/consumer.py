@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from palaver.construction import part_of_node
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.methods.consumer import (
     ConsumerBatchItem,
@@ -31,6 +32,7 @@ DEFAULT_CODECS: Final = {"audio": "opus", "video": "VP8", "data": ""}
 """Codec that is assumed for a producer that has declared none, by kind."""
 
 
+@part_of_node("node.router.route(message)")
 @dataclass(eq=False, repr=False)
 class ConsumerHandler:
     """Handler of the requests about consumers."""

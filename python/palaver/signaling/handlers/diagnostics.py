@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from palaver.construction import part_of_node
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ExceededLimit, ProtocolError
@@ -30,6 +31,7 @@ _CLOSE_CODES: Final = {
 }
 
 
+@part_of_node("node.router.route(message)")
 @dataclass(eq=False, repr=False, kw_only=True)
 class DiagnosticsHandler:
     """Handler of `debugPing`, `traceEvent` and `chaosInject`."""

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, Literal
 
+from palaver.construction import part_of_node
 from palaver.observe.connection_outcomes import PEER_REPORT_SECONDS, Attempt, ConnectionOutcomes
 from palaver.observe.logs import remove_secrets
 from palaver.protocol.errors import ProtocolError
@@ -60,6 +61,7 @@ MAX_LOGGED_ERRORS: Final = 10
 Advice = Literal["ice_restart", "turn_tls", "rejoin", "none"]
 
 
+@part_of_node("node.router.route(message)")
 @dataclass(eq=False, repr=False)
 class MediaControlHandler:
     """Handler of mutes, and of clients' reports about their media."""

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from msgspec import UNSET
 
+from palaver.construction import part_of_node
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.producer import (
     ChangedFlagResult,
@@ -27,6 +28,7 @@ from palaver.signaling.message import Message
 from palaver.signaling.router import HandlerMethod
 
 
+@part_of_node("node.router.route(message)")
 class ProducerHandler:
     def __init__(self, publishing: ProducerManager) -> None:
         self._publishing = publishing

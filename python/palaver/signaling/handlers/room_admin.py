@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 
+from palaver.construction import part_of_node
 from palaver.protocol.methods.room_admin import (
     KickUser,
     KickUserResult,
@@ -23,6 +24,7 @@ from palaver.signaling.router import HandlerMethod
 from palaver.signaling.write_queue import Change, Deferred
 
 
+@part_of_node("node.router.route(message)")
 class RoomAdminHandler:
     def __init__(self, administration: ModerationService) -> None:
         self._administration = administration

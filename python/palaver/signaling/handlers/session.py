@@ -11,6 +11,7 @@ from typing import Final, Protocol
 from msgspec import Raw
 from msgspec.structs import replace
 
+from palaver.construction import part_of_node
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError, optional_data
 from palaver.protocol.joins import JoinAuthorizationRequest
@@ -105,6 +106,7 @@ class JoinAuthenticator(Protocol):
     invitations: Invitations
 
 
+@part_of_node("node.router.route(message)")
 @dataclass(eq=False, repr=False, kw_only=True)
 class SessionHandler:
     """Handler of joins, leaves, heartbeats and `roomInfo`."""

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from palaver.construction import part_of_node
 from palaver.protocol.errors import ExceededLimit, ProtocolError, stale_generation
 from palaver.protocol.events import TransportIce, TransportRestart
 from palaver.protocol.methods.session import EMPTY, Empty
@@ -57,6 +58,7 @@ MediaRequest = Callable[[MediaNode, SfuTransportId], Awaitable[SdpWithConsumerMi
 """Function that asks a media node for an SDP answer or offer on a transport."""
 
 
+@part_of_node("node.router.route(message)")
 @dataclass(eq=False, repr=False)
 class TransportHandler:
     """Handler of the requests that negotiate transports and peer-to-peer connections."""
