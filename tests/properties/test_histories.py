@@ -59,6 +59,7 @@ RARE_SEEDS = {
     "a thawed home has an old request of a suspended session": 5042,
     "only another member has recently reached the session's owner": 5136,
     "a restarted node claims a room while its link with the replica's holder is replaced": 5766,
+    "a resume arrives between the new link with the other owner and its list of rooms": 8563,
     "an abandoned socket follows the room before a resume is answered": 9059,
 }
 

@@ -86,8 +86,9 @@ class NodeRoster:
         """Whether this node and its linked members are in more than one region."""
         self.lost_at: dict[str, float] = {}
         """Times at which links ended, by node id, for unreachable nodes that may still own rooms."""
-        self._returning: set[NodeIncarnation] = set()
-        """Lost members that have a new link, and have sent no status yet. They count as lost again if that link ends."""
+        self.returning: dict[str, float] = {}
+        """Former entries of `lost_at` whose nodes have a new link, but have not sent their status and their rooms yet. These nodes
+        count as lost again if that link ends."""
         self._linked_at: dict[NodeIncarnation, float] = {}
         self._relink_deadlines: dict[str, float] = {}
         """Times until which a new link is expected, by node id."""
@@ -284,8 +285,8 @@ class NodeRoster:
     def linked(self, member: NodeIncarnation) -> None:
         self._statuses[member] = UNANNOUNCED
         self._linked_at[member] = self.clock()
-        if self.lost_at.pop(member.node, None) is not None:
-            self._returning.add(member)
+        if (lost_at := self.lost_at.pop(member.node, None)) is not None:
+            self.returning[member.node] = lost_at
         self.closed_at.pop(member.node, None)
         self._relink_deadlines.pop(member.node, None)
         self.refused.discard(member.node)
@@ -303,9 +304,9 @@ class NodeRoster:
         if is_young and member.node not in self.refused:
             self._relink_deadlines[member.node] = self.clock() + RELINK_SECONDS
         is_closed = has_ended and not is_young
-        if self._statuses.pop(member).weight or member in self._returning:
+        if self._statuses.pop(member).weight or member.node in self.returning:
             (self.closed_at if is_closed else self.lost_at)[member.node] = self.clock()
-        self._returning.discard(member)
+        self.returning.pop(member.node, None)
         new_since = max(self._linked_at.pop(member), self.clock() - NEW_MEMBER_SECONDS)
         if has_ended:
             self._slotless.discard(member.node)
@@ -327,7 +328,7 @@ class NodeRoster:
         self.links.send(member, wire.encode(replace(self._own_status, lost_nodes=ages)))
 
     def update_status(self, member: NodeIncarnation, status: wire.NodeStatus) -> None:
-        self._returning.discard(member)
+        self.returning.pop(member.node, None)
         if status.lost_nodes:
             for node in status.lost_nodes.keys() - self.statuses.keys():
                 self.lost_at[node] = max(self.lost_at.get(node, -math.inf), self.clock() - status.lost_nodes[node])

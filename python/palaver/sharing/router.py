@@ -637,7 +637,9 @@ class DeferredRoomRouter:
         is_cut_off_since_start = router.started_at > since and (
             router.majority.is_minority or bool(router.roster.missing)
         )
-        lost = router.roster.lost_at | (router.roster.closed_at if counts_closed_links else {})
+        lost = (
+            router.roster.lost_at | router.roster.returning | (router.roster.closed_at if counts_closed_links else {})
+        )
         return is_cut_off_since_start or any(lost_at >= since for lost_at in lost.values())
 
     def may_have_cut_off_clients(self, since: float) -> bool:
