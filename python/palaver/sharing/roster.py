@@ -87,8 +87,8 @@ class NodeRoster:
         self.lost_at: dict[str, float] = {}
         """Times at which links ended, by node id, for unreachable nodes that may still own rooms."""
         self.returning: dict[str, float] = {}
-        """Former entries of `lost_at` whose nodes have a new link, but have not sent their status and their rooms yet. These nodes
-        count as lost again if that link ends."""
+        """Former entries of `lost_at` whose nodes have a new link, but have not sent their status and their rooms yet. These
+        nodes count as lost again if that link ends."""
         self._linked_at: dict[NodeIncarnation, float] = {}
         self._relink_deadlines: dict[str, float] = {}
         """Times until which a new link is expected, by node id."""

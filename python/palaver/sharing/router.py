@@ -319,7 +319,7 @@ class RoomRouter:
         is_new = self.started_at > since and not self.majority.voter.record.has_joined
         if is_new and self.majority.has_unreachable_voter:
             return True
-        return any(lost_at > since for lost_at in self.roster.lost_at.values())
+        return any(lost_at > since for lost_at in (self.roster.lost_at | self.roster.returning).values())
 
     @property
     def clock_skew(self) -> float:

@@ -625,3 +625,17 @@ def test_merged_message_seems_no_older_than_a_stale_copy_of_its_predecessor() ->
     parted.mend()
     start, stop = parted.people["ben here"].take("message")
     assert stop["at"] < start["at"] <= stop["firstAt"]
+
+
+def test_an_unknown_session_stays_retryable_until_a_returning_node_has_sent_its_rooms() -> None:
+    cluster = Cluster("a", "b")
+    cluster.enter_at("a", "ada")
+    cluster.partition(["a"], ["b"])
+    cluster.advance(CUT_SECONDS)
+    router = cluster.nodes["a"].router
+    cluster.heal_partition()
+    while not router.roster.members:
+        cluster.clock.step()
+    assert router.has_recent_loss
+    cluster.advance(1.0)
+    assert not router.has_recent_loss
