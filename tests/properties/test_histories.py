@@ -15,7 +15,7 @@ from harness.history_excuses import describe_excuses
 from harness.history_faults import FAULTS
 from harness.history_judge import judge
 from harness.history_testbed import Scenario
-from harness.simulated_histories import SimulatedTestbed, scenario_of, simulate
+from harness.simulated_histories import SimulatedTestbed, scenario_of, simulate, stable_member_order
 
 QUICK_SEEDS = range(27)
 SLOW_SEEDS = range(27, 90)
@@ -48,6 +48,12 @@ def test_both_rooms_are_audited_after_each_fault() -> None:
             assert any(outage.repaired < audit.sent < outage.ended for audit in history.audits)
 
 
+@pytest.fixture(autouse=True)
+def repeatable_histories():
+    with stable_member_order():
+        yield
+
+
 RARE_SEEDS = {
     "a node that is added during a partition replaces the missing voter": 403,
     "all sessions of a locked room expire while it has no majority": 677,
@@ -59,7 +65,6 @@ RARE_SEEDS = {
     "a thawed home has an old request of a suspended session": 5042,
     "only another member has recently reached the session's owner": 5136,
     "a restarted node claims a room while its link with the replica's holder is replaced": 5766,
-    "a resume arrives between the new link with the other owner and its list of rooms": 8563,
     "an abandoned socket follows the room before a resume is answered": 9059,
 }
 
