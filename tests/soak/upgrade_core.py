@@ -12,7 +12,7 @@ import ast
 import os
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +20,7 @@ import pytest
 
 from harness import core_member
 from harness.earlier_release import RELEASE_0_2, chosen_release, earlier_python, is_refused
+from harness.host_network import HostNetwork, needs_hosts
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import ArgumentError, BroadcastReceived, KeyManager, MessageReceived
 from unit.core.conftest import CLUSTER, Make, Node, cluster_of
@@ -143,6 +144,29 @@ def test_bulk_broadcasts_reach_each_release_with_a_cipher_that_it_has(node: Make
     old.evaluate("[driver.broadcast(payload) for payload in received]")
     reader.await_(lambda: len(reader.events(BroadcastReceived)) == 60)
     assert reader.payloads(BroadcastReceived) == payloads * 2
+
+
+@needs_hosts()
+@pytest.mark.skipif(IS_0_2, reason="release 0.2 acknowledges nothing")
+def test_member_of_an_earlier_release_gets_the_broadcasts_from_the_time_when_it_was_dead(
+    node: Make, earlier: StartEarlier
+) -> None:
+    with closing(HostNetwork()) as network:
+        network.add(1)
+        with network.inside(1):
+            origin, *_ = members = cluster_of(*(node() for _ in range(4)))
+            old = earlier(origin)
+        old.await_agreement(*members)
+        port = old.evaluate("driver.address").rpartition(":")[2]
+        chain = "table ip outage { chain c { type filter hook input priority 0;"
+        network.run(1, "nft -f -", chain, f"th dport {port} drop", f"th sport {port} drop", "}", "}")
+        origin.await_(lambda: origin.driver.status(old.node_id) == "dead")
+        payloads = [bytes([number]) * 1_000 for number in range(100)]
+        for payload in payloads:
+            origin.driver.broadcast(payload)
+        origin.driver.flush(TIMEOUT_SECONDS)
+        network.run(1, "nft -f -", "delete table ip outage")
+        origin.await_(lambda: old.evaluate("received") == payloads)
 
 
 @pytest.mark.skipif(not IS_0_2, reason="later releases have direct messages and large broadcasts")

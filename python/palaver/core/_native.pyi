@@ -760,7 +760,7 @@ class ClusterDriver:
 
     With ``subscribe``, the node asks each member where its broadcasts begin, and reports ``Subscribed``. From there on, each
     broadcast arrives or is reported by ``BroadcastsLost`` or ``StreamInterrupted``, even if its sender did not know this node.
-    With ``wait_for_readers``, broadcasts wait for every reachable reader, instead of giving up on one that lags by five seconds.
+    With ``wait_for_readers``, broadcasts wait for every reachable reader, instead of giving up on one that delays the others.
 
     All methods may be called from any thread and release the interpreter lock while waiting. Ctrl-C interrupts the wait of
     ``flush`` and ``leave``; the flush or departure itself continues. Methods raise StoppedError

@@ -22,6 +22,7 @@ from palaver.core.errors import ArgumentError, CapacityError, RequestError, Stop
 from palaver.core.events import (
     BroadcastReceived,
     BroadcastsLost,
+    DeliveryStalled,
     Event,
     Flushed,
     IdentityConflict,
@@ -69,6 +70,7 @@ INCOMPLETE_DEPARTURE: Final = (
     "a cluster member has left before all of its messages were acknowledged and its requests answered"
 )
 """Warning for a departure whose result no caller sees."""
+STALLED_DELIVERY: Final = "messages %s the living member %s do not arrive: open both members' ports for UDP and TCP"
 MAX_HANDLERS: Final = 1024
 """Maximum number of requests that are being answered at once. Further ones are refused."""
 MAX_OTHER_EVENTS: Final = 4096
@@ -506,6 +508,8 @@ class AsyncCluster:
                 return
             case Subscribed():
                 self._is_subscribed = True
+            case DeliveryStalled():
+                log.warning(STALLED_DELIVERY, "from" if event.is_incoming else "to", event.node_id)
             case IdentityConflict():
                 self._has_conflict = True
             case Stopped():

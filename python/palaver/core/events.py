@@ -122,6 +122,18 @@ class MessagesUnconfirmed:
 
 
 @dataclass(frozen=True, slots=True)
+class DeliveryStalled:
+    """Messages between this member and a living one have found no route for five seconds. Their sender keeps trying.
+
+    Reported once for each stall, at both ends.
+    """
+
+    node_id: str
+    is_incoming: bool
+    """Whether the messages are those from the other member to this one."""
+
+
+@dataclass(frozen=True, slots=True)
 class RequestReceived:
     """A member has sent a request. Answer it with ``ClusterDriver.reply`` or ``ClusterDriver.refuse``."""
 
@@ -290,6 +302,7 @@ Event = (
     | StreamInterrupted
     | MessageReceived
     | MessagesUnconfirmed
+    | DeliveryStalled
     | RequestReceived
     | ReplyReceived
     | RequestFailed

@@ -61,6 +61,9 @@ def log_entries(event: events.Event) -> Iterator[LogEntry]:
         case events.BroadcastsLost(count=count):
             message = "broadcasts were lost, because this node was too slow or unreachable"
             yield logging.WARNING, "broadcastsLost", message, {"count": count}
+        case events.DeliveryStalled(node_id=node, is_incoming=is_incoming):
+            message = "broadcasts find no route between this node and a living member"
+            yield logging.WARNING, "deliveryStalled", message, {"member": node, "incoming": is_incoming}
         case events.PartitionSuspected(unreachable=unreachable, members=members):
             message = "a partition is suspected: no member is declared dead"
             fields = {"unreachable": unreachable, "members": members}

@@ -31,6 +31,8 @@ pub(crate) const PAIRWISE: u8 = 2;
 pub(crate) const FLAGS_AT: usize = 4;
 /// Length of the header that all packets have, in bytes.
 pub(crate) const HEAD: usize = 48;
+/// Place of the sender's id in the header.
+pub(crate) const SENDER: std::ops::Range<usize> = 16..32;
 const KEY: usize = 32;
 const SIGNATURE: usize = 64;
 const CONTEXT: &[u8] = b"palaver envelope v1\0";
@@ -70,7 +72,7 @@ impl PacketHeader {
         head[..2].copy_from_slice(&MAGIC);
         (head[2], head[3], head[5]) = (VERSION, self.kind, algorithm);
         head[8..16].copy_from_slice(&self.cluster.0);
-        head[16..32].copy_from_slice(sender.as_bytes());
+        head[SENDER].copy_from_slice(sender.as_bytes());
         head[32..40].copy_from_slice(&self.epoch.to_le_bytes());
         head[40..].copy_from_slice(&self.seq.to_le_bytes());
         head

@@ -68,6 +68,7 @@ fn is_notice(event: &Event) -> bool {
             | Event::Paused(_)
             | Event::IdentityConflict
             | Event::Refused { .. }
+            | Event::DeliveryStalled { .. }
             | Event::JoinProblem { .. }
     )
 }

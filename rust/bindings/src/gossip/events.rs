@@ -111,6 +111,9 @@ fn engine_event(py: Python<'_>, event: Event) -> PyResult<Bound<'_, PyAny>> {
         Event::MessagesUnconfirmed { node, count } => {
             new_object(py, "MessagesUnconfirmed", (id_text(py, &node), count))
         }
+        Event::DeliveryStalled { node, is_incoming } => {
+            new_object(py, "DeliveryStalled", (id_text(py, &node), is_incoming))
+        }
         Event::Request { origin, id, payload, deadline } => {
             new_object(py, "RequestReceived", (id_text(py, &origin), id, payload, deadline.map(Time::seconds)))
         }

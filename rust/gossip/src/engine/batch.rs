@@ -25,8 +25,10 @@ const CONTEXT: &[u8] = b"palaver batch v1\0";
 const HEAD: usize = 26;
 const LENGTH: usize = 2;
 const CONTINUES: u16 = 1 << 15;
-/// Maximum size of a batch without key and signature, in bytes. A signed batch then fits into the gossip buffer as a record.
-const MAX_CONTENT: usize = BroadcastBuffer::MAX_CHANGE - 3 - MIN_BYTES;
+/// Maximum size of a signed batch, in bytes. The batch then fits into the gossip buffer as a record.
+pub(super) const MAX_SIGNED: usize = BroadcastBuffer::MAX_CHANGE - 3;
+/// Maximum size of a batch without key and signature, in bytes.
+const MAX_CONTENT: usize = MAX_SIGNED - MIN_BYTES;
 /// Memory that a stored batch takes beyond its bytes.
 pub(super) const STORAGE_OVERHEAD: usize = 96;
 

@@ -117,6 +117,11 @@ impl BulkWindow {
         }
     }
 
+    /// Forget all that is known about the connection, because the route has changed.
+    pub(super) fn reset(&mut self) {
+        *self = Self { serial: self.serial, echo: self.serial, ..Self::default() };
+    }
+
     /// Forget the messages in flight, so that their batches are sent again.
     fn rewind(&mut self) {
         self.in_flight.clear();

@@ -78,7 +78,7 @@ pub struct EngineConfig {
     /// Whether the node asks each member where its broadcasts begin, and reports [`super::Event::Subscribed`] and
     /// [`super::Event::StreamInterrupted`]. Each start of a member then costs two datagrams.
     pub subscribes: bool,
-    /// Whether broadcasts wait for every reachable reader, however slow. Otherwise, a reader that lags by five seconds loses broadcasts.
+    /// Whether broadcasts wait for every reachable reader, however slow. Otherwise, a reader that delays the others can lose broadcasts.
     pub waits_for_readers: bool,
     /// Protocol switches that only tests and simulations change.
     pub rules: SafetyRuleSwitches,
@@ -92,8 +92,8 @@ impl EngineConfig {
     /// Maximum size of a broadcast that members of release 0.2 can receive, in bytes. It must fit into one datagram.
     pub const MAX_GOSSIPED: usize = 850;
     /// Lowest and highest supported version of the protocol. Version 2 (release 0.3) has logs of messages, and tags. Version 3 is
-    /// that of release 0.4.
-    pub const VERSIONS: (u8, u8) = (1, 3);
+    /// that of release 0.4, and version 4 that of release 0.7.
+    pub const VERSIONS: (u8, u8) = (1, 4);
 
     /// Return the default settings for the cluster with this name and admission policy.
     pub fn new(cluster: &str, admission: AdmissionPolicy) -> Self {

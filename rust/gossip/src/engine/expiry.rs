@@ -97,6 +97,7 @@ impl Engine {
         self.update_cursors(id);
         self.update_subscription(id);
         self.update_tags(id);
+        self.outgoing.witnessed_deaths.remove(id);
         self.incoming.forget(id);
         self.links.forget(id);
         if self.tombstones.len() < self.config.max_members {

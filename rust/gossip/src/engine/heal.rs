@@ -28,9 +28,14 @@ const MAX_WEIGHT: usize = 3;
 const UNIFORM_SHARE: f64 = 0.125;
 
 impl Engine {
-    /// Remember a member that has just died, unless another member has replaced it. Deaths from before this node's start have no order.
+    /// Remember a member that has just died: for the logs, and for healing unless another member has replaced it. Deaths from before this
+    /// node's start have no order.
     pub(super) fn record_loss(&mut self, id: &NodeId) {
-        if !self.is_restoring && !self.seeds.is_joining && self.has_shortfall() {
+        if self.is_restoring || self.seeds.is_joining {
+            return;
+        }
+        self.outgoing.witnessed_deaths.insert(*id);
+        if self.has_shortfall() {
             self.recent_losses.retain(|other| other != id);
             self.recent_losses.push_front(*id);
             self.recent_losses.truncate(MAX_RECENT_LOSSES);

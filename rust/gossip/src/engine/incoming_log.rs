@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::batch::{Batch, Lane};
+use super::routes::Route;
 use super::stream_bounds::StreamState;
 use super::wire::{Acknowledgement, DataHeader, SPAN};
 use super::{EngineConfig, burst};
@@ -41,6 +42,10 @@ enum Start {
 pub(super) struct IncomingLog {
     /// Time of the latest data from the origin itself.
     pub(super) heard_at: Option<Time>,
+    /// Route of the latest data from the origin, which acknowledgements take.
+    pub(super) route: Route,
+    /// Latest time at which an outage kept this node from filling a hole.
+    pub(super) cut_off_at: Time,
     /// Time of the latest delivery, or since which batches have waited behind a hole.
     pub(super) progress_at: Time,
     /// Number of batches that have arrived since the latest acknowledgement.
@@ -81,6 +86,8 @@ impl IncomingLog {
     pub(super) fn new(now: Time) -> Self {
         Self {
             heard_at: None,
+            route: Route::Direct,
+            cut_off_at: now,
             progress_at: now,
             unacknowledged: 0,
             announced: None,
@@ -122,9 +129,15 @@ impl IncomingLog {
     }
 
     /// Apply the header of a data message from the origin. Return a gap as [`Self::apply_start`] does.
-    pub(super) fn apply_header(&mut self, header: &DataHeader, is_bulk: bool, now: Time) -> Option<Delivery> {
+    pub(super) fn apply_header(
+        &mut self,
+        header: &DataHeader,
+        is_bulk: bool,
+        route: Route,
+        now: Time,
+    ) -> Option<Delivery> {
         self.available_from = self.available_from.max(header.cursor);
-        self.heard_at = Some(now);
+        (self.heard_at, self.route) = (Some(now), route);
         if is_bulk {
             self.bulk_echo = header.serial;
         } else {
@@ -203,6 +216,12 @@ impl IncomingLog {
     /// Give up the batches before the first waiting one, or up to the known end.
     pub(super) fn skip_hole(&mut self) {
         self.available_from = self.available_from.max(self.end_of_hole());
+    }
+
+    /// Give up all missing batches before the newest waiting one, or up to the known end.
+    pub(super) fn skip_all_holes(&mut self) {
+        let newest = self.waiting.last_key_value().map_or(self.written.0, |(last, _)| *last);
+        self.available_from = self.available_from.max(newest);
     }
 
     /// Pass the gap up to the known end to `deliver`.

@@ -4,9 +4,10 @@ use super::batch::Lane;
 use super::bulk_window::MIN_WINDOW;
 use super::contact::VerifiedNodeRecord;
 use super::member_cursor::{BulkStep, MemberCursor, Transmission};
-use super::message_sending::{LOG_BYTES, LogKey};
+use super::message_sending::{LOG_BYTES, LogKey, WRITABLE_BYTES};
 use super::outgoing_log::{MAX_LAG, OutgoingLog};
 use super::packets::Transport;
+use super::routes::Route;
 use super::wire::{Acknowledgement, BULK_HEAD, DataHeader, Message, write_batch};
 use super::{Counters, Engine, Event};
 use crate::{NodeId, PairwiseLinks, Status, Time};
@@ -37,7 +38,7 @@ impl Engine {
     }
 
     pub(super) fn handle_acknowledgement(&mut self, sender: &NodeId, sender_epoch: u64, ack: &Acknowledgement) {
-        let (key, now) = ((ack.lane, (!ack.lane.is_broadcast()).then_some(*sender)), self.clock.now);
+        let (key, now) = (ack.lane.log_to(sender), self.clock.now);
         let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
         let is_valid = ack.epoch == self.identity.incarnation && ack.next <= log.end();
         let Some(cursor) = log.cursors.get_mut(sender).filter(|cursor| is_valid && cursor.epoch == sender_epoch) else {
@@ -94,7 +95,9 @@ impl Engine {
 
     /// Send the batches that are due to one member. Return the time of the member's next timeout.
     fn send_due(&mut self, key: LogKey, id: &NodeId) -> Option<Time> {
-        self.send_bulk(key, id);
+        let is_stuck = self.outgoing.logs.get(&key)?.is_stuck(id, self.clock.now);
+        let route = self.maintain_route(id, is_stuck);
+        self.send_bulk(key, id, route);
         let log = self.outgoing.logs.get_mut(&key)?;
         let (end, oldest, mut due) = (log.released, log.oldest(), Vec::new());
         let cursor = log.cursors.get_mut(id)?;
@@ -114,14 +117,15 @@ impl Engine {
             }
             self.counters.batches += numbers.len() as u64;
             let message = self.data_message(id, DataHeader { serial, ..header }, &batches);
-            self.send_as(id, &message, if is_stream { Transport::Tcp } else { Transport::Udp }, is_stream);
+            let transport = if is_stream { Transport::Tcp } else { Transport::Udp };
+            self.send_packet_by(route, id, message.kind(), message.to_packet(), transport, is_stream);
         }
-        self.send_bulk(key, id); // a repeated datagram may have been the last attempt
+        self.send_bulk(key, id, route); // a repeated datagram may have been the last attempt
         again
     }
 
     /// Send the bulk messages that are due to one member.
-    fn send_bulk(&mut self, key: LogKey, id: &NodeId) -> Option<()> {
+    fn send_bulk(&mut self, key: LogKey, id: &NodeId, route: Route) -> Option<()> {
         const BATCHES_AT: usize = PairwiseLinks::HEAD + BULK_HEAD;
         loop {
             let log = self.outgoing.logs.get_mut(&key)?;
@@ -147,7 +151,7 @@ impl Engine {
             if !is_test || self.is_reachable(id) {
                 let message = Message::Bulk { sent_at: self.clock.unix_millis, header, is_burst, batches: &[] };
                 packet[PairwiseLinks::HEAD..BATCHES_AT].copy_from_slice(&message.encode());
-                self.send_packet(id, message.kind(), packet, Transport::Bulk, is_test);
+                self.send_packet_by(route, id, message.kind(), packet, Transport::Bulk, is_test);
             }
         }
     }
@@ -158,7 +162,7 @@ impl Engine {
         let mut log = self.outgoing.logs.remove(&key)?;
         if key.0.is_broadcast() {
             let max_lag = if self.config.waits_for_readers { f64::INFINITY } else { MAX_LAG };
-            log.update_lagging(now, max_lag, |id| self.is_awaited(id));
+            log.update_lagging(now, max_lag, LOG_BYTES - WRITABLE_BYTES, |id| self.is_awaited(id));
             self.announce_for_silent_members(&mut log, key.0);
         }
         let keeps_all = key.0.is_broadcast() && self.keeps_broadcasts();

@@ -28,6 +28,7 @@ use super::probe_order::ProbeOrder;
 use super::requests::PendingRequests;
 use super::roll_call::RollCall;
 use super::round_trip::RttEstimator;
+use super::routes::Routes;
 use super::row_journal::RowJournal;
 use super::signature_checker::SignatureChecker;
 use super::subscription::Subscription;
@@ -93,6 +94,7 @@ pub struct Engine {
     pub(super) broadcasts: BroadcastTracker,
     pub(super) outgoing: OutgoingMessages,
     pub(super) incoming: IncomingMessages,
+    pub(super) routes: Routes,
     pub(super) subscription: Subscription,
     pub(super) flushes: Vec<PendingFlush>,
     pub(super) requests: PendingRequests,
@@ -184,6 +186,7 @@ impl Engine {
             broadcasts: BroadcastTracker::new(config.cache_capacity, config.max_members, hasher)?,
             outgoing: OutgoingMessages::default(),
             incoming: IncomingMessages::default(),
+            routes: Routes::default(),
             subscription: Subscription::default(),
             flushes: Vec::new(),
             requests: PendingRequests::default(),

@@ -18,6 +18,8 @@ const WINDOW: (f64, f64) = (16.0, 64.0);
 pub(super) const ACK_DELAY: f64 = 0.01;
 /// Maximum time between two attempts to reach a silent member, in seconds.
 const MAX_TIMEOUT: f64 = 1.0;
+/// Time without a sign of a working route after which a cursor is stuck: seconds, plus round trips.
+const STUCK_AFTER: (f64, f64) = (0.5, 2.0);
 /// Number of datagrams after which a batch is also sent over TCP, for paths that drop large datagrams.
 const MAX_DATAGRAMS: u8 = 4;
 /// Number of unsent batches from which one bulk message costs less than datagrams.
@@ -65,6 +67,15 @@ pub(super) enum BulkStep {
     Send(u64),
 }
 
+/// Reason why the origin of broadcasts does not wait for a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lag {
+    /// Nothing reaches the member. The origin waits again as soon as the member makes progress.
+    Absent,
+    /// The member's application or line is too slow. The origin waits again once the member has caught up.
+    Slow,
+}
+
 /// Position of one process of a member in a log, and the state of the transmissions to that process.
 #[derive(Debug, Clone)]
 pub(super) struct MemberCursor {
@@ -78,10 +89,16 @@ pub(super) struct MemberCursor {
     pub(super) waiting_since: Time,
     /// Time of the latest acknowledgement, with or without progress.
     pub(super) heard_at: Time,
-    /// Whether the member has fallen so far behind that the origin does not wait for it.
-    pub(super) is_lagging: bool,
+    /// Time of the latest sign that the route works: progress, or an acknowledgement that explains the lack of progress.
+    pub(super) served_at: Time,
+    /// Time at which the member last reported that its application has no room.
+    pub(super) full_at: Option<Time>,
+    /// Reason why the origin does not wait for the member, if there is one.
+    pub(super) lag: Option<Lag>,
     /// Whether the member is dead. Its cursor stays, so that the member learns what it has missed if it returns.
     pub(super) is_dead: bool,
+    /// Whether the log keeps batches for the member while it is dead.
+    pub(super) may_return: bool,
     /// Whether the member's release knows bulk messages.
     pub(super) takes_bulk: bool,
     /// Batches from `next` on that have been sent as datagrams.
@@ -115,8 +132,11 @@ impl MemberCursor {
             next: start.0,
             waiting_since: now,
             heard_at: now,
-            is_lagging: false,
+            served_at: now,
+            full_at: None,
+            lag: None,
             is_dead: false,
+            may_return: false,
             takes_bulk,
             sent: VecDeque::new(),
             bulk: BulkWindow::default(),
@@ -133,6 +153,11 @@ impl MemberCursor {
             last_activity: now,
             last_stream: None,
         }
+    }
+
+    /// Return whether the origin waits for the member when the log is full.
+    pub(super) fn is_awaited(&self) -> bool {
+        !self.is_dead && self.lag.is_none()
     }
 
     /// Move the cursor forward to batch `next`. Return whether it has moved.
@@ -170,8 +195,27 @@ impl MemberCursor {
         if has_moved {
             self.waiting_since = now;
         }
+        if has_moved || ack.is_full || self.bulk.is_busy() {
+            self.served_at = now;
+        }
+        if ack.is_full {
+            self.full_at = Some(now);
+        }
         self.bulk.acknowledge(ack, self.next, self.round_trip, now);
         has_moved
+    }
+
+    /// Return whether the route to the member seems broken, for a log that ends before batch `end`.
+    pub(super) fn is_stuck(&self, end: u64, now: Time) -> bool {
+        let polling_pause = if self.is_full { MAX_TIMEOUT } else { 0.0 };
+        let patience = STUCK_AFTER.0 + STUCK_AFTER.1 * self.round_trip + polling_pause;
+        self.next < end && !self.is_dead && now.since(self.served_at) >= patience
+    }
+
+    /// End all backoff, because the route has changed.
+    pub(super) fn retry(&mut self) {
+        self.bulk.reset();
+        self.timeouts = 0;
     }
 
     /// Return the next use of TCP for a log that ends before batch `end`, with at most `limit` batches in flight. Call before `poll`.

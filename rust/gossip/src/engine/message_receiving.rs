@@ -9,7 +9,9 @@ use std::sync::Arc;
 use super::batch::{Batch, Lane, Proof};
 use super::incoming_log::{Delivery, IncomingLog};
 use super::member_cursor::ACK_DELAY;
+use super::outgoing_log::MAX_LAG;
 use super::packets::Transport;
+use super::routes::Route;
 use super::timers::{Alarm, Timer};
 use super::wire::{DataHeader, Message, RepairRequest, SPAN};
 use super::{Engine, Event, burst};
@@ -27,13 +29,17 @@ const RETENTION: f64 = 60.0;
 /// Interval of requests for missing batches, and of looking for lost origins, in seconds.
 const REPAIR_INTERVALS: (f64, f64) = (0.1, 0.5);
 /// Time without data from the origin after which other members are asked for missing batches, in seconds: for a lost origin, and for one
-/// that still answers probes. The latter is probably only busy, and repair by others would add to the load.
-const ORIGIN_SILENCE: (f64, f64) = (0.5, 5.0);
+/// that still answers probes. The latter is probably only busy, and repair by others would add to the load. Repair must begin before the
+/// origin stops waiting for this node, because the others then drop the batches.
+const ORIGIN_SILENCE: (f64, f64) = (0.5, MAX_LAG - 2.0);
 /// Maximum time between two requests for the same batches, in seconds.
 const MAX_REPAIR_PAUSE: f64 = 0.5;
 /// Time after which batches that nobody has sent are reported as a gap, in seconds: while the origin may return, and after it has left or
 /// restarted.
 const MAX_REPAIR: (f64, f64) = (10.0, 2.0);
+/// Time for which a hole waits for an origin that is unreachable but not dead, in seconds. If most members have crashed, the batches behind
+/// the hole would otherwise wait for an hour.
+const MAX_OUTAGE: f64 = 120.0;
 /// Time for which a member that has never heard from an origin looks for earlier batches than a gossiped one, in seconds.
 const START_SEARCH: f64 = 1.0;
 /// Maximum number of batches in the answer to a request for repair.
@@ -117,6 +123,7 @@ impl Engine {
         header: &DataHeader,
         mut batches: Vec<Batch>,
         is_bulk: bool,
+        route: Route,
     ) -> Result<(), Error> {
         let (key, now) = ((*origin, epoch, header.lane), self.clock.now);
         let public_key = self.contacts.get(origin).ok_or(Error::NoLink)?.public_key;
@@ -127,7 +134,7 @@ impl Engine {
         if !self.has_logs() || self.bans.contains_key(origin) || !self.open_incoming(key) {
             return Ok(());
         }
-        if let Some(Some(gap)) = self.incoming.change(&key, |log| log.apply_header(header, is_bulk, now)) {
+        if let Some(Some(gap)) = self.incoming.change(&key, |log| log.apply_header(header, is_bulk, route, now)) {
             self.report_delivery(&key, gap);
         }
         self.deliver(&key); // the header may have given up a hole
@@ -246,7 +253,8 @@ impl Engine {
         let is_full = self.incoming.room[key.2 as usize] == 0;
         if let Some(log) = self.incoming.logs.get_mut(key).filter(|log| log.unacknowledged > 0) {
             let ack = log.acknowledgement(key.2, key.1, is_full || log.state.is_held);
-            self.send(&key.0, &Message::DataAck(ack));
+            let route = log.route;
+            self.send_by(route, &key.0, &Message::DataAck(ack));
         }
     }
 
@@ -428,7 +436,12 @@ impl Engine {
             return;
         }
         let has_asked = key.2.is_broadcast() && self.ask_for_repair(key);
-        let log = &self.incoming.logs[key];
+        let is_reachable = !is_origin_gone && self.is_reachable(&key.0);
+        let Some(log) = self.incoming.logs.get_mut(key) else { return };
+        let awaits_origin = !is_reachable && !log.is_start_unknown() && now.since(log.progress_at) < MAX_OUTAGE;
+        if !is_origin_gone && (awaits_origin || !has_asked) {
+            log.cut_off_at = now; // the origin can fill the hole after the outage
+        }
         let patience = if log.is_start_unknown() {
             START_SEARCH
         } else if log.state.has_ended || log.state.superseded_at.is_some() {
@@ -436,9 +449,10 @@ impl Engine {
         } else {
             MAX_REPAIR.0
         };
-        // A node that reaches nobody waits, because the origin can fill the hole after the outage.
-        if self.clock.now.since(log.progress_at) >= patience && (has_asked || is_origin_gone) {
-            self.incoming.change(key, IncomingLog::skip_hole);
+        if now.since(log.progress_at.max(log.cut_off_at)) >= patience {
+            // A living origin makes new holes faster than they could expire one by one.
+            let skips_all = is_reachable && !log.is_start_unknown();
+            self.incoming.change(key, if skips_all { IncomingLog::skip_all_holes } else { IncomingLog::skip_hole });
             self.deliver(key);
         }
     }

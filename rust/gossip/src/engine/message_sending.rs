@@ -11,6 +11,7 @@ use super::gossip::NO_LIMIT;
 use super::log_rounds::{ROUND_INTERVAL, collecting_time};
 use super::member_cursor::MemberCursor;
 use super::outgoing_log::OutgoingLog;
+use super::routes::ROUTE_VERSION;
 use super::timers::Timer;
 use super::{Engine, EngineConfig, Event};
 use crate::node_record::StreamPositions;
@@ -18,6 +19,8 @@ use crate::{Error, MessageId, NodeId, Priority, Status, Time, record};
 
 /// Capacity of each log of broadcasts, and of all logs for single members together, in bytes.
 pub(super) const LOG_BYTES: usize = 4 << 20;
+/// Room from which a log of broadcasts that was full is writable again, in bytes.
+pub(super) const WRITABLE_BYTES: usize = LOG_BYTES / 4;
 /// Capacity of a log for one member, in bytes, so that one stalled member leaves room for the others.
 const MEMBER_LOG_BYTES: usize = 1 << 20;
 /// Round-trip time that is assumed for a member without a measurement, in seconds.
@@ -32,6 +35,13 @@ const FOUNDER_RETENTION: (f64, f64) = (30.0, 3.0);
 
 /// Lane of a log, and its receiver unless the log has broadcasts.
 pub(super) type LogKey = (Lane, Option<NodeId>);
+
+impl Lane {
+    /// Return the key of the log that sends this lane's messages to a member.
+    pub(super) fn log_to(self, id: &NodeId) -> LogKey {
+        (self, (!self.is_broadcast()).then_some(*id))
+    }
+}
 
 /// Amount of broadcasts that a lane accepts now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +59,8 @@ pub(super) struct OutgoingMessages {
     pub(super) missed: BTreeSet<NodeId>,
     /// Members of the view whose version has no logs.
     pub(super) earlier_members: BTreeSet<NodeId>,
+    /// Members that have died since the join. A log of broadcasts that is opened later also keeps its batches for these members.
+    pub(super) witnessed_deaths: BTreeSet<NodeId>,
     /// Whether the node has ever joined or founded a cluster.
     pub(super) has_joined: bool,
     /// Time until which a founder keeps its broadcasts for members that have started before it.
@@ -171,7 +183,7 @@ impl Engine {
     pub(super) fn has_room(&self, key: LogKey) -> bool {
         if key.0.is_broadcast() {
             let room = self.room(key.0 == Lane::Urgent);
-            return room.bytes >= LOG_BYTES / 4 && room.messages > 0;
+            return room.bytes >= WRITABLE_BYTES && room.messages > 0;
         }
         let used = self.outgoing.logs.get(&key).map_or(0, OutgoingLog::needed_bytes);
         let total =
@@ -189,7 +201,8 @@ impl Engine {
     pub(super) fn open_log(&mut self, key: LogKey) -> &mut OutgoingLog {
         if let Entry::Vacant(vacant) = self.outgoing.logs.entry(key) {
             vacant.insert(OutgoingLog::new(self.identity.incarnation, key.0));
-            for id in key.1.map_or_else(|| self.peers.ids().to_vec(), |id| vec![id]) {
+            let everybody = || self.peers.ids().iter().chain(&self.outgoing.witnessed_deaths).copied().collect();
+            for id in key.1.map_or_else(everybody, |id| vec![id]) {
                 self.update_cursor(key, &id);
             }
         }
@@ -225,11 +238,14 @@ impl Engine {
         if let Some(until) = self.outgoing.keeps_until.as_mut().filter(|_| !self.peers.ids().is_empty()) {
             *until = (*until).min(self.clock.after(FOUNDER_RETENTION.1));
         }
+        if !self.is_current_member(id) || !self.supports(id, ROUTE_VERSION) {
+            self.routes.forget(id);
+        }
         if self.outgoing.logs.is_empty() {
             return;
         }
         for lane in Lane::ALL {
-            self.update_cursor((lane, (!lane.is_broadcast()).then_some(*id)), id);
+            self.update_cursor(lane.log_to(id), id);
         }
         if !self.contacts.contains_key(id) {
             self.outgoing.missed.remove(id);
@@ -245,9 +261,13 @@ impl Engine {
         // An epoch grows with the wall clock. A skewed clock costs a member some broadcasts from before its start, or a gap.
         let is_older = self.keeps_broadcasts() && epoch.is_some_and(|epoch| epoch < self.identity.incarnation);
         let takes_bulk = contact.is_some_and(|contact| self.shares_bulk_with(contact));
+        // The sender of a message to one member is told of the death, and may have given the work to another member.
+        let may_return = key.0.is_broadcast() && (self.is_current_member(id) || self.has_status(id, Status::Dead));
+        let was_member = self.is_current_member(id) || self.outgoing.witnessed_deaths.contains(id);
+        let needs_cursor = is_member || (may_return && was_member);
         let Some(log) = self.outgoing.logs.get_mut(&key) else { return };
-        let current = log.cursors.get(id).map(|cursor| (cursor.epoch, cursor.is_dead));
-        if current == epoch.map(|epoch| (epoch, !is_member)) || (current.is_none() && !is_member) {
+        let current = log.cursors.get(id).map(|cursor| (cursor.epoch, cursor.is_dead, cursor.may_return));
+        if current == epoch.map(|epoch| (epoch, !is_member, may_return)) || (current.is_none() && !needs_cursor) {
             return;
         }
         log.close_batch(now);
@@ -255,14 +275,16 @@ impl Engine {
         if let Some(mut cursor) = log.cursors.remove(id) {
             unconfirmed = if cursor.is_dead { 0 } else { log.messages_from(cursor.next) };
             if epoch == Some(cursor.epoch) {
-                (cursor.is_dead, cursor.waiting_since) = (!is_member, now);
+                (cursor.is_dead, cursor.may_return) = (!is_member, may_return);
+                (cursor.waiting_since, cursor.served_at) = (now, now);
                 log.cursors.insert(*id, cursor);
             }
         }
-        if let Some(epoch) = epoch.filter(|_| is_member && !log.cursors.contains_key(id)) {
+        if let Some(epoch) = epoch.filter(|_| needs_cursor && !log.cursors.contains_key(id)) {
             let gets_everything = key.0.is_broadcast() && (awaits_join || is_older);
             let start = if gets_everything { (0, 0) } else { (log.end(), log.next_message()) };
             let mut cursor = MemberCursor::new(epoch, start, round_trip.unwrap_or(DEFAULT_ROUND_TRIP), takes_bulk, now);
+            (cursor.is_dead, cursor.may_return) = (!is_member, may_return);
             if gets_everything {
                 unconfirmed = u64::from(cursor.advance(log.oldest()));
             }

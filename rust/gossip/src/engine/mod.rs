@@ -19,8 +19,9 @@
 //! - [`ClockReading::now`] is a monotonic clock that never goes back; [`ClockReading::unix_millis`] is the wall clock, which may jump. If a
 //!   deadline is handled more than [`EngineConfig::pause_limit`] late, this process has stalled, and the engine blames no member for the
 //!   time it has missed.
-//! - A datagram is one UDP payload of at most [`EngineConfig::packet_bytes`]. A stream message is delivered completely or not at all; send
-//!   it over TCP, preceded by its length. Both are addressed by the gossip address of the node. A reply may use the connection that the
+//! - A datagram is one UDP payload of at most [`EngineConfig::packet_bytes`], or 1,218 bytes for a relayed batch.
+//!   A stream message is delivered completely or not at all; send it over TCP, preceded by its length.
+//!   Both are addressed by the gossip address of the node. A reply may use the connection that the
 //!   message came on. Messages with [`OutgoingMessage::is_bulk`] should share one connection to their receiver, which keeps their order.
 //! - Datagrams may be lost, duplicated, delayed, reordered and forged. The engine does all checks.
 //! - The same configuration, identity, seed and inputs give byte-identical outputs on every platform.
@@ -73,6 +74,7 @@ mod probe_order;
 mod requests;
 mod roll_call;
 mod round_trip;
+mod routes;
 mod row_journal;
 mod signature_checker;
 mod stream_bounds;

@@ -1,19 +1,37 @@
 //! Log of the messages that this node sends in one lane, to all members or to one, with a cursor for each receiver.
 //!
-//! A batch stays until all receivers have acknowledged it, or until its room is needed and only lagging members lack it. The newest batch
-//! always stays, because its numbers tell a returning member how many messages it has missed.
+//! A batch stays until all receivers have acknowledged it, or until its room is needed and only lagging or dead members lack it. The newest
+//! batch always stays, because its numbers tell a returning member how many messages it has missed.
+//!
+//! | a receiver of broadcasts | lag |
+//! |---|---|
+//! | is unreachable, or no route to it has worked for [`MAX_LAG`] | absent |
+//! | reports a full queue, and has made no progress or been behind the fastest receiver for [`MAX_LAG`] | slow |
+//! | keeps the log full while half of the receivers are idle, for [`MAX_LAG`] longer than they are busy | slow |
+//!
+//! Distance alone is no lag: connections that share the origin's full uplink drift far apart, but then most receivers are busy.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::batch::{Batch, BatchWriter, Lane};
 use super::burst;
-use super::member_cursor::MemberCursor;
+use super::member_cursor::{Lag, MemberCursor};
 use super::timers::Alarm;
 use super::wire::write_batch;
 use crate::{KeyManager, NodeId, Time};
 
-/// Time after which the origin of broadcasts stops waiting for a member, in seconds: without any progress, or behind the fastest member.
+/// Time after which the origin of broadcasts stops waiting for a member, in seconds.
 pub(super) const MAX_LAG: f64 = 5.0;
+/// Time for which the report of a full queue counts, in seconds. The origin asks such a member once a second.
+const FULL_FOR: f64 = 2.0;
+
+/// Time for which the log has been full while half of its receivers were idle, less all other time.
+#[derive(Debug, Clone, Copy, Default)]
+struct HoldUp {
+    seconds: f64,
+    is_growing: bool,
+    measured_at: Option<Time>,
+}
 
 #[derive(Debug, Clone)]
 struct LoggedBatch {
@@ -48,6 +66,7 @@ pub(super) struct OutgoingLog {
     needed_from: u64,
     /// Number of the first batch that no member has acknowledged.
     leader: u64,
+    hold_up: HoldUp,
 }
 
 impl OutgoingLog {
@@ -65,6 +84,7 @@ impl OutgoingLog {
             written: 0,
             needed_from: 0,
             leader: 0,
+            hold_up: HoldUp::default(),
         }
     }
 
@@ -169,7 +189,7 @@ impl OutgoingLog {
 
     fn store(&mut self, batch: Batch, now: Time) {
         for cursor in self.cursors.values_mut().filter(|cursor| cursor.next == batch.number) {
-            (cursor.waiting_since, cursor.heard_at) = (now, now);
+            (cursor.waiting_since, cursor.heard_at, cursor.served_at) = (now, now, now);
         }
         let offset = self.written;
         self.written += batch.stored_bytes() as u64;
@@ -185,36 +205,76 @@ impl OutgoingLog {
         self.leader = self.leader.max(next);
     }
 
-    /// Decide for which members the origin of broadcasts waits: those for which `is_alive` holds, and that lag by less than `max_lag` seconds.
-    pub(super) fn update_lagging(&mut self, now: Time, max_lag: f64, is_alive: impl Fn(&NodeId) -> bool) {
+    pub(super) fn is_stuck(&self, id: &NodeId, now: Time) -> bool {
+        self.cursors.get(id).is_some_and(|cursor| cursor.is_stuck(self.released, now))
+    }
+
+    /// Decide for which members the origin of broadcasts waits, by the table of this module with `max_lag` seconds.
+    ///
+    /// The log counts as full while a member lacks more than `full_bytes`.
+    pub(super) fn update_lagging(
+        &mut self,
+        now: Time,
+        max_lag: f64,
+        full_bytes: usize,
+        is_alive: impl Fn(&NodeId) -> bool,
+    ) {
+        let is_held_up = self.measure_hold_up(now, max_lag, full_bytes);
         let (end, oldest, batches) = (self.end(), self.oldest(), &self.batches);
+        let written = self.written + self.writer.open_bytes() as u64;
         let mut slowest = None::<u64>;
-        for (id, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| !cursor.is_dead && !cursor.is_lagging) {
+        for (id, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| cursor.is_awaited()) {
             if cursor.next < end {
-                let overtaken = batches[cursor.next.saturating_sub(oldest) as usize].first_acknowledged;
-                let since = overtaken.map_or(cursor.waiting_since, |at| at.min(cursor.waiting_since));
-                cursor.is_lagging = now.since(since) >= max_lag || !is_alive(id);
+                let lacked = &batches[cursor.next.saturating_sub(oldest) as usize];
+                let since = lacked.first_acknowledged.map_or(cursor.waiting_since, |at| at.min(cursor.waiting_since));
+                let reads_slowly =
+                    now.since(since) >= max_lag && cursor.full_at.is_some_and(|at| now.since(at) < FULL_FOR);
+                if reads_slowly || (is_held_up && written - lacked.offset > full_bytes as u64) {
+                    cursor.lag = Some(Lag::Slow);
+                } else if now.since(cursor.served_at) >= max_lag || !is_alive(id) {
+                    cursor.lag = Some(Lag::Absent);
+                }
             }
-            if !cursor.is_lagging {
+            if cursor.lag.is_none() {
                 slowest = Some(slowest.map_or(cursor.next, |slowest| slowest.min(cursor.next)));
             }
         }
         // If the origin waits for nobody, it could outrun a member for ever, so any progress counts as catching up.
-        for (id, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| cursor.is_lagging) {
+        for (id, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| cursor.lag.is_some()) {
             let is_moving = now.since(cursor.waiting_since) < 1.0;
-            let has_caught_up = is_moving && slowest.is_none_or(|slowest| cursor.next >= slowest);
-            cursor.is_lagging = !((has_caught_up || max_lag.is_infinite()) && is_alive(id));
+            let is_back = cursor.lag == Some(Lag::Absent) || slowest.is_none_or(|slowest| cursor.next >= slowest);
+            if ((is_moving && is_back) || max_lag.is_infinite()) && is_alive(id) {
+                cursor.lag = None;
+            }
         }
     }
 
-    /// Drop the batches that all living members have acknowledged, and those of lagging members beyond `capacity` bytes.
+    /// Update [`HoldUp`]. Return whether it has reached `max_lag` seconds, and begin again if so.
+    fn measure_hold_up(&mut self, now: Time, max_lag: f64, full_bytes: usize) -> bool {
+        let elapsed = self.hold_up.measured_at.map_or(0.0, |at| now.since(at));
+        let seconds = (self.hold_up.seconds + if self.hold_up.is_growing { elapsed } else { -elapsed }).max(0.0);
+        let awaited = || self.cursors.values().filter(|cursor| cursor.is_awaited());
+        let idle = || awaited().filter(|cursor| cursor.next >= self.released).count();
+        let is_full = awaited().map(|cursor| cursor.next).min().is_some_and(|next| self.bytes_from(next) > full_bytes);
+        let is_reached = seconds >= max_lag;
+        self.hold_up = HoldUp {
+            seconds: if is_reached { 0.0 } else { seconds },
+            is_growing: is_full && 2 * idle() >= awaited().count(),
+            measured_at: Some(now),
+        };
+        is_reached
+    }
+
+    /// Drop the batches that all members have acknowledged, and those of lagging and dead members beyond `capacity` bytes.
     ///
     /// With `keeps_all`, drop only batches beyond `capacity`. Call `missed` for each living member that lacks a dropped batch.
     pub(super) fn trim(&mut self, capacity: usize, keeps_all: bool, mut missed: impl FnMut(NodeId)) {
         let end = self.end();
-        let living = || self.cursors.values().filter(|cursor| !cursor.is_dead);
-        let wanted_from = if keeps_all { 0 } else { living().map(|cursor| cursor.next).min().unwrap_or(end) };
-        self.needed_from = living().filter(|cursor| !cursor.is_lagging).map(|cursor| cursor.next).min().unwrap_or(end);
+        let first_lacked = |counts: fn(&MemberCursor) -> bool| {
+            self.cursors.values().filter(|cursor| counts(cursor)).map(|cursor| cursor.next).min().unwrap_or(end)
+        };
+        let wanted_from = if keeps_all { 0 } else { first_lacked(|cursor| !cursor.is_dead || cursor.may_return) };
+        self.needed_from = first_lacked(MemberCursor::is_awaited);
         while self.batches.len() > 1
             && (self.oldest() < wanted_from || (self.oldest() < self.needed_from && self.bytes_from(0) > capacity))
         {

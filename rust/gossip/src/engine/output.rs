@@ -116,6 +116,13 @@ pub enum Event {
         /// Number of messages that may not have arrived.
         count: u64,
     },
+    /// Messages between this node and a living member have found no route for seconds. Reported once for each stall, at both ends.
+    DeliveryStalled {
+        /// Id of the member.
+        node: NodeId,
+        /// Whether the messages are those from the member to this node.
+        is_incoming: bool,
+    },
     /// Request from another member, to be answered with [`super::Command::Reply`].
     Request {
         /// Sender.

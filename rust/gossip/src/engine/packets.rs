@@ -25,7 +25,8 @@ use super::budget::SignatureBudgetKey;
 use super::contact::VerifiedNodeRecord;
 use super::join_diagnosis::{INQUIRY, NOTICE};
 use super::links::{OVERHEAD, RealOrSimulatedLinks};
-use super::wire::{BATCH_KINDS, BULK_HEAD, Message};
+use super::routes::Route;
+use super::wire::{BATCH_KINDS, BULK_HEAD, DETOURED, Message};
 use super::{Engine, Event, OutgoingMessage, burst};
 use crate::envelope::PAIRWISE;
 use crate::links::SharedPacket;
@@ -91,15 +92,17 @@ impl Engine {
     }
 
     fn receive_sealed(&mut self, packet: &[u8], transport: Transport) -> Result<(), Error> {
+        self.open(packet)?.map_or(Ok(()), |opened| self.handle_opened(&opened, transport))
+    }
+
+    /// Decrypt a member's packet. Return None for a duplicate, which networks may produce.
+    fn open(&mut self, packet: &[u8]) -> Result<Option<SharedPacket>, Error> {
         let sender = RealOrSimulatedLinks::claimed_sender(packet, self.cluster)?;
         if !self.links.contains(&sender) {
             let contact = Arc::clone(self.contacts.get(&sender).ok_or(Error::NoLink)?);
             self.links.establish(&contact, self.cluster)?;
         }
-        match self.links.open(packet)? {
-            Some(opened) => self.handle_opened(&opened, transport),
-            None => Ok(()), // a duplicate, which networks may produce
-        }
+        self.links.open(packet)
     }
 
     /// Process a packet that is prefixed with its sender's record. `from` may be forged, so answers go to the address in the record.
@@ -294,18 +297,21 @@ impl Engine {
         transport: Transport,
         introduce: bool,
     ) {
-        let Some(contact) = self.contacts.get(to).map(Arc::clone) else { return };
-        let Some(address) = contact.address else { return };
-        // Needed even if there is a link, which may belong to an earlier epoch.
-        if self.links.establish(&contact, self.cluster).is_err() {
-            return;
-        }
-        let Ok(packet) = self.links.seal(to, kind, packet) else { return };
+        let Some((address, packet)) = self.seal(to, kind, packet) else { return };
         let fits = transport != Transport::Udp
             || HEAD + self.own.contact.bytes().len() + packet.len() <= self.config.packet_bytes;
         let may_be_unknown = self.has_just_started() && transport != Transport::Bulk;
         let packet = if (introduce || may_be_unknown) && fits { self.prepend_own_record(&packet) } else { packet };
         self.transmit(address, packet, transport);
+    }
+
+    /// Encrypt a packet for a member, and return it with the member's address. Return None if address or key is unknown.
+    pub(super) fn seal(&mut self, to: &NodeId, kind: u8, packet: Vec<u8>) -> Option<(SocketAddr, Vec<u8>)> {
+        let contact = self.contacts.get(to)?;
+        let address = contact.address?;
+        // Needed even if there is a link, which may belong to an earlier epoch.
+        self.links.establish(contact, self.cluster).ok()?;
+        Some((address, self.links.seal(to, kind, packet).ok()?))
     }
 
     /// Return how many bytes of records fit into a datagram that already has `used` bytes of payload.
@@ -348,10 +354,18 @@ impl Engine {
     }
 
     fn handle_opened(&mut self, opened: &SharedPacket, transport: Transport) -> Result<(), Error> {
-        self.with_budget(SignatureBudgetKey::Member(opened.sender), |engine| engine.dispatch(opened, transport))
+        let wrapped;
+        let (opened, route) = if opened.header.kind == DETOURED {
+            let Some(inner) = self.open(&opened.payload)? else { return Ok(()) };
+            wrapped = inner;
+            (&wrapped, if wrapped.sender == opened.sender { Route::Tcp } else { Route::Relay(opened.sender) })
+        } else {
+            (opened, Route::Direct)
+        };
+        self.with_budget(SignatureBudgetKey::Member(opened.sender), |engine| engine.dispatch(opened, transport, route))
     }
 
-    fn dispatch(&mut self, opened: &SharedPacket, transport: Transport) -> Result<(), Error> {
+    fn dispatch(&mut self, opened: &SharedPacket, transport: Transport, route: Route) -> Result<(), Error> {
         let sender = opened.sender;
         if !self.contacts.contains_key(&sender) {
             return Err(Error::NoLink); // forgotten in the meantime
@@ -374,7 +388,7 @@ impl Engine {
             Message::LeaveAck => self.handle_leave_ack(&sender),
             Message::Data { header, batches } => {
                 let batches = Batch::decode_all(batches, header.lane)?;
-                self.handle_data(&sender, opened.header.epoch, &header, batches, false)?;
+                self.handle_data(&sender, opened.header.epoch, &header, batches, false, route)?;
             }
             Message::Bulk { sent_at, header, is_burst, batches } => {
                 if header.lane == Lane::Request {
@@ -385,9 +399,13 @@ impl Engine {
                 } else {
                     Batch::decode_all(batches, header.lane)
                 }?;
-                self.handle_data(&sender, opened.header.epoch, &header, batches, true)?;
+                self.handle_data(&sender, opened.header.epoch, &header, batches, true, route)?;
             }
             Message::ForwardedBurst { .. } => self.handle_forwarded_burst(&opened.payload)?,
+            Message::RelayRequest { packet } => self.relay(&sender, packet, transport)?,
+            Message::Detoured { .. } => return Err(Error::Decode("a detoured packet must not contain another")),
+            Message::RouteTest { stall } => self.handle_route_test(&sender, route, stall, opened.payload.len()),
+            Message::RouteAck => self.handle_route_ack(&sender, route),
             Message::DataAck(ack) => self.handle_acknowledgement(&sender, opened.header.epoch, &ack),
             Message::RepairRequest(request) => self.handle_repair_request(&sender, &request),
             Message::Forwarded { batch } => self.handle_forwarded(batch, false)?,
@@ -400,7 +418,7 @@ impl Engine {
             Message::TimedData { sent_at, header, batches } => {
                 self.record_origin_clock((sender, opened.header.epoch, header.lane), sent_at);
                 let batches = Batch::decode_all(batches, header.lane)?;
-                self.handle_data(&sender, opened.header.epoch, &header, batches, false)?;
+                self.handle_data(&sender, opened.header.epoch, &header, batches, false, route)?;
             }
             Message::SyncRequest { sums } => self.handle_sync_request(&sender, &sums),
             Message::PageRequest { from, sums } => self.handle_page_request(&sender, from, &sums),

@@ -27,18 +27,26 @@
 //! | 40 | bulk data | as timed data, with a serial of its own |
 //! | 41 | bulk data | as type 40, with a burst in place of the batches |
 //! | 42 | forwarded burst | a burst of another origin |
+//! | 43 | relay request | an encrypted packet for another member, with that member's id in place of the sender's |
+//! | 44 | detoured | an encrypted packet for the receiver: the sender's own over TCP, or that of a relay request |
+//! | 45 | route test | id of a reported stall, or 0 (8); padding |
+//! | 46 | route ack | – |
 //!
 //! Numbers are little-endian. [`crate::record`] describes the records. Unknown types are ignored.
 
-use super::batch::{Lane, MAX_NUMBER};
+use super::batch::{Lane, MAX_NUMBER, MAX_SIGNED};
 use crate::node_record::StreamPositions;
 use crate::record::read_u64;
 use crate::{Error, NodeId, PairwiseLinks, Vitals, read_buckets, write_buckets};
 
 /// Length of a ping or ack without records, in bytes.
 pub(super) const PING: usize = 27;
-/// Types of the datagrams that carry a batch.
-pub(super) const BATCH_KINDS: [u8; 2] = [27, 30];
+/// Types of the datagrams that may carry a batch.
+pub(super) const BATCH_KINDS: [u8; 4] = [27, 30, 43, DETOURED];
+/// Type of [`Message::Detoured`].
+pub(super) const DETOURED: u8 = 44;
+/// Length of a data message with the largest batch, in bytes: lane, five numbers, and the batch after its length.
+pub(super) const MAX_DATA: usize = 1 + 5 * 8 + 2 + MAX_SIGNED;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Message<'a> {
@@ -61,6 +69,10 @@ pub(super) enum Message<'a> {
     Forwarded { batch: &'a [u8] },
     Bulk { sent_at: u64, header: DataHeader, is_burst: bool, batches: &'a [u8] },
     ForwardedBurst { burst: &'a [u8] },
+    RelayRequest { packet: &'a [u8] },
+    Detoured { packet: &'a [u8] },
+    RouteTest { stall: Option<u64> },
+    RouteAck,
     TagsRequest { subject: NodeId, hash: [u8; 32] },
     Tags { subject: NodeId, tags: &'a [u8] },
     StartsRequest,
@@ -239,6 +251,10 @@ impl<'a> Message<'a> {
             Self::Bulk { is_burst: false, .. } => 40,
             Self::Bulk { is_burst: true, .. } => 41,
             Self::ForwardedBurst { .. } => 42,
+            Self::RelayRequest { .. } => 43,
+            Self::Detoured { .. } => DETOURED,
+            Self::RouteTest { .. } => 45,
+            Self::RouteAck => 46,
         }
     }
 
@@ -269,7 +285,9 @@ impl<'a> Message<'a> {
             | Self::Accuse { records }
             | Self::Leave { records }
             | Self::SyncPush { records } => out.extend_from_slice(records),
-            Self::LeaveAck | Self::StartsRequest => {}
+            Self::LeaveAck | Self::StartsRequest | Self::RouteAck => {}
+            Self::RelayRequest { packet } | Self::Detoured { packet } => out.extend_from_slice(packet),
+            Self::RouteTest { stall } => out.extend_from_slice(&stall.unwrap_or(0).to_le_bytes()),
             Self::Starts { starts, records } => {
                 starts.write(&mut out);
                 out.extend_from_slice(records);
@@ -372,6 +390,13 @@ impl<'a> Message<'a> {
             }
             30 => Self::Forwarded { batch: payload },
             42 => Self::ForwardedBurst { burst: payload },
+            43 => Self::RelayRequest { packet: payload },
+            DETOURED => Self::Detoured { packet: payload },
+            45 => {
+                let stall = payload.first_chunk().ok_or(Error::Decode("a route test must have at least 8 bytes"))?;
+                Self::RouteTest { stall: Some(u64::from_le_bytes(*stall)).filter(|stall| *stall > 0) }
+            }
+            46 => Self::RouteAck,
             31 | 32 => {
                 let (subject, rest) = payload.split_first_chunk().ok_or(Error::Decode("tags must follow a node id"))?;
                 let subject = NodeId::from_bytes(*subject);
@@ -456,6 +481,11 @@ mod tests {
             Message::Bulk { sent_at: 6, header, is_burst: false, batches: b"b" },
             Message::Bulk { sent_at: 6, header, is_burst: true, batches: b"b" },
             Message::ForwardedBurst { burst: b"b" },
+            Message::RelayRequest { packet: b"p" },
+            Message::Detoured { packet: b"p" },
+            Message::RouteTest { stall: None },
+            Message::RouteTest { stall: Some(7) },
+            Message::RouteAck,
             Message::DataAck(ack),
             Message::DataAck(Acknowledgement { bulk_echo: 5, ..ack }),
             Message::RepairRequest(RepairRequest { origin: subject, epoch: 1, lane, from: 2 }),

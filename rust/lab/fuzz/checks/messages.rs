@@ -10,8 +10,8 @@ use palaver_gossip::{ClusterTag, IdHashBuilder, KeyManager, NodeMetadata, Pairwi
 
 const EPOCH: u64 = 5;
 /// Types of messages: data, acknowledgement, request for repair, forwarded batch, request for tags, tags, request for starts, starts,
-/// timed data, page request, page, bulk data of both forms, and forwarded burst.
-const KINDS: [u8; 14] = [27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42];
+/// timed data, page request, page, bulk data of both forms, forwarded burst, and the four types of routes.
+const KINDS: [u8; 18] = [27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 45, 46];
 
 fn keys(node: u8) -> KeyManager {
     KeyManager::from_seed(&[node; 32])

@@ -16,7 +16,9 @@ pub struct Coverage {
 impl Coverage {
     /// Return the payload of broadcast `number`, which has `size` bytes, at least eight.
     pub fn payload(number: u64, size: usize) -> Vec<u8> {
-        number.to_le_bytes().into_iter().cycle().take(size.max(8)).collect()
+        let mut payload = number.to_le_bytes().repeat(size / 8 + 1);
+        payload.truncate(size.max(8));
+        payload
     }
 
     /// Record a numbered broadcast or a gap. Return an error if it does not continue the numbers, or has a wrong payload.

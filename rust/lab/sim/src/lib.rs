@@ -17,6 +17,7 @@ mod scenario;
 mod sim_node;
 pub mod stream_promises;
 mod timeline;
+mod uplink;
 mod world;
 
 pub use coverage::Coverage;

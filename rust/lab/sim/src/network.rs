@@ -39,6 +39,8 @@ pub struct NodeLinks {
     pub zone: u32,
     /// Whether a firewall drops all incoming TCP connections.
     pub blocks_tcp: bool,
+    /// Whether a firewall drops all datagrams from and to the node.
+    pub blocks_udp: bool,
     /// Size above which incoming datagrams are dropped, in bytes.
     pub max_datagram: Option<usize>,
     /// Faults of incoming messages.
@@ -70,7 +72,7 @@ pub struct Delay {
 impl LinkQuality {
     /// Return the delay of each copy of a datagram that arrives, in seconds.
     pub(crate) fn datagram(&self, from: &NodeLinks, to: &NodeLinks, rng: &mut Rng) -> [Option<f64>; 2] {
-        if from.group != to.group || self.loses(from, to, rng) {
+        if from.group != to.group || from.blocks_udp || to.blocks_udp || self.loses(from, to, rng) {
             return [None, None];
         }
         let first = self.delay(from, to, rng);

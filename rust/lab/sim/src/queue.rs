@@ -10,6 +10,7 @@ use crate::sim_node::Arrival;
 pub(crate) enum ScheduledEvent {
     Arrives { to: u32, arrival: Arrival },
     Wakes { node: u32 },
+    UplinkFree { node: u32 },
     Unblocks { node: u32 },
     Overdue { node: u32, held: u64 },
 }

@@ -2,13 +2,13 @@
 //!
 //! Everything depends only on the seed: the same seed gives the same history, byte for byte.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 
 use palaver_gossip::engine::{
-    ClockReading, Command, Engine, EngineConfig, Event, Identity, Input, LogRecord, MemberChange, Output,
-    PacketEncryption, SharedSignatureCache,
+    ClockReading, Command, Engine, EngineConfig, Event, Identity, Input, LogRecord, MemberChange, OutgoingMessage,
+    Output, PacketEncryption, SharedSignatureCache,
 };
 use palaver_gossip::{Error, KeyManager, NodeMetadata, Time, first_incarnation};
 
@@ -17,6 +17,7 @@ use crate::queue::{Queue, ScheduledEvent};
 use crate::recording::Recording;
 use crate::rng::Rng;
 use crate::sim_node::{Arrival, Disk, SimNode};
+use crate::uplink::Uplink;
 
 /// Virtual time at the start of a run, in seconds. It corresponds to the Unix time [`EPOCH_MILLIS`].
 pub const START: f64 = 1_000.0;
@@ -57,6 +58,10 @@ pub struct World {
     pub recording: Option<Recording>,
     /// Indexes of the nodes that spread false statements after their next start.
     pub byzantine: Vec<usize>,
+    /// Pairs of sender and receiver between which all packets are lost. TCP then fails in both directions.
+    pub blocked_paths: BTreeSet<(usize, usize)>,
+    /// Uplinks with a limited rate, by node.
+    pub(crate) uplinks: BTreeMap<usize, Uplink>,
     seed: u64,
     pub(crate) now: f64,
     pub(crate) queue: Queue,
@@ -83,6 +88,8 @@ impl World {
             capture: None,
             recording: None,
             byzantine: Vec::new(),
+            blocked_paths: BTreeSet::new(),
+            uplinks: BTreeMap::new(),
             seed,
             now: START,
             queue: Queue::default(),
@@ -257,6 +264,7 @@ impl World {
                 ScheduledEvent::Arrives { to, arrival } => self.deliver(to as usize, arrival, watch),
                 ScheduledEvent::Wakes { node } => self.run_timers(node as usize, at, watch),
                 ScheduledEvent::Unblocks { node } => self.unblock(node as usize, watch),
+                ScheduledEvent::UplinkFree { node } => self.serve_uplink(node as usize),
                 ScheduledEvent::Overdue { node, held } => self.overdue(node as usize, held, watch),
             }
         }
@@ -328,7 +336,6 @@ impl World {
                 LogRecord::Membership(_) => {}
             }
         }
-        let from = self.nodes[node].address;
         for (transmission, stream) in
             output.datagrams.drain(..).map(|t| (t, false)).chain(output.streams.drain(..).map(|t| (t, true)))
         {
@@ -341,30 +348,38 @@ impl World {
             if let Some(capture) = &mut self.capture {
                 capture.push((to, stream, transmission.bytes.clone()));
             }
-            let (source, target) = (self.nodes[node].links, self.nodes[to].links);
-            let held_up = (self.nodes[node].messages_delayed_until - self.now).max(0.0);
-            let late = self.nodes[node].slowness + self.nodes[to].slowness + held_up;
-            let delays = if transmission.is_bulk {
-                let delay = self.quality.bulk(&source, &target, &mut self.rng);
-                [delay.map(|delay| self.keep_order((node, to), delay + late) - late), None]
-            } else if stream {
-                [self.quality.stream(&source, &target, &mut self.rng), None]
-            } else if target.max_datagram.is_some_and(|size| transmission.bytes.len() > size) {
-                [None, None]
-            } else {
-                self.quality.datagram(&source, &target, &mut self.rng)
-            };
-            let arrival = Arrival { from, bytes: transmission.bytes, stream };
-            if let Some(second) = delays[1] {
-                let arrival = arrival.clone();
-                self.queue.put(self.now + second + late, ScheduledEvent::Arrives { to: to as u32, arrival });
-            }
-            if let Some(first) = delays[0] {
-                self.queue.put(self.now + first + late, ScheduledEvent::Arrives { to: to as u32, arrival });
-            }
+            self.send_over_uplink(node, to, transmission, stream);
         }
         for event in output.events.drain(..) {
             watch(&NodeEvent { at: self.now - START, node, event: &event });
+        }
+    }
+
+    /// Schedule the arrival of a packet that has left its sender's uplink, unless the network loses the packet.
+    pub(crate) fn propagate(&mut self, node: usize, to: usize, transmission: OutgoingMessage, stream: bool) {
+        if self.blocked_paths.contains(&(node, to)) || (stream && self.blocked_paths.contains(&(to, node))) {
+            return;
+        }
+        let (source, target) = (self.nodes[node].links, self.nodes[to].links);
+        let held_up = (self.nodes[node].messages_delayed_until - self.now).max(0.0);
+        let late = self.nodes[node].slowness + self.nodes[to].slowness + held_up;
+        let delays = if transmission.is_bulk {
+            let delay = self.quality.bulk(&source, &target, &mut self.rng);
+            [delay.map(|delay| self.keep_order((node, to), delay + late) - late), None]
+        } else if stream {
+            [self.quality.stream(&source, &target, &mut self.rng), None]
+        } else if target.max_datagram.is_some_and(|size| transmission.bytes.len() > size) {
+            [None, None]
+        } else {
+            self.quality.datagram(&source, &target, &mut self.rng)
+        };
+        let arrival = Arrival { from: self.nodes[node].address, bytes: transmission.bytes, stream };
+        if let Some(second) = delays[1] {
+            let arrival = arrival.clone();
+            self.queue.put(self.now + second + late, ScheduledEvent::Arrives { to: to as u32, arrival });
+        }
+        if let Some(first) = delays[0] {
+            self.queue.put(self.now + first + late, ScheduledEvent::Arrives { to: to as u32, arrival });
         }
     }
 

@@ -1,5 +1,6 @@
 //! Tests of the logs that carry broadcasts, messages and requests, and of tags.
 
+mod convergence;
 #[path = "../../../fuzz/checks/messages.rs"]
 mod fuzz;
 #[path = "../../../fuzz/checks/seeded.rs"]
@@ -299,22 +300,6 @@ fn members_that_merely_lag_behind_a_broadcast_sender_do_not_retransmit_to_each_o
     cluster.run(3.0);
     cluster.assert_complete(1..8);
     assert_eq!((1..7).map(|node| cluster.engine(node).counters().batches).sum::<u64>(), 0);
-}
-
-#[test]
-fn a_member_receives_each_broadcast_or_a_loss_notice_after_a_long_partition() {
-    let mut cluster = Cluster::new(7, 0.01, 1);
-    cluster.broadcast(1, 100);
-    cluster.run(1.0);
-    cluster.world.group(6..7, 1);
-    for _ in 0..60 {
-        cluster.broadcast(20, 100);
-        cluster.run(1.0);
-    }
-    cluster.world.group(6..7, 0);
-    cluster.run(60.0);
-    cluster.assert_complete(1..6);
-    assert_eq!(cluster.seen.coverage[6].numbers, Some(0..cluster.sent));
 }
 
 #[test]
