@@ -258,7 +258,7 @@ bench-livekit: bench-calls ## the same as bench-calls
 bench-start: $(VENV)/.release ## measure the duration of the first `make run`, and the speed of its node
 	$(MEASURE)
 
-bench-core: $(VENV)/.release ## compare the native core with memberlist, plain Python and other libraries (ARGS=--rust adds foca and chitchat); ARGS=--write writes docs/benchmarks/
+bench-core: $(VENV)/.release ## compare the native core with memberlist, chitchat, plain Python and other libraries (ARGS=--rust adds the crates); ARGS=--write writes docs/benchmarks/
 	$(MEASURE)
 
 bench-records: $(VENV)/.release ## count the bytes, writes and memory that old attributes and records cost (EARLIER=…/bin/python adds an earlier release)

@@ -59,7 +59,7 @@ BENCHMARKS: Final = {
     "bench-senders": Benchmark("-m benches.networks.poor_senders", 11, quick="--quick --conditions loss1"),
     "bench-agents": Benchmark("-m benches.calls.voice_takeover", 2, "--write", quick=None),
     "bench-cluster": Benchmark("-m benches.gossip.compare_cluster", 2, "--write"),
-    "bench-core": Benchmark("-m benches.gossip.compare_core", 1, "--write"),
+    "bench-core": Benchmark("-m benches.gossip.compare_core", 4, "--write"),
     "bench-calls": Benchmark("-m benches.calls.call_setup", 2, quick=None),
     "bench-gateway": Benchmark("-m benches.gateway.compare_gateway", 12),
     "bench-growth": Benchmark("-m benches.rooms.growth_costs", 5),

@@ -1,10 +1,11 @@
 """Comparison of the native core with other libraries, and its growth with the size of a cluster.
 
 All programs take turns on one machine for several rounds, and the tables have the medians. The default measures the calls from
-Python, which `--write` puts into docs/benchmarks/. `--rust` also measures the crates beside foca and chitchat, which takes ten
-minutes and builds of its own.
+Python, and `SharedMap` beside chitchat. `--write` puts each measured part into docs/benchmarks/. `--rust` also measures the
+crates beside foca and chitchat, which takes ten minutes and builds of its own.
 """
 
+import argparse
 import json
 import os
 import subprocess
@@ -22,6 +23,7 @@ from benches.common.page import (
     Check,
     Row,
     Section,
+    add_part_options,
     check_condition,
     describe_origin,
     format_ratio,
@@ -30,10 +32,12 @@ from benches.common.page import (
     report,
     table,
 )
+from benches.gossip.compare_map import measure_map
 from benches.program import Skipped, install
 
 HERE = Path(__file__).parent
 PEERS = ROOT / "benches" / "peers"
+PARTS = ("calls", "map")
 SIZES = (100, 1_000, 100_000, 1_000_000)
 """Sizes in the table of growth. The comparisons with other libraries have the figures for 10,000."""
 QUICK_CARGO = ("--profile", "dev", "--workspace", "--features", "pyo3/extension-module")
@@ -281,13 +285,7 @@ def describe_crates(figures: Figures, is_quick: bool) -> tuple[list[Row], str]:
     return rows, f"{growth}\n\n{engine}"
 
 
-def main() -> int:
-    parser = options(__doc__)
-    parser.add_argument("--rounds", type=int, default=3)
-    scope = parser.add_mutually_exclusive_group()
-    scope.add_argument("--python-only", action="store_true", help="measure only the calls from Python (the default)")
-    scope.add_argument("--rust", action="store_true", help="also measure the crates")
-    chosen = parser.parse_args()
+def report_calls(chosen: argparse.Namespace) -> int:
     figures, skipped = measure(1 if chosen.quick else chosen.rounds, chosen.quick, not chosen.rust)
     rows = [row(line, figures) for line in PYTHON_LINES]
     status = report(Section("core-python", describe_origin("bench-core"), rows, str(skipped)), chosen)
@@ -297,6 +295,23 @@ def main() -> int:
     has_own_figures = chosen.quick or all(line.ours in figures for line in LINES)
     rows, notes = describe_crates(figures, chosen.quick)
     return print_results(rows, chosen, notes=notes) or status or int(not has_own_figures)
+
+
+def main() -> int:
+    parser = options(__doc__)
+    parser.add_argument("--rounds", type=int, default=3)
+    add_part_options(parser, PARTS, PARTS)
+    scope = parser.add_mutually_exclusive_group()
+    scope.add_argument("--python-only", action="store_true", help="leave the crates out (the default)")
+    scope.add_argument("--rust", action="store_true", help="also measure the crates")
+    chosen = parser.parse_args()
+    if chosen.rust and "calls" not in chosen.parts:
+        parser.error("--rust belongs to the part `calls`")
+    status = report_calls(chosen) if "calls" in chosen.parts else 0
+    if "map" in chosen.parts:
+        print()
+        status = report(measure_map(1 if chosen.quick else chosen.rounds, is_quick=chosen.quick), chosen) or status
+    return status
 
 
 if __name__ == "__main__":

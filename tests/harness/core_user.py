@@ -58,7 +58,7 @@ def alone() -> None:
 
 
 async def exchange(first, second) -> None:
-    """Check that a member of the package `second` joins one of `first`, and that both get broadcasts and replies."""
+    """Check that a member of the package `second` joins one of `first`, and that both get broadcasts, replies and the map."""
 
     async def echo(origin, payload):
         return payload
@@ -76,6 +76,9 @@ async def exchange(first, second) -> None:
                         break
                 assert (event.origin, event.payload) == (sender.node_id, b"hello")
                 assert await sender.request(reader.node_id, b"ping", timeout=None) == b"ping"
+                (await sender.shared_map(None)).set("writer", sender.node_id.encode())
+                assert not await sender.flush(None)
+                assert await reader.shared_map(None) == {"writer": sender.node_id.encode()}
 
 
 def fork_and_exit(first, second) -> None:

@@ -17,6 +17,7 @@ from palaver.core.async_cluster import AsyncCluster, ClusterOptions
 from palaver.core.blocking_cluster import BlockingCluster
 from palaver.core.errors import *
 from palaver.core.events import *
+from palaver.core.shared_map import MapChanges, SharedMap
 from palaver.core.types import *
 from palaver.errors import PalaverError
 
@@ -25,13 +26,13 @@ __all__ = [
     "BroadcastReceived", "BroadcastsLost", "CapacityError", "Change", "ClusterDriver", "ClusterOptions", "CoreError",
     "DecodeError", "DeliveryStalled", "EngineSetting", "Equivocation", "Event", "FailureDetector", "FanoutStrategy",
     "Flushed", "GossipBackoff", "GossipEnvelope", "GossipMessage", "GossipStrategy", "IdentityConflict", "JoinProblem",
-    "Joined", "KeyManager", "LinkOffered", "LogFailed", "Member", "MemberChange", "Members", "MembershipTable",
-    "Merged", "MessageCache", "MessageReceived", "MessagesUnconfirmed", "Node", "NodeMetadata", "NodeRecord", "Opened",
-    "PairwiseLinks", "PalaverError", "PartitionEnded", "PartitionSuspected", "Paused", "Priority", "ProductionNode",
-    "Reachability", "Refused", "ReplayGuard", "ReplyReceived", "RequestError", "RequestFailed", "RequestReceived",
-    "Row", "SignatureError", "State", "StateStore", "Status", "Stopped", "StoppedError", "StreamInterrupted",
-    "StreamStart", "Subscribed", "Suspected", "Tags", "Unblocked", "ViewChanged", "Writable", "WriteAheadLog",
-    "node_id_of", "rendezvous", "sign_ban", "sign_ticket",
+    "Joined", "KeyManager", "LinkOffered", "LogFailed", "MapChanges", "Member", "MemberChange", "Members",
+    "MembershipTable", "Merged", "MessageCache", "MessageReceived", "MessagesUnconfirmed", "Node", "NodeMetadata",
+    "NodeRecord", "Opened", "PairwiseLinks", "PalaverError", "PartitionEnded", "PartitionSuspected", "Paused",
+    "Priority", "ProductionNode", "Reachability", "Refused", "ReplayGuard", "ReplyReceived", "RequestError",
+    "RequestFailed", "RequestReceived", "Row", "SharedMap", "SignatureError", "State", "StateStore", "Status",
+    "Stopped", "StoppedError", "StreamInterrupted", "StreamStart", "Subscribed", "Suspected", "Tags", "Unblocked",
+    "ViewChanged", "Writable", "WriteAheadLog", "node_id_of", "rendezvous", "sign_ban", "sign_ticket",
 ]  # fmt: skip
 
 # The package palaver-core omits the rest of this file.

@@ -61,6 +61,7 @@ __all__ = [
     "GossipMessage",
     "GossipStrategy",
     "KeyManager",
+    "MapReplica",
     "MembershipTable",
     "Merged",
     "MessageCache",
@@ -730,6 +731,37 @@ class Opened:
     epoch: Final[int]
     seq: Final[int]
     """Number of the packet. The sender has one counter for all peers, so numbers increase with gaps."""
+
+@final
+class MapReplica:
+    """Native part of a ``SharedMap``. Programs use that class instead."""
+
+    def __new__(cls, driver: ClusterDriver) -> Self:
+        """Make a running driver replicate the map.
+
+        The driver's ``fd`` then also becomes readable, without an event, when a property changes or an idle reader gets a change.
+        """
+    @property
+    def is_loaded(self) -> bool:
+        """Whether the map has been copied from another member, or no reachable member has the map."""
+    @property
+    def has_overflowed(self) -> bool:
+        """Whether an entry of another member has ever been refused for lack of room."""
+    def __len__(self) -> int: ...
+    def get(self, key: str) -> bytes | None:
+        """Return the value of a key, or None."""
+    def set(self, key: str, value: bytes) -> None:
+        """Set a key. Raise ArgumentError, CapacityError or StoppedError."""
+    def delete(self, key: str) -> None:
+        """Delete a key. Raise ArgumentError, CapacityError or StoppedError."""
+    def snapshot(self) -> dict[str, bytes]:
+        """Return all entries."""
+    def add_reader(self) -> int:
+        """Register a reader of changes, which begin with all current entries. Return the reader's id."""
+    def remove_reader(self, reader: int) -> None:
+        """Drop a reader with its unread changes."""
+    def next_change(self, reader: int) -> tuple[str, bytes | None] | None:
+        """Remove and return a reader's oldest change, if there is one. The value of a deleted key is None."""
 
 @final
 class ClusterDriver:

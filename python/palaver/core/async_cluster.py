@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Self, TypedDict, TypeVar, Unpack
 
-from palaver.core._native import ClusterDriver, KeyManager, NodeMetadata, rendezvous, sign_ticket
+from palaver.core._native import ClusterDriver, KeyManager, MapReplica, NodeMetadata, rendezvous, sign_ticket
 from palaver.core.credentials import IDENTITY_FILE, NO_EXPIRY, derive_authority, load_or_create_keys
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
 from palaver.core.events import (
@@ -37,6 +37,7 @@ from palaver.core.events import (
     Writable,
 )
 from palaver.core.join_status import JoinStatus, is_ip_address, restate_for_secret
+from palaver.core.shared_map import SharedMap
 from palaver.core.types import EngineSetting
 from palaver.errors import SettingsError
 from palaver.storage.private_file import lock_directory
@@ -189,6 +190,7 @@ class AsyncCluster:
         self._replies: dict[int, asyncio.Future[bytes]] = {}
         self._flushes: dict[int, asyncio.Future[Flushed]] = {}
         self._handlers = TaskSet()
+        self._map: SharedMap | None = None
 
     async def __aenter__(self) -> Self:
         """Start the member, and wait until it has joined and all members send to it. Raise what `ClusterDriver.start` raises."""
@@ -346,6 +348,25 @@ class AsyncCluster:
                 self._view_changed.clear()
                 await self._view_changed.wait()
 
+    async def shared_map(self, timeout: float | None = 10.0) -> SharedMap:  # noqa: ASYNC109 - the error names the cause
+        """Return the cluster's map. The first call of each start makes this member replicate the map, and waits for a copy.
+
+        Raise TimeoutError if the copy has not arrived in time. The member keeps trying, so a later call can succeed.
+        """
+        self._check_running()
+        if self._map is None:
+            self._map = SharedMap(MapReplica(self._driver))
+        shared = self._map
+        try:
+            async with asyncio.timeout(timeout):
+                while not shared._replica.is_loaded:
+                    await self._wait_for_news()
+                    self._check_running()
+        except TimeoutError:
+            cause = "a living member has not answered, or is still sending" if self.has_joined else self._join.explain()
+            raise TimeoutError(f"the shared map has not been loaded: {cause}") from None
+        return shared
+
     # --- sending ---
 
     async def broadcast(self, payload: Payload, *, urgent: bool = False) -> None:
@@ -416,7 +437,7 @@ class AsyncCluster:
         return dict(zip(ids, await asyncio.gather(*map(ask, ids)), strict=True))
 
     async def flush(self, timeout: float | None = 5.0) -> list[str]:  # noqa: ASYNC109 - a timeout is no error here
-        """Wait until all messages so far are acknowledged. Return the ids of the members that have not done so in time.
+        """Wait until all messages and map writes so far are acknowledged. Return the ids of the members that are late.
 
         Unreachable members are not waited for. Raise TimeoutError if broadcasts have been sent and the member has not joined.
         """
@@ -486,6 +507,8 @@ class AsyncCluster:
                 self._events.append(event)
             else:
                 self._handle(event)
+        if self._map is not None:
+            self._map._notify()
         if self._has_conflict and not self._stop_reason:
             # The other members ignore this process. A departure would also remove the process that they accept.
             log.error("the cluster member %s stops, because another process uses its key", self._node_id)
@@ -531,6 +554,8 @@ class AsyncCluster:
 
     def _stop(self, event: Stopped) -> None:
         self._stop_reason = event.why
+        if self._map is not None:
+            self._map._stop(None if self._is_leaving else event.why)
         self._is_writable.set()
         for task in self._handlers:
             task.cancel()

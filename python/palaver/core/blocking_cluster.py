@@ -20,6 +20,7 @@ from palaver.core._native import ClusterDriver, KeyManager
 from palaver.core.async_cluster import INCOMPLETE_DEPARTURE, AsyncCluster, ClusterOptions, Key, Payload, run_call
 from palaver.core.errors import ArgumentError, CapacityError, RequestError, StoppedError
 from palaver.core.events import Event, Member, Stopped
+from palaver.core.shared_map import SharedMap
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -195,6 +196,14 @@ class BlockingCluster:
         if thread.departure is None:
             thread.cluster._check_running()
 
+    def shared_map(self, timeout: float | None = 10.0) -> SharedMap:
+        """Return the cluster's map. The first call of each start waits for a copy, and can raise TimeoutError."""
+        thread = self._started_thread()
+        thread.check_running()
+        if thread.shared_map is None:
+            thread.shared_map = thread.call(thread.cluster.shared_map(timeout))
+        return thread.shared_map
+
     # --- sending ---
 
     def broadcast(self, payload: Payload, *, urgent: bool = False) -> None:
@@ -220,7 +229,7 @@ class BlockingCluster:
         return self._started_thread().call(self._cluster.request_all(payload, tags=tags, timeout=timeout))
 
     def flush(self, timeout: float | None = 5.0) -> list[str]:
-        """Wait until all messages so far are acknowledged. Return the ids of the members that have not done so in time."""
+        """Wait until all messages and map writes so far are acknowledged. Return the ids of the members that are late."""
         return self._started_thread().call(self._cluster.flush(timeout))
 
 
@@ -235,6 +244,7 @@ class _MemberThread(threading.Thread):
         """Outcome of entering the cluster."""
         self.ended = threading.Event()  # before Python 3.13, `join` no longer waits once a signal has interrupted it
         self.has_failed = False
+        self.shared_map: SharedMap | None = None
         self.departure: Future[bool] | None = None
         """Outcome of the first call of `leave`."""
         self._on_event = on_event

@@ -8,6 +8,7 @@ from typing import Any, Final, NoReturn
 from palaver.core import _native
 from palaver.core.async_cluster import AsyncCluster
 from palaver.core.blocking_cluster import BlockingCluster
+from palaver.core.shared_map import MapChanges, SharedMap
 
 REASONS: Final[dict[type, str]] = {
     _native.KeyManager: "a copy would spread the private key; pass get_private_key() to KeyManager() if you need one",
@@ -16,6 +17,9 @@ REASONS: Final[dict[type, str]] = {
         "a copy would spread secret keys and repeat nonces",
     ),
     **dict.fromkeys((AsyncCluster, BlockingCluster, _native.ClusterDriver), "it owns a thread and sockets"),
+    **dict.fromkeys(
+        (SharedMap, MapChanges, _native.MapReplica), "it belongs to a running member; use dict(shared.items())"
+    ),
     **dict.fromkeys((_native.StateStore, _native.WriteAheadLog), "it owns locked files; pass the path instead"),
     **dict.fromkeys((_native.MessageCache, _native.ReplayGuard), "each copy would accept the same message once more"),
     **dict.fromkeys((_native.FanoutStrategy, _native.GossipStrategy), "a copy would repeat the same random choices"),

@@ -42,6 +42,7 @@ integer_arguments! {
     members: usize, "members";
     not_after: u64, "not_after";
     queue: usize, "queue";
+    reader: u64, "reader";
     request_id: u64, "request_id";
     seed, maybe_seed: u64, "seed";
     seq: u64, "seq";

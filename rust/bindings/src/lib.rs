@@ -47,6 +47,7 @@ mod _native {
         envelope::GossipEnvelope,
         keys::KeyManager,
         links::{Opened, PairwiseLinks},
+        map_replica::MapReplica,
         membership::{MembershipTable, Merged},
         metadata::NodeMetadata,
         node_record::NodeRecord,

@@ -13,13 +13,13 @@ pub(crate) fn thread_cpu() -> f64 {
     time.tv_sec as f64 + time.tv_nsec as f64 * 1e-9
 }
 
-fn unix_millis() -> u64 {
+pub(crate) fn unix_micros() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    since.map_or(0, |since| u64::try_from(since.as_micros()).unwrap_or(u64::MAX))
 }
 
 /// Return the current time for the engine.
 pub(crate) fn moment() -> ClockReading {
     // The kernel's clock is finite and not negative.
-    ClockReading { now: Time::new(monotonic()).unwrap_or(Time::ZERO), unix_millis: unix_millis() }
+    ClockReading { now: Time::new(monotonic()).unwrap_or(Time::ZERO), unix_millis: unix_micros() / 1_000 }
 }

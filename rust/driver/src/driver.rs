@@ -6,13 +6,13 @@ use std::os::fd::RawFd;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 
 use mio::Poll;
 use palaver_fork::ParentOnly;
 use palaver_gossip::engine::{AdmissionPolicy, Command, Engine, EngineConfig, Identity, Member};
-use palaver_gossip::{AdmissionTicket, Error, NodeId, Status, Vitals, first_incarnation};
+use palaver_gossip::{AdmissionTicket, Error, MapHandle, NodeId, Status, Vitals, first_incarnation};
 
 use crate::clock;
 use crate::counters::DriverCounters;
@@ -40,6 +40,17 @@ pub(crate) struct SharedDriverState {
     pub(crate) has_left_unflushed: AtomicBool,
     pub(crate) heartbeats: AtomicU64,
     pub(crate) counters: Mutex<DriverCounters>,
+    pub(crate) map: OnceLock<MapHandle>,
+}
+
+impl SharedDriverState {
+    /// Refuse all further broadcasts, and writes to the shared map.
+    pub(crate) fn close(&self) {
+        self.submissions.close();
+        if let Some(map) = self.map.get() {
+            map.lock().close();
+        }
+    }
 }
 
 /// Error of a request to a node that has stopped. Nothing was changed.
@@ -153,6 +164,7 @@ impl Driver {
             has_left_unflushed: AtomicBool::new(false),
             heartbeats: AtomicU64::new(0),
             counters: Mutex::default(),
+            map: OnceLock::new(),
         });
         let watchdog = LoopWatchdog::new(settings.blocked_after, settings.leave_after);
         let reactor = Reactor::new(engine, sockets, poll, disk, Arc::clone(&shared), waiting_jobs, watchdog, seed_list)
@@ -162,7 +174,7 @@ impl Driver {
             let result = std::panic::catch_unwind(AssertUnwindSafe(|| reactor.run(restored.records, tags, seeds)));
             if result.is_err() {
                 let reason = "the node's thread panicked: see the standard error".to_owned();
-                state.submissions.close();
+                state.close();
                 state.events.push(DriverEvent::Stopped { acknowledged: 0, reason });
             }
         };
@@ -226,6 +238,30 @@ impl Driver {
     /// Queue a broadcast, without waiting for the node's thread. Fails if it is too long, its lane has no room, or the node has stopped.
     pub fn broadcast(&self, urgent: bool, payload: &[u8]) -> Result<(), Error> {
         self.wake_if(self.shared.submissions.push(urgent, payload)?);
+        Ok(())
+    }
+
+    /// Begin to replicate the shared map. From now on, [`Self::fd`] is also readable after [`palaver_gossip::MapReplica::take_notice`].
+    pub fn open_map(&self) -> Result<Result<(), Error>, NodeStopped> {
+        self.command(Command::OpenMap(self.map().clone()))
+    }
+
+    /// Return this node's copy of the shared map, for reading.
+    pub fn map(&self) -> &MapHandle {
+        self.shared.map.get_or_init(MapHandle::default)
+    }
+
+    /// Set or delete a key of the open shared map, without waiting for the node's thread.
+    pub fn write_map(&self, key: &str, value: Option<&[u8]>) -> Result<(), Error> {
+        let mut replica = self.map().lock();
+        let was_woken = replica.needs_push();
+        replica.write(key, value, clock::unix_micros())?;
+        let (needs_push, has_notice) = (replica.needs_push(), replica.take_notice());
+        drop(replica);
+        self.wake_if(needs_push && !was_woken);
+        if has_notice {
+            self.shared.events.wake();
+        }
         Ok(())
     }
 

@@ -131,6 +131,11 @@ impl EventQueue {
         self.push_all([event]);
     }
 
+    /// Make the descriptor readable until the next drain, without an event.
+    pub(crate) fn wake(&self) {
+        self.signal.set();
+    }
+
     /// Queue events, and wake the application if the queue was empty.
     pub(crate) fn push_all(&self, events: impl IntoIterator<Item = DriverEvent>) {
         let mut queued = self.lock();

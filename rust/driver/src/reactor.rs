@@ -119,7 +119,7 @@ impl Reactor {
         self.join(seeds);
         let (acknowledged, reason) =
             self.run_until_ended().unwrap_or_else(|error| (0, format!("system error: {error}")));
-        self.shared.submissions.close();
+        self.shared.close();
         if let Some(disk) = self.disk.take() {
             disk.save(self.engine.snapshot()); // written when the disk is dropped
         }
@@ -135,6 +135,7 @@ impl Reactor {
             if let Some(ended) = self.ended.take() {
                 return Ok(ended);
             }
+            self.serve_map();
             let has_broadcasts = self.exchange_room();
             let is_busy = has_datagrams || has_broadcasts || self.streams.is_readable();
             let wait = if is_busy { 0.0 } else { self.next_timeout() };
@@ -170,6 +171,17 @@ impl Reactor {
             if now - self.last_tick >= TICK {
                 self.tick(now);
             }
+        }
+    }
+
+    /// Tell the engine of the application's writes to the shared map, and wake the application if the map has news.
+    fn serve_map(&mut self) {
+        let Some(map) = self.shared.map.get() else { return };
+        if map.lock().take_notice() {
+            self.shared.events.wake();
+        }
+        if map.lock().needs_push() {
+            let _ = self.command(Command::PushMap); // cannot fail
         }
     }
 
@@ -366,7 +378,7 @@ impl Reactor {
     /// Begin to leave, within `timeout` seconds or the engine's own timeout.
     pub(crate) fn leave(&mut self, reason: &'static str, timeout: Option<f64>) {
         self.leave_reason.get_or_insert(reason);
-        self.shared.submissions.close();
+        self.shared.close();
         self.take_broadcasts(usize::MAX);
         let _ = self.command(timeout.map_or(Command::Leave, Command::LeaveWithin)); // cannot fail
     }

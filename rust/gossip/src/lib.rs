@@ -9,6 +9,7 @@
 //! | `signature`, `keys`, `trusted_key`, `signed_body`, `envelope` | Ed25519 signatures, and the formats of signed data |
 //! | `hello`, `links`, `packet_key`, `peer_restarts`, `replay` | encrypted packets between two nodes |
 //! | `link_pipe` | the connections between nodes that carry room traffic |
+//! | `map_entry`, `map_replica` | a member's copy of the shared map |
 //! | `wal`, `state` | the file formats |
 //! | `placement` | the owner of a key (rendezvous hashing) |
 //! | `rng`, `time` | the types of randomness and time |
@@ -26,6 +27,8 @@ mod id;
 mod keys;
 mod link_pipe;
 mod links;
+mod map_entry;
+mod map_replica;
 mod membership;
 mod merge;
 mod metadata;
@@ -53,6 +56,8 @@ pub use id::{IdHashBuilder, NodeId};
 pub use keys::{KeyManager, UnverifiedSignature};
 pub use link_pipe::{LinkReader, LinkWriter, ReceivedMessage};
 pub use links::{DecryptedPacket, PairwiseLinks};
+pub use map_entry::MapEntry;
+pub use map_replica::{MapChange, MapHandle, MapReplica};
 pub use membership::{DEFAULT_MAX_MEMBERS, MemberEntry, MembershipTable};
 pub use merge::{MergeResult, UnverifiedRecords, VerifiedRecords, read_buckets, write_buckets};
 pub use metadata::NodeMetadata;

@@ -6,7 +6,6 @@ Forced restarts alternate between SIGTERM and SIGKILL. A key is written once per
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import re
 import secrets
@@ -30,9 +29,9 @@ from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.core import AsyncCluster
 
 SECTIONS = {
-    "pages.py": "Cache invalidation among workers",
-    "shared_map.py": "A replicated map",
-    "wsgi_pages.py": "Without asyncio",
+    "pages.py": ("docs/core.md", "Cache invalidation among workers"),
+    "shared_map.py": ("docs/shared-map.md", "Following changes"),
+    "wsgi_pages.py": ("docs/core.md", "Without asyncio"),
 }
 WORKERS = 4
 WRITE_INTERVAL = 0.01
@@ -68,7 +67,8 @@ def write_program(name: str, folder: Path) -> list[str]:
     addresses = [f"{host}:{each.getsockname()[1]}" for each in sockets]
     for each in sockets:
         each.close()
-    (program,) = code_blocks("docs/core.md", "python", SECTIONS[name])
+    page, section = SECTIONS[name]
+    (program,) = code_blocks(page, "python", section)
     program, replaced = re.subn(r"^ADDRESSES = .*", f"ADDRESSES = {addresses}", program, flags=re.MULTILINE)
     assert replaced == 1
     (folder / name).write_text(program, "utf-8")
@@ -300,18 +300,25 @@ async def test_each_preloaded_fastapi_worker_joins_with_its_own_key_and_leaves(t
 async def test_all_copies_of_the_map_have_all_writes_while_members_restart(tmp_path: Path, restarts: int) -> None:
     write_program("shared_map.py", tmp_path)
     secret, members, expected = secrets.token_hex(32), list[Process](), dict[str, str]()
+    copies, first_keys = defaultdict[Process, dict[str, str]](dict), set[str]()
 
     async def start() -> None:
         member = await stack.enter_async_context(run_python("shared_map.py", folder=tmp_path, secret=secret))
-        assert await read_line(member) == "ready\n"
+        assert int((await read_line(member)).removesuffix(" entries\n")) >= len(first_keys)
+        stack.callback(asyncio.create_task(follow(member)).cancel)
         members.append(member)
 
-    async def read_map(member: Process) -> dict[str, str]:
-        type_line(member, "")
-        return dict(json.loads(await read_line(member)))
+    async def follow(member: Process) -> None:
+        assert member.stdout is not None
+        async for line in member.stdout:
+            key, has_value, value = line.decode().strip().partition("=")
+            if has_value:
+                copies[member][key] = value
+            else:
+                del copies[member][key]
 
-    async def are_copies_correct() -> bool:
-        first, *others = await asyncio.gather(*map(read_map, members))
+    def are_copies_correct() -> bool:
+        first, *others = (copies[member] for member in members)
         return expected.items() <= first.items() and all(other == first for other in others)
 
     async def restart_oldest(value: str, *, is_crash: bool) -> None:
@@ -337,7 +344,6 @@ async def test_all_copies_of_the_map_have_all_writes_while_members_restart(tmp_p
         starting = asyncio.create_task(start())
         await wait_until(lambda: write() or starting.done(), pause=WRITE_INTERVAL)
         await starting
-        assert (await read_map(members[-1])).keys() >= first_keys
         await write_until(len(writers) + 30)
         assert await oldest.wait() == (-signal.SIGKILL if is_crash else 0)
 
@@ -351,3 +357,5 @@ async def test_all_copies_of_the_map_have_all_writes_while_members_restart(tmp_p
         for restart in range(restarts):
             await restart_oldest(f"restart {restart}", is_crash=restart % 2 == 0)
             await wait_until(are_copies_correct, f"correct copies after restart {restart}")
+        type_line(members[0], "first 0")
+        await wait_until(lambda: all("first 0" not in copies[member] for member in members))

@@ -145,6 +145,10 @@ def good(annotation: ast.expr, tmp_path: Path) -> Any:
 
 
 def made(owner: str, tmp_path: Path) -> Any:
+    if owner == "MapReplica":
+        driver = made("ClusterDriver", tmp_path)
+        driver.start("127.0.0.1:0")
+        return palaver.core._native.MapReplica(driver)
     if owner == "NodeTable":
         return palaver.core.ProductionNode().membership._table
     for kind, call in public():

@@ -20,7 +20,6 @@ PAGE = "docs/core.md"
 (RUN_JOBS,) = code_blocks(PAGE, "python", "The owner of a key")
 SERVICES = [
     *code_blocks(PAGE, "python", "Cache invalidation among workers"),
-    *code_blocks(PAGE, "python", "A replicated map"),
     *code_blocks(PAGE, "python", "Without asyncio"),
 ]
 EXAMPLES = [each for each in code_blocks(PAGE, "python") if each not in (MEMBER, RUN_JOBS, *SERVICES)]

@@ -51,7 +51,7 @@ impl ClusterDriver {
     }
 
     /// Return the driver. Raise StoppedError before the start and in a forked child.
-    fn handle(&self) -> PyResult<Arc<Driver>> {
+    pub(crate) fn handle(&self) -> PyResult<Arc<Driver>> {
         let driver = self.started()?;
         if driver.is_forked() { Err(forked()) } else { Ok(driver) }
     }

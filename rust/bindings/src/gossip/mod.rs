@@ -11,6 +11,7 @@ pub(crate) mod keys;
 #[cfg(not(feature = "standalone"))]
 pub(crate) mod link_pipe;
 pub(crate) mod links;
+pub(crate) mod map_replica;
 pub(crate) mod membership;
 pub(crate) mod metadata;
 pub(crate) mod node_record;

@@ -18,14 +18,16 @@ pub(super) struct PendingFlush {
     join_deadline: Time,
     /// Number of batches that each log had when the flush began.
     ends: Vec<(LogKey, u64)>,
+    /// Number of pushes of the shared map when the flush began.
+    map_pushes: u64,
 }
 
 impl Engine {
     /// Begin a flush that ends after at most `timeout` seconds, or after `join_timeout` while no seed has answered.
     pub(super) fn flush(&mut self, id: Option<u64>, timeout: f64, join_timeout: f64) {
         let (deadline, join_deadline) = (self.clock.after(timeout), self.clock.after(join_timeout));
-        let ends = self.close_batches();
-        self.flushes.push(PendingFlush { id, deadline, join_deadline, ends });
+        let (ends, map_pushes) = (self.close_batches(), self.flush_map());
+        self.flushes.push(PendingFlush { id, deadline, join_deadline, ends, map_pushes });
         self.complete_flushes();
         if self.flushes.last().is_some_and(|flush| flush.id == id) {
             self.schedule(timeout, Timer::Flush);
@@ -63,6 +65,7 @@ impl Engine {
         logs.flat_map(|(log, end)| {
             log.cursors.iter().filter(move |(_, cursor)| cursor.next < end && !cursor.is_dead).map(|(id, _)| *id)
         })
+        .chain(self.map_debtors(flush.map_pushes))
     }
 
     /// End the flushes that have the acknowledgements of all reachable members, or whose time is up.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use super::{AdmissionPolicy, Ban};
-use crate::{AdmissionTicket, NodeId, NodeMetadata, Status, Time, Vitals};
+use crate::{AdmissionTicket, MapHandle, NodeId, NodeMetadata, Status, Time, Vitals};
 
 /// The current time, by the monotonic clock and by the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -105,6 +105,10 @@ pub enum Command {
     SetQueueRoom([usize; 4]),
     /// Replace this node's tags.
     SetTags(super::Tags),
+    /// Replicate the shared map in this replica. No effect if the map is open already.
+    OpenMap(MapHandle),
+    /// Send the application's writes to the other holders of the shared map: see [`crate::MapReplica::needs_push`].
+    PushMap,
     /// Set this node's load, which is piggybacked on pings and acks. A significant change is also gossiped.
     SetVitals(Vitals),
     /// Change the node's name and location.

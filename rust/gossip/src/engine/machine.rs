@@ -30,6 +30,7 @@ use super::roll_call::RollCall;
 use super::round_trip::RttEstimator;
 use super::routes::Routes;
 use super::row_journal::RowJournal;
+use super::shared_map::MapReplication;
 use super::signature_checker::SignatureChecker;
 use super::subscription::Subscription;
 use super::suspicion::Suspicions;
@@ -99,6 +100,7 @@ pub struct Engine {
     pub(super) flushes: Vec<PendingFlush>,
     pub(super) requests: PendingRequests,
     pub(super) tags: TagStore,
+    pub(super) map: MapReplication,
     pub(super) syncs: AntiEntropyState,
     pub(super) seeds: SeedState,
     pub(super) diagnosis: JoinDiagnosis,
@@ -191,6 +193,7 @@ impl Engine {
             flushes: Vec::new(),
             requests: PendingRequests::default(),
             tags: TagStore::default(),
+            map: MapReplication::default(),
             syncs: AntiEntropyState::default(),
             seeds: SeedState::default(),
             diagnosis: JoinDiagnosis::default(),
@@ -320,6 +323,9 @@ impl Engine {
             Timer::VacantSeed => self.greet_vacant_seeds(),
             Timer::Flush => self.complete_flushes(),
             Timer::Requests => self.check_requests(),
+            Timer::MapRound => self.run_map_round(),
+            Timer::MapPush => self.push_map_and_pause(),
+            Timer::MapRepair(request) => self.retry_map_repair(request),
             Timer::PublishTags => self.publish_tags(),
             Timer::FetchTags => self.fetch_tags(),
         }
@@ -344,6 +350,8 @@ impl Engine {
             Command::Reply { to, id, payload, is_refusal } => self.send_reply(to, id, &payload, is_refusal)?,
             Command::SetQueueRoom(room) => self.set_queue_room(room),
             Command::SetTags(tags) => self.set_tags(tags)?,
+            Command::OpenMap(replica) => self.open_map(replica)?,
+            Command::PushMap => self.request_map_push(),
             Command::SetVitals(vitals) => self.set_vitals(vitals),
             Command::SetMetadata { name, metadata } => {
                 self.change_own_record(|own| (own.name, own.metadata) = (name, metadata))?;

@@ -420,6 +420,9 @@ impl Engine {
                 let batches = Batch::decode_all(batches, header.lane)?;
                 self.handle_data(&sender, opened.header.epoch, &header, batches, false, route)?;
             }
+            Message::Map { payload } => {
+                self.handle_map_packet(&sender, opened.header.epoch, payload, transport, route)?
+            }
             Message::SyncRequest { sums } => self.handle_sync_request(&sender, &sums),
             Message::PageRequest { from, sums } => self.handle_page_request(&sender, from, &sums),
             Message::Page { from, next, records } => self.handle_page(&sender, from, next, records)?,

@@ -156,7 +156,7 @@ impl Engine {
     }
 
     /// Return the routes that a probe of a member would try, as far as the members' releases know detours.
-    fn candidate_routes(&mut self, to: &NodeId) -> Vec<Route> {
+    pub(super) fn candidate_routes(&mut self, to: &NodeId) -> Vec<Route> {
         if !self.supports(to, ROUTE_VERSION) {
             return Vec::new();
         }

@@ -61,6 +61,12 @@ pub(super) enum Timer {
     Flush,
     /// Look for requests that have failed.
     Requests,
+    /// Compare the shared map with another holder.
+    MapRound,
+    /// End of the pause after a push of writes to the shared map.
+    MapPush,
+    /// Timeout of the request with this id in a repair of the shared map.
+    MapRepair(u64),
     /// Sign a record with the tags that have changed since the last one.
     PublishTags,
     /// Ask for the tags that members' records have only the hash of.

@@ -31,6 +31,7 @@
 //! | 44 | detoured | an encrypted packet for the receiver: the sender's own over TCP, or that of a relay request |
 //! | 45 | route test | id of a reported stall, or 0 (8); padding |
 //! | 46 | route ack | – |
+//! | 48 | map | a message of [`super::map_wire`] |
 //!
 //! Numbers are little-endian. [`crate::record`] describes the records. Unknown types are ignored.
 
@@ -75,6 +76,7 @@ pub(super) enum Message<'a> {
     RouteAck,
     TagsRequest { subject: NodeId, hash: [u8; 32] },
     Tags { subject: NodeId, tags: &'a [u8] },
+    Map { payload: &'a [u8] },
     StartsRequest,
     Starts { starts: StreamPositions, records: &'a [u8] },
     TimedData { sent_at: u64, header: DataHeader, batches: &'a [u8] },
@@ -243,6 +245,7 @@ impl<'a> Message<'a> {
             Self::Forwarded { .. } => 30,
             Self::TagsRequest { .. } => 31,
             Self::Tags { .. } => 32,
+            Self::Map { .. } => 48,
             Self::StartsRequest => 33,
             Self::Starts { .. } => 34,
             Self::TimedData { .. } => 35,
@@ -288,6 +291,7 @@ impl<'a> Message<'a> {
             Self::LeaveAck | Self::StartsRequest | Self::RouteAck => {}
             Self::RelayRequest { packet } | Self::Detoured { packet } => out.extend_from_slice(packet),
             Self::RouteTest { stall } => out.extend_from_slice(&stall.unwrap_or(0).to_le_bytes()),
+            Self::Map { payload } => out.extend_from_slice(payload),
             Self::Starts { starts, records } => {
                 starts.write(&mut out);
                 out.extend_from_slice(records);
@@ -432,6 +436,7 @@ impl<'a> Message<'a> {
                 let (next, records) = PagePosition::read(rest)?;
                 Self::Page { from, next, records }
             }
+            48 => Self::Map { payload },
             _ => return Ok(None),
         }))
     }
@@ -492,6 +497,7 @@ mod tests {
             Message::Forwarded { batch: b"b" },
             Message::TagsRequest { subject, hash: [1; 32] },
             Message::Tags { subject, tags: b"t" },
+            Message::Map { payload: b"m" },
             Message::StartsRequest,
             Message::Starts { starts: StreamPositions([(1, 2), (3, 4)]), records: b"r" },
             Message::TimedData {

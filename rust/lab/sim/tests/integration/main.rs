@@ -16,6 +16,7 @@ mod messages;
 mod mutations;
 mod promises;
 mod scenarios;
+mod shared_map;
 mod tags;
 mod time;
 mod twins;

@@ -1,0 +1,135 @@
+"""Map that the members of a cluster replicate, and the iterator over its changes. Storage, merge and repair are native."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import threading
+import weakref
+from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
+from contextlib import contextmanager, suppress
+from functools import partial
+from queue import SimpleQueue
+from typing import Self
+
+from palaver.core._native import MapReplica
+from palaver.core.errors import StoppedError
+
+log = logging.getLogger(__name__)
+
+
+class SharedMap(Mapping[str, bytes]):
+    """One member's copy of the cluster's map, from `AsyncCluster.shared_map` or `BlockingCluster.shared_map`.
+
+    Any thread may read and write, and neither waits for the network. Iteration, `items` and `values` use a snapshot. After the
+    member has stopped, the copy stays readable, and writes raise StoppedError. docs/shared-map.md has the guarantees.
+    """
+
+    def __init__(self, replica: MapReplica | None = None) -> None:
+        if not isinstance(replica, MapReplica):
+            raise TypeError("get a SharedMap from `shared_map()` of an AsyncCluster or a BlockingCluster")
+        self._replica = replica
+        self._loop_thread = threading.current_thread()
+        self._wakers: set[Callable[[], object]] = set()
+        self._has_logged_overflow = False
+        self._has_stopped = False
+        self._failure: str | None = None
+
+    def __getitem__(self, key: str) -> bytes:
+        if (value := self._replica.get(key)) is None:
+            raise KeyError(key)
+        return value
+
+    def __len__(self) -> int:
+        return len(self._replica)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._replica.snapshot())
+
+    def items(self) -> ItemsView[str, bytes]:
+        return self._replica.snapshot().items()
+
+    def values(self) -> ValuesView[bytes]:
+        return self._replica.snapshot().values()
+
+    def set(self, key: str, value: bytes | bytearray | memoryview) -> None:
+        """Set a key of up to 1 KiB to a value of up to 64 KiB. Raise ArgumentError, or CapacityError if the map is full."""
+        self._replica.set(key, bytes(value) if isinstance(value, (bytearray, memoryview)) else value)
+
+    def delete(self, key: str) -> None:
+        """Delete a key, even one whose value has not arrived yet. Raise CapacityError after too many recent deletions."""
+        self._replica.delete(key)
+
+    def changes(self) -> MapChanges:
+        """Return an iterator over all current entries and then all changes, including this member's."""
+        return MapChanges(self)
+
+    def _notify(self) -> None:
+        """Wake the waiting iterators. The cluster calls this whenever its driver's descriptor has been readable."""
+        for wake in self._wakers.copy():
+            with suppress(RuntimeError):  # the iterator's event loop has closed
+                wake()
+        if not self._has_logged_overflow and self._replica.has_overflowed:
+            self._has_logged_overflow = True
+            log.error("the shared map has four times its maximum size: its copies differ until keys are deleted")
+
+    def _stop(self, failure: str | None) -> None:
+        """End the iterators. `failure` is the reason if the program has not called `leave`."""
+        self._failure = failure
+        self._has_stopped = True
+
+    @contextmanager
+    def _waking(self, wake: Callable[[], object]) -> Iterator[None]:
+        self._wakers.add(wake)
+        try:
+            yield
+        finally:
+            self._wakers.remove(wake)
+
+
+class MapChanges:
+    """Iterator over pairs of key and value, for `async for` and `for`. The value of a deleted key is None.
+
+    Unread changes of one key are merged, so a slow reader delays nobody, and gets the latest value. The iteration ends when the
+    member stops, with StoppedError unless the program has called `leave`. A cancelled wait loses no change.
+    """
+
+    def __init__(self, shared: SharedMap) -> None:
+        self._map = shared
+        self._reader = shared._replica.add_reader()
+        weakref.finalize(self, shared._replica.remove_reader, self._reader).atexit = False
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __aiter__(self) -> Self:
+        return self
+
+    def __next__(self) -> tuple[str, bytes | None]:
+        if change := self._poll(StopIteration):
+            return change
+        if threading.current_thread() is self._map._loop_thread:
+            raise TypeError("`for` would block the event loop of the AsyncCluster: use `async for`")
+        notices: SimpleQueue[None] = SimpleQueue()  # holds no lock, so a signal handler may call `leave`
+        with self._map._waking(partial(notices.put, None)):
+            while not (change := self._poll(StopIteration)):
+                notices.get()
+        return change
+
+    async def __anext__(self) -> tuple[str, bytes | None]:
+        if change := self._poll(StopAsyncIteration):
+            return change
+        has_notice = asyncio.Event()
+        with self._map._waking(partial(asyncio.get_running_loop().call_soon_threadsafe, has_notice.set)):
+            while not (change := self._poll(StopAsyncIteration)):
+                await has_notice.wait()
+                has_notice.clear()
+        return change
+
+    def _poll(self, end: type[Exception]) -> tuple[str, bytes | None] | None:
+        """Return the next change, or None if there is none yet. Raise `end` or StoppedError if none can follow."""
+        has_stopped = self._map._has_stopped  # read first, because a last change can arrive just before the stop
+        change = self._map._replica.next_change(self._reader)
+        if change is None and has_stopped:
+            raise StoppedError(f"this member has stopped: {self._map._failure}") if self._map._failure else end
+        return change

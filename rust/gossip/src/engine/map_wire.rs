@@ -1,0 +1,239 @@
+//! Messages of the shared map, which are the payload of packets of type 48, and their division into datagrams.
+//!
+//! A message has a kind (1), a [`MapHeader`] (25) and a body. Numbers are little-endian.
+//!
+//! | kind | name | body |
+//! |---|---|---|
+//! | 0 | closed | – |
+//! | 1 | compare | – |
+//! | 2 | root | – |
+//! | 3 | receipt request | – |
+//! | 4 | receipt | – |
+//! | 5 | push | entries |
+//! | 6 | sums request | request id (8) |
+//! | 7 | sums | request id (8), 256 bucket sums (8 each) |
+//! | 8 | page request | request id (8), bucket bits (32), first and last key hash (16 each), known fingerprints (8 each) |
+//! | 9 | page | request id (8), last key hash that the page covers (16), entries |
+//!
+//! A fragment has the kind 255, the id of its message (8), its index and the number of fragments (1 each), and a part of the message.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
+
+use crate::map_entry::{KeyHash, MapEntry};
+use crate::map_replica::{BUCKETS, BucketSet};
+use crate::{Error, NodeId};
+
+pub(super) const FRAGMENT: u8 = 255;
+const FRAGMENT_HEAD: usize = 11;
+/// Maximum size of the part of a message in one fragment, in bytes.
+const MAX_FRAGMENT: usize = 1_200;
+/// Maximum number of messages that wait for further fragments. The oldest is dropped first.
+const MAX_INCOMPLETE: usize = 16;
+const FORM: Error = Error::Decode("a message of the shared map has the wrong length, or an empty range");
+
+/// State of the sender, which accompanies every message.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct MapHeader {
+    pub(super) is_loaded: bool,
+    pub(super) root: u64,
+    /// Number of the sender's pushes.
+    pub(super) pushes: u64,
+    /// Number of the receiver's pushes whose entries the sender has.
+    pub(super) received: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum MapMessage {
+    Closed,
+    Compare,
+    Root,
+    ReceiptRequest,
+    Receipt,
+    Push(Vec<MapEntry>),
+    SumsRequest { id: u64 },
+    Sums { id: u64, sums: Vec<u64> },
+    PageRequest { id: u64, buckets: BucketSet, range: RangeInclusive<KeyHash>, known: Vec<u64> },
+    Page { id: u64, last: KeyHash, entries: Vec<MapEntry> },
+}
+
+fn read<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], Error> {
+    let (field, rest) = bytes.split_first_chunk().ok_or(FORM)?;
+    *bytes = rest;
+    Ok(*field)
+}
+
+fn read_number(bytes: &mut &[u8]) -> Result<u64, Error> {
+    read(bytes).map(u64::from_le_bytes)
+}
+
+fn read_hash(bytes: &mut &[u8]) -> Result<KeyHash, Error> {
+    read(bytes).map(KeyHash::from_le_bytes)
+}
+
+fn read_numbers(bytes: &mut &[u8], count: usize) -> Result<Vec<u64>, Error> {
+    (0..count).map(|_| read_number(bytes)).collect()
+}
+
+fn write_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
+    numbers.iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
+}
+
+fn write_entries(out: &mut Vec<u8>, entries: &[MapEntry]) {
+    out.reserve(encoded_size(entries));
+    entries.iter().for_each(|entry| out.extend_from_slice(entry.as_bytes()));
+}
+
+pub(super) fn encoded_size(entries: &[MapEntry]) -> usize {
+    entries.iter().map(|entry| entry.as_bytes().len()).sum()
+}
+
+impl MapMessage {
+    fn kind(&self) -> u8 {
+        match self {
+            Self::Closed => 0,
+            Self::Compare => 1,
+            Self::Root => 2,
+            Self::ReceiptRequest => 3,
+            Self::Receipt => 4,
+            Self::Push(_) => 5,
+            Self::SumsRequest { .. } => 6,
+            Self::Sums { .. } => 7,
+            Self::PageRequest { .. } => 8,
+            Self::Page { .. } => 9,
+        }
+    }
+
+    pub(super) fn encode(&self, header: MapHeader) -> Vec<u8> {
+        let mut out = Vec::with_capacity(256);
+        out.extend([self.kind(), u8::from(header.is_loaded)]);
+        write_numbers(&mut out, &[header.root, header.pushes, header.received]);
+        match self {
+            Self::Closed | Self::Compare | Self::Root | Self::ReceiptRequest | Self::Receipt => {}
+            Self::Push(entries) => write_entries(&mut out, entries),
+            Self::SumsRequest { id } => out.extend(id.to_le_bytes()),
+            Self::Sums { id, sums } => {
+                out.extend(id.to_le_bytes());
+                write_numbers(&mut out, sums);
+            }
+            Self::PageRequest { id, buckets, range, known } => {
+                out.extend(id.to_le_bytes());
+                out.extend(buckets);
+                out.extend(range.start().to_le_bytes());
+                out.extend(range.end().to_le_bytes());
+                write_numbers(&mut out, known);
+            }
+            Self::Page { id, last, entries } => {
+                out.extend(id.to_le_bytes());
+                out.extend(last.to_le_bytes());
+                write_entries(&mut out, entries);
+            }
+        }
+        out
+    }
+
+    pub(super) fn decode(mut bytes: &[u8]) -> Result<(MapHeader, Self), Error> {
+        let rest = &mut bytes;
+        let [kind, flags] = read(rest)?;
+        let (root, pushes, received) = (read_number(rest)?, read_number(rest)?, read_number(rest)?);
+        let message = match kind {
+            0 => Self::Closed,
+            1 => Self::Compare,
+            2 => Self::Root,
+            3 => Self::ReceiptRequest,
+            4 => Self::Receipt,
+            5 => Self::Push(MapEntry::decode_all(rest)?),
+            6 => Self::SumsRequest { id: read_number(rest)? },
+            7 => Self::Sums { id: read_number(rest)?, sums: read_numbers(rest, BUCKETS)? },
+            8 => {
+                let (id, buckets, range) = (read_number(rest)?, read(rest)?, read_hash(rest)?..=read_hash(rest)?);
+                if range.is_empty() {
+                    return Err(FORM);
+                }
+                let count = rest.len().div_ceil(8);
+                Self::PageRequest { id, buckets, range, known: read_numbers(rest, count)? }
+            }
+            9 => Self::Page { id: read_number(rest)?, last: read_hash(rest)?, entries: MapEntry::decode_all(rest)? },
+            _ => return Err(Error::Decode("a message of the shared map has an unknown kind")),
+        };
+        Ok((MapHeader { is_loaded: flags & 1 != 0, root, pushes, received }, message))
+    }
+}
+
+/// Divide a message into fragments of at most `size` bytes. A page with the largest entry needs fewer than 256 of the smallest size.
+pub(super) fn fragments(message: &[u8], id: u64, size: usize) -> impl Iterator<Item = Vec<u8>> {
+    let parts = message.chunks((size - FRAGMENT_HEAD).min(MAX_FRAGMENT));
+    let count = parts.len() as u8;
+    parts.zip(0..count).map(move |(part, index)| [&[FRAGMENT][..], &id.to_le_bytes(), &[index, count], part].concat())
+}
+
+#[derive(Debug, Clone)]
+struct IncompleteMessage {
+    sender: NodeId,
+    id: u64,
+    parts: BTreeMap<u8, Vec<u8>>,
+}
+
+/// Fragments of the latest incomplete messages.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Reassembly(VecDeque<IncompleteMessage>);
+
+impl Reassembly {
+    /// Store a fragment without its kind, and return the message if the fragment completes one.
+    pub(super) fn add(&mut self, sender: NodeId, mut fragment: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        let (id, [index, count]) = (read_number(&mut fragment)?, read(&mut fragment)?);
+        Error::check_size("fragment", fragment.len(), MAX_FRAGMENT)?;
+        let position = self.0.iter().position(|message| (message.sender, message.id) == (sender, id));
+        let mut parts = position.and_then(|at| self.0.remove(at)).map(|message| message.parts).unwrap_or_default();
+        parts.insert(index, fragment.to_vec());
+        if parts.len() >= usize::from(count) {
+            return Ok(Some(parts.into_values().collect::<Vec<_>>().concat()));
+        }
+        self.0.push_front(IncompleteMessage { sender, id, parts });
+        self.0.truncate(MAX_INCOMPLETE);
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::MapHandle;
+
+    #[test]
+    fn every_map_message_round_trips_and_damage_never_panics() {
+        let header = MapHeader { is_loaded: true, root: 1, pushes: 2, received: 3 };
+        let entries = vec![MapEntry::new(4, "käy", Some(b"value")).unwrap(), MapEntry::new(5, "", None).unwrap()];
+        let messages = [
+            MapMessage::Closed,
+            MapMessage::Compare,
+            MapMessage::Root,
+            MapMessage::ReceiptRequest,
+            MapMessage::Receipt,
+            MapMessage::Push(entries.clone()),
+            MapMessage::SumsRequest { id: 6 },
+            MapMessage::Sums { id: 6, sums: vec![7; BUCKETS] },
+            MapMessage::PageRequest { id: 6, buckets: [255; 32], range: 8..=9, known: vec![10, 11] },
+            MapMessage::Page { id: 6, last: 9, entries },
+        ];
+        let handle = MapHandle::default();
+        let mut replica = handle.lock();
+        for message in messages {
+            let bytes = message.encode(header);
+            assert_eq!(MapMessage::decode(&bytes), Ok((header, message)));
+            for at in 0..bytes.len().min(200) {
+                let _ = MapMessage::decode(&bytes[..at]); // rejected, or a shorter message
+                let mut damaged = bytes.clone();
+                damaged[at] ^= 0x81;
+                match MapMessage::decode(&damaged) {
+                    Ok((_, MapMessage::Push(entries))) => assert!(!replica.merge(entries).has_overflowed),
+                    Ok((_, MapMessage::PageRequest { buckets, range, .. })) => {
+                        assert!(replica.scan(buckets, range.clone()).all(|(hash, ..)| range.contains(&hash)));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        assert!(replica.entries().iter().all(|entry| replica.get(entry.key()).as_ref() == Some(entry)));
+    }
+}

@@ -1,0 +1,381 @@
+//! Replication of the shared map: finding its holders, pushing writes, comparing roots, and receipts for flushes.
+//!
+//! A *holder* is a member that has opened the map. Pushes are neither acknowledged nor repeated, because [`super::map_repair`] fetches
+//! whatever is missing from any holder. docs/internals/shared-map.md explains the protocol.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::MutexGuard;
+
+use super::Engine;
+use super::links::OVERHEAD;
+use super::map_repair::Repairs;
+use super::map_wire::{FRAGMENT, MapHeader, MapMessage, Reassembly, encoded_size, fragments};
+use super::packets::Transport;
+use super::routes::Route;
+use super::timers::{Alarm, Timer};
+use super::wire::Message;
+use crate::{Error, MapEntry, MapHandle, MapReplica, NodeId, Time};
+
+/// First version of the protocol that has the shared map.
+const MAP_VERSION: u8 = 4;
+/// Interval between comparisons with a random holder, in seconds.
+const ROUND_INTERVAL: f64 = 2.0;
+/// Interval between rounds while the replica loads or a flush waits, in seconds.
+const RETRY_INTERVAL: f64 = 0.25;
+/// Maximum number of members that one round asks whether they are holders, so that the answers fit into the socket's buffer.
+const QUESTIONS_PER_ROUND: usize = 128;
+/// Time after which a loading replica that has a copy stops waiting for silent members, in seconds.
+const SILENCE_TIMEOUT: f64 = 1.0;
+/// Shortest and longest pause after a push, in seconds. The pause doubles while writes continue, since packets cost far more than entries.
+const PUSH_PAUSE: (f64, f64) = (0.005, 1.0);
+/// Limit of the pause after a push for each member that is writing, in seconds.
+const PAUSE_PER_WRITER: f64 = 0.25;
+/// Maximum size of a push in bytes: of one message, and of the messages to all holders. More writes spread by repair, which is paced.
+const MAX_PUSH: (usize, usize) = (256 << 10, 8 << 20);
+/// Size of the entries up to which a push is a datagram, in bytes.
+const DATAGRAM_PUSH: usize = 1_000;
+
+/// Knowledge of one start of another member.
+#[derive(Debug, Clone, Default)]
+pub(super) struct MapPeer {
+    epoch: u64,
+    is_holder: bool,
+    is_loaded: bool,
+    /// Number of the member's pushes whose entries this node has.
+    pub(super) received: u64,
+    /// Number of this node's pushes whose entries the member has.
+    confirmed: u64,
+    last_push: Option<Time>,
+    /// Route of the member's latest question or answer, which all messages but questions take.
+    route: Route,
+}
+
+/// State of the replication, which stays empty unless the application opens the map.
+#[derive(Debug, Clone, Default)]
+pub(super) struct MapReplication {
+    replica: Option<MapHandle>,
+    pub(super) peers: BTreeMap<NodeId, MapPeer>,
+    pub(super) repairs: Repairs,
+    /// Time at which the map was opened, until the replica is loaded.
+    loading_since: Option<Time>,
+    /// Whether the replica has had all entries of a loaded holder.
+    pub(super) has_copy: bool,
+    /// Questions since the latest round that have got no answer. The next round repeats them over TCP and through a relay.
+    unanswered: BTreeMap<NodeId, MapMessage>,
+    round_alarm: Alarm,
+    last_round: Time,
+    pushes: u64,
+    /// Number of pushes that the latest flush waits for.
+    flushed_pushes: u64,
+    last_push: Time,
+    was_bulk_push: bool,
+    /// Current pause after a push, in seconds.
+    push_pause: f64,
+    reassembly: Reassembly,
+}
+
+impl Engine {
+    /// Become a holder of the map, unless this node is one already.
+    pub(super) fn open_map(&mut self, replica: MapHandle) -> Result<(), Error> {
+        if self.leaving.has_begun() {
+            return Err(Error::Stopped);
+        }
+        if self.map.replica.is_none() {
+            self.map.replica = Some(replica);
+            self.map.loading_since = Some(self.clock.now);
+            self.schedule_map_round(0.0);
+        }
+        Ok(())
+    }
+
+    /// Return the replica. Only a holder has timers and peers of the map, and handles its messages.
+    pub(super) fn replica(&self) -> MutexGuard<'_, MapReplica> {
+        self.map.replica.as_ref().expect("the map is open").lock()
+    }
+
+    /// Return the knowledge of a member's current start.
+    fn map_peer(&self, id: &NodeId) -> Option<&MapPeer> {
+        let epoch = self.contacts.get(id)?.epoch;
+        self.map.peers.get(id).filter(|peer| peer.epoch == epoch)
+    }
+
+    /// Iterate over the holders that are alive or unreachable.
+    fn holders(&self) -> impl Iterator<Item = (NodeId, &MapPeer)> {
+        let members = self.map.peers.keys().filter(|id| self.peers.ids().binary_search(id).is_ok());
+        members.filter_map(|id| Some((*id, self.map_peer(id).filter(|peer| peer.is_holder)?)))
+    }
+
+    fn living_holders(&self) -> Vec<NodeId> {
+        self.holders().map(|(id, _)| id).filter(|id| self.is_awaited(id)).collect()
+    }
+
+    /// Iterate over the living members that have not said whether they are holders.
+    fn possible_holders(&self) -> impl Iterator<Item = NodeId> {
+        let members = self.peers.ids().iter().copied();
+        members.filter(|id| self.map_peer(id).is_none() && self.supports(id, MAP_VERSION) && self.is_awaited(id))
+    }
+
+    fn schedule_map_round(&mut self, seconds: f64) {
+        if self.map.round_alarm.advance_to(self.clock.after(seconds)) {
+            self.schedule(seconds, Timer::MapRound);
+        }
+    }
+
+    /// Compare roots with a random holder and with new members, and repeat the questions that have got no answer.
+    pub(super) fn run_map_round(&mut self) {
+        let now = self.clock.now;
+        if !self.map.round_alarm.rings(now) || self.leaving.is_leaving() {
+            return;
+        }
+        self.replica().age_deletions(now.since(self.map.last_round));
+        self.map.last_round = now;
+        self.map.peers.retain(|id, _| self.peers.ids().binary_search(id).is_ok());
+        for (id, question) in take(&mut self.map.unanswered) {
+            self.send_map_by(Route::Direct, &id, &question, Transport::Tcp);
+            if let Some(relay @ Route::Relay(_)) = self.candidate_routes(&id).pop() {
+                self.send_map_by(relay, &id, &question, Transport::Udp);
+            }
+        }
+        let (holders, unknown) = (self.living_holders(), self.possible_holders().collect::<Vec<_>>());
+        for id in [self.target_rng.sample(&holders, 1), self.target_rng.sample(&unknown, QUESTIONS_PER_ROUND)].concat()
+        {
+            self.ask_about_map(id, MapMessage::Compare, Transport::Udp);
+        }
+        if !self.flushes.is_empty() {
+            self.request_receipts(Transport::Udp);
+            self.complete_flushes();
+        }
+        self.check_map_loaded();
+        self.schedule_map_round(if self.map.loading_since.is_some() { RETRY_INTERVAL } else { ROUND_INTERVAL });
+    }
+
+    /// End the loading once the replica has a copy, or no living member can have one.
+    fn check_map_loaded(&mut self) {
+        let Some(since) = self.map.loading_since else { return };
+        let have_all_answered = self.possible_holders().next().is_none();
+        let is_loaded = if self.map.has_copy {
+            self.map.repairs.is_idle() && (have_all_answered || self.clock.now.since(since) >= SILENCE_TIMEOUT)
+        } else {
+            let has_joined = !self.awaits_join() && !self.is_shut_out();
+            has_joined && have_all_answered && !self.holders().any(|(id, peer)| peer.is_loaded && self.is_awaited(&id))
+        };
+        if is_loaded {
+            self.map.loading_since = None;
+            self.replica().finish_loading();
+        }
+    }
+
+    /// Push the application's writes now, unless the pause after the previous push still lasts.
+    pub(super) fn request_map_push(&mut self) {
+        if self.map.replica.is_some() && self.replica().needs_push() {
+            self.push_map_and_pause();
+        }
+    }
+
+    /// Push the application's writes. If there were any, collect further ones during a pause.
+    pub(super) fn push_map_and_pause(&mut self) {
+        let now = self.clock.now;
+        let is_recent = |push: Time| now.since(push) < 2.0 * PUSH_PAUSE.1;
+        let pause = if is_recent(self.map.last_push) { 2.0 * self.map.push_pause } else { 0.0 };
+        let has_pushed = self.push_map();
+        self.replica().is_push_scheduled = has_pushed;
+        if has_pushed {
+            let writers = 1 + self.map.peers.values().filter(|peer| peer.last_push.is_some_and(is_recent)).count();
+            self.map.push_pause = pause.min(PAUSE_PER_WRITER * writers as f64).clamp(PUSH_PAUSE.0, PUSH_PAUSE.1);
+            self.schedule(self.map.push_pause, Timer::MapPush);
+        }
+    }
+
+    /// Send the unpublished writes to all living holders. Return whether there were any.
+    pub(super) fn push_map(&mut self) -> bool {
+        let entries = self.replica().publish();
+        if entries.is_empty() {
+            return false;
+        }
+        let (size, holders) = (encoded_size(&entries), self.living_holders());
+        self.map.pushes += 1;
+        (self.map.last_push, self.map.was_bulk_push) = (self.clock.now, size > DATAGRAM_PUSH);
+        if size > MAX_PUSH.0 || size * holders.len() > MAX_PUSH.1 {
+            self.announce_map_root();
+        } else {
+            let push = MapMessage::Push(entries);
+            holders.iter().for_each(|id| self.send_map(id, &push, self.push_transport()));
+        }
+        true
+    }
+
+    fn push_transport(&self) -> Transport {
+        if self.map.was_bulk_push { Transport::Bulk } else { Transport::Udp }
+    }
+
+    /// Send the root to as many holders as the fanout of gossip, so that entries which no push has delivered spread like a rumour.
+    pub(super) fn announce_map_root(&mut self) {
+        let holders = self.living_holders();
+        for id in self.target_rng.sample(&holders, self.config.gossip_fanout) {
+            self.send_map(&id, &MapMessage::Root, Transport::Udp);
+        }
+    }
+
+    /// Push all writes, and ask for receipts. Return the number of pushes that the flush must wait for.
+    pub(super) fn flush_map(&mut self) -> u64 {
+        if self.map.replica.is_some() {
+            self.push_map();
+            self.map.flushed_pushes = self.map.pushes;
+            self.request_receipts(self.push_transport()); // a request that overtook the push would cause a repair
+        }
+        self.map.pushes
+    }
+
+    /// Iterate over the holders that have not confirmed the first `pushes` of this node.
+    pub(super) fn map_debtors(&self, pushes: u64) -> impl Iterator<Item = NodeId> {
+        self.holders().filter(move |(_, peer)| peer.confirmed < pushes).map(|(id, _)| id)
+    }
+
+    fn request_receipts(&mut self, transport: Transport) {
+        let debtors: Vec<_> = self.map_debtors(self.map.flushed_pushes).filter(|id| self.is_awaited(id)).collect();
+        for id in debtors {
+            self.ask_about_map(id, MapMessage::ReceiptRequest, transport);
+            self.schedule_map_round(RETRY_INTERVAL);
+        }
+    }
+
+    fn ask_about_map(&mut self, id: NodeId, question: MapMessage, transport: Transport) {
+        self.send_map_by(Route::Direct, &id, &question, transport);
+        self.map.unanswered.insert(id, question);
+    }
+
+    pub(super) fn send_map(&mut self, to: &NodeId, message: &MapMessage, transport: Transport) {
+        self.send_map_by(self.map_peer(to).map_or(Route::Direct, |peer| peer.route), to, message, transport);
+    }
+
+    /// Send a message with this node's header, in fragments if it is too long for a datagram.
+    fn send_map_by(&mut self, route: Route, to: &NodeId, message: &MapMessage, transport: Transport) {
+        let received = self.map_peer(to).map(|peer| peer.received);
+        let payload = message.encode(MapHeader {
+            is_loaded: self.map.loading_since.is_none(),
+            root: self.replica().root(),
+            pushes: self.map.pushes,
+            received: received.unwrap_or(0),
+        });
+        let room = self.config.packet_bytes - 2 * OVERHEAD; // a relayed packet is wrapped in another
+        if transport != Transport::Udp || payload.len() <= room {
+            return self.send_map_payload(route, to, &payload, transport, received.is_none());
+        }
+        for fragment in fragments(&payload, self.rng.bits(), room) {
+            self.send_map_payload(route, to, &fragment, transport, false);
+        }
+    }
+
+    fn send_map_payload(&mut self, route: Route, to: &NodeId, payload: &[u8], transport: Transport, introduce: bool) {
+        let message = Message::Map { payload };
+        self.send_packet_by(route, to, message.kind(), message.to_packet(), transport, introduce);
+    }
+
+    /// Handle a message or a fragment from the start `epoch` of a member.
+    pub(super) fn handle_map_packet(
+        &mut self,
+        sender: &NodeId,
+        epoch: u64,
+        payload: &[u8],
+        transport: Transport,
+        route: Route,
+    ) -> Result<(), Error> {
+        let (header, message) = match payload {
+            [FRAGMENT, fragment @ ..] => match self.map.reassembly.add(*sender, fragment)? {
+                Some(message) => MapMessage::decode(&message)?,
+                None => return Ok(()),
+            },
+            _ => MapMessage::decode(payload)?,
+        };
+        let is_current = self.contacts.get(sender).is_some_and(|contact| contact.epoch == epoch);
+        if !is_current || self.bans.contains_key(sender) {
+            return Ok(());
+        }
+        if self.map.replica.is_some() {
+            self.record_map_header(sender, epoch, (message != MapMessage::Closed).then_some(header));
+            if !matches!(message, MapMessage::Push(_)) {
+                self.map.peers.entry(*sender).and_modify(|peer| peer.route = route);
+            }
+            let reply_transport = if transport == Transport::Udp { transport } else { Transport::Bulk };
+            self.handle_map_message(sender, header, message, reply_transport);
+            self.check_map_loaded();
+            self.complete_flushes();
+        } else if message == MapMessage::Compare {
+            let payload = MapMessage::Closed.encode(MapHeader::default());
+            self.send_map_payload(route, sender, &payload, transport, false);
+        }
+        Ok(())
+    }
+
+    /// Record the state of a member, which has no header unless it is a holder. All fields only grow, so messages may arrive in any order.
+    fn record_map_header(&mut self, sender: &NodeId, epoch: u64, header: Option<MapHeader>) {
+        let root = self.replica().root();
+        let peer = self.map.peers.entry(*sender).or_default();
+        if peer.epoch != epoch {
+            *peer = MapPeer { epoch, ..MapPeer::default() };
+        }
+        let Some(header) = header else { return };
+        peer.is_holder = true;
+        peer.is_loaded |= header.is_loaded;
+        peer.confirmed = peer.confirmed.max(header.received);
+        if header.root == root {
+            peer.received = peer.received.max(header.pushes);
+            self.map.has_copy |= header.is_loaded;
+        }
+    }
+
+    fn handle_map_message(&mut self, sender: &NodeId, header: MapHeader, message: MapMessage, transport: Transport) {
+        match message {
+            MapMessage::Closed | MapMessage::Receipt => drop(self.map.unanswered.remove(sender)),
+            MapMessage::Compare => self.answer_comparison(sender, header, transport),
+            MapMessage::Root => {
+                self.map.unanswered.remove(sender);
+                self.compare_map_roots(sender, header);
+            }
+            MapMessage::ReceiptRequest => {
+                self.send_map(sender, &MapMessage::Receipt, transport);
+                if self.map_peer(sender).is_some_and(|peer| peer.received < header.pushes) {
+                    self.queue_map_repair(*sender, header.root);
+                }
+            }
+            MapMessage::Push(entries) => self.handle_map_push(sender, header, entries),
+            MapMessage::SumsRequest { id } => {
+                let sums = self.replica().sums();
+                self.send_map(sender, &MapMessage::Sums { id, sums }, transport);
+            }
+            MapMessage::Sums { id, sums } => self.handle_map_sums(sender, id, header, &sums, transport),
+            MapMessage::PageRequest { id, buckets, range, known } => {
+                let (last, entries) = self.collect_map_page(buckets, range, known, transport);
+                self.send_map(sender, &MapMessage::Page { id, last, entries }, transport);
+            }
+            MapMessage::Page { id, last, entries } => self.handle_map_page(sender, id, last, entries, transport),
+        }
+    }
+
+    fn answer_comparison(&mut self, sender: &NodeId, header: MapHeader, transport: Transport) {
+        if !header.is_loaded {
+            self.push_map(); // the first copy should have all writes so far
+        }
+        self.send_map(sender, &MapMessage::Root, transport);
+        self.compare_map_roots(sender, header);
+    }
+
+    fn compare_map_roots(&mut self, sender: &NodeId, header: MapHeader) {
+        // The roots of a busy map can differ at any time, and further repairs would prolong the loading without end.
+        let is_overdue = self.map.loading_since.is_some_and(|since| self.clock.now.since(since) >= SILENCE_TIMEOUT);
+        if header.is_loaded && !(is_overdue && self.map.has_copy) {
+            self.queue_map_repair(*sender, header.root);
+        }
+    }
+
+    fn handle_map_push(&mut self, sender: &NodeId, header: MapHeader, entries: Vec<MapEntry>) {
+        let outcome = self.replica().merge(entries);
+        let is_equal = self.replica().root() == header.root;
+        let Some(peer) = self.map.peers.get_mut(sender) else { return };
+        peer.last_push = Some(self.clock.now);
+        if is_equal || (header.pushes == peer.received.saturating_add(1) && !outcome.has_overflowed) {
+            peer.received = peer.received.max(header.pushes);
+        }
+    }
+}
