@@ -24,7 +24,7 @@ from josepy.jwk import JWK, JWKEC
 
 from palaver.certificates.causes import AuthorityError
 from palaver.certificates.schedule import HOUR, MAX_PAUSE
-from palaver.certificates.store import create_key, encode_key
+from palaver.certificates.store import PendingOrder, create_key, encode_key
 from palaver.net.http_client import HttpResponse
 from palaver.net.outgoing import RequestFailed
 from palaver.settings import AcmeSettings
@@ -169,6 +169,11 @@ class AuthoritySession:
                 raise _refusal(next(problems, {"detail": f"the authorization is {authorization['status']}"}))
             self._poll(self._order_url, "pending")
 
+    @property
+    def pending_order(self) -> PendingOrder:
+        """Argument for `recover` in a later session, in case `finalize` is interrupted."""
+        return PendingOrder(self._order_url, encode_key(self._key))
+
     def finalize(self) -> bytes:
         """Have the certificate issued. Return its private key and chain as PEM."""
         key = encode_key(self._key)
@@ -180,12 +185,12 @@ class AuthoritySession:
                 raise _refusal(order.get("error") or {"detail": f"the order is {order['status']}"})
             return key + self._post(order["certificate"]).content
 
-    def recover(self, failed: AuthoritySession) -> bytes | None:
+    def recover(self, order: PendingOrder) -> bytes | None:
         """Return what `finalize` of an earlier session has missed, or None if its order has no certificate (RFC 8555 § 7.4)."""
         try:
             with self._translate_errors():
-                url = self._post(failed._order_url).json().get("certificate")
-                return encode_key(failed._key) + self._post(url).content if url else None
+                url = self._poll(order.url, "processing").get("certificate")
+                return order.key + self._post(url).content if url else None
         except AuthorityError:
             if self._adapter.last_response.status_code in (400, 401, 403, 404):  # the order or its account is gone
                 return None

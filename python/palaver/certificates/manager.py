@@ -82,8 +82,6 @@ class CertificateManager:
         self._logged_problem = ""
         self._unsaved: bytes | None = None
         """Content of the certificate's file between the issuance and a successful write."""
-        self._unfinished: AuthoritySession | None = None
-        """Session whose finalization has failed. The authority may have issued its certificate nevertheless."""
         self._skips_back_off = True
         self._versions: dict[Path, FileVersion] = {}
         self._challenge: tuple[FileVersion, ssl.SSLContext | None] = None, None
@@ -194,7 +192,9 @@ class CertificateManager:
         self._unsaved = content
         await asyncio.to_thread(write_private, self._store.certificate_file, content)
         self._unsaved = None
+        self._store.remove_order()
         self._load_changed_files()
+        self._history = replace(self._history, problem="")  # the health report must not wait for the disk
         validity = self._store.parse_certificate(content).validity
         log.info("got a certificate for %s, valid until %s", self.domain, format_time(validity.end))
         self._local_problem, self._retry_seconds = "", RETRY_SECONDS[0]
@@ -256,7 +256,6 @@ class CertificateManager:
             )
             await self._report(history, explain_error(error, self.domain, route_problems))
         else:
-            self._unfinished = None
             await self._save_certificate(content)
 
     def _waits_for_record(self, records: tuple[str, ...] | None) -> bool:
@@ -295,9 +294,10 @@ class CertificateManager:
                 f"the account is refused: delete {store.account_file} for a new one ({error})"
             ) from error
         is_recent = self.wall_clock() < max(self._history.failures, default=0) + RECOVERY_SECONDS
-        if self._unfinished and is_recent and (found := await run_in_daemon_thread(session.recover, self._unfinished)):
+        pending = await asyncio.to_thread(store.read_order) if is_recent else None
+        if pending is not None and (found := await run_in_daemon_thread(session.recover, pending)):
             return found
-        self._unfinished = None
+        store.remove_order()
         await self._record(self._history.with_order(self.wall_clock()))
         challenge = await run_in_daemon_thread(session.create_order, current.pem if current else None)
         if challenge is not None:
@@ -306,7 +306,7 @@ class CertificateManager:
                 await run_in_daemon_thread(session.validate)
             finally:
                 self._remove_challenge()
-        self._unfinished = session
+        await asyncio.to_thread(store.write_order, session.pending_order)
         return await run_in_daemon_thread(session.finalize)
 
     @asynccontextmanager

@@ -5,6 +5,7 @@
 | account.pem     | key of the account                                          |
 | certificate.pem | URL of the authority's directory, checksum, key and chain   |
 | challenge.pem   | key and certificate of a challenge, while it is pending     |
+| order.json      | `PendingOrder`, until its certificate is stored             |
 | orders.json     | `OrderHistory` by name and authority                        |
 
 Each file is valid by itself and replaced atomically, so a power loss cannot separate a certificate from its key.
@@ -45,6 +46,14 @@ class StoredCertificate(NamedTuple):
     """Whether the authority of acme.directory has issued the certificate."""
 
 
+class PendingOrder(msgspec.Struct, frozen=True):
+    """Order whose finalization has begun, so that the authority may have issued its certificate."""
+
+    url: str
+    key: bytes
+    """Private key of the certificate, as PEM."""
+
+
 def create_key() -> ec.EllipticCurvePrivateKey:
     return ec.generate_private_key(ec.SECP256R1())
 
@@ -69,6 +78,7 @@ class CertificateStore:
         self.account_file = directory / "account.pem"
         self.certificate_file = directory / "certificate.pem"
         self.challenge_file = directory / "challenge.pem"
+        self.order_file = directory / "order.json"
         self.history_file = directory / "orders.json"
         self._domain = settings.ascii_domain
         self._header = f"Directory: {settings.directory}".encode()
@@ -120,6 +130,26 @@ class CertificateStore:
         start, end = leaf.not_valid_before_utc.timestamp(), leaf.not_valid_after_utc.timestamp()
         pem = leaf.public_bytes(serialization.Encoding.PEM)
         return StoredCertificate(pem, Period(start, end - start), content.splitlines()[0] == self._header)
+
+    def read_order(self) -> PendingOrder | None:
+        """Return the pending order, unless it is for another name or authority."""
+        if (content := read_private(self.order_file)) is None:
+            return None
+        try:
+            order = msgspec.json.decode(content, type=dict[str, PendingOrder]).get(self._history_key)
+            if order is not None:
+                serialization.load_pem_private_key(order.key, None)
+        except (ValueError, TypeError, UnsupportedAlgorithm):
+            self._warn(f"{self.order_file} is damaged, so the node creates a new order")
+            return None
+        return order
+
+    def write_order(self, order: PendingOrder) -> None:
+        write_private(self.order_file, msgspec.json.encode({self._history_key: order}))
+
+    def remove_order(self) -> None:
+        with suppress(OSError):  # the next order replaces the file, or reports the error
+            self.order_file.unlink()
 
     def read_history(self) -> OrderHistory:
         return self._read_histories().get(self._history_key, OrderHistory())

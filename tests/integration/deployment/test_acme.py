@@ -289,6 +289,21 @@ async def test_outage_of_hours_at_any_request_ends_with_one_certificate(site, pa
     assert authority.count_certificates() == issued + 1
 
 
+@pytest.mark.parametrize("is_damaged", [False, pytest.param(True, marks=pytest.mark.release)])
+async def test_restart_fetches_the_certificate_of_an_interrupted_order(site, is_damaged):
+    site.authority.fail("/certZ")
+    issued, order_file = site.authority.count_certificates(), site.files / "order.json"
+    async with site.run() as node:
+        await wait_for_issue(node, "outage")
+        assert stat.S_IMODE(order_file.stat().st_mode) == 0o600, "a kill would find the order on the disk, too"
+    if is_damaged:
+        order_file.write_bytes(order_file.read_bytes()[:-20])
+    site.authority.recover()
+    await site.get_certificate()
+    assert site.authority.count_certificates() == issued + 1 + is_damaged
+    assert not order_file.exists()
+
+
 async def test_rate_limit_is_reported_with_its_end_and_obeyed_after_a_restart(site):
     refuse, requests = refusing("rateLimited", 429, **{"Retry-After": f"{2 * DAY:.0f}"})
     async with site.front(newOrder=refuse) as url:
