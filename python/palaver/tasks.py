@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import socket
 import threading
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, Final, ParamSpec, TypeVar
 
 P = ParamSpec("P")
 T = TypeVar("T")
+log = logging.getLogger(__name__)
+
+RESTART_SECONDS: Final = (0.5, 60.0)
+"""First and longest delay before failed work starts again, in seconds. The delay doubles while the work keeps failing."""
 
 
 class TaskSet(set[asyncio.Task[Any]]):
@@ -37,6 +42,29 @@ async def cancel_and_wait(*tasks: asyncio.Future[Any] | None) -> None:
     for task in started:
         task.cancel()
     await asyncio.gather(*started, return_exceptions=True)
+
+
+async def run_independently(jobs: Mapping[str, Callable[[], Awaitable[None]]]) -> None:
+    """Run named jobs until all have returned. A job that raises is logged and started again, while the others continue."""
+    async with asyncio.TaskGroup() as group:
+        for name, job in jobs.items():
+            group.create_task(_restart_after_errors(name, job), name=name)
+
+
+async def _restart_after_errors(name: str, job: Callable[[], Awaitable[None]]) -> None:
+    clock, task = asyncio.get_running_loop().time, asyncio.current_task()
+    first, longest = RESTART_SECONDS
+    delay = 0.0
+    while True:
+        began = clock()
+        try:
+            return await job()
+        except Exception:
+            if task is not None and task.cancelling():  # the error has replaced a cancellation
+                raise
+            log.exception("a task has failed, and will start again", extra={"task": name})
+        delay = min(2 * delay, longest) if delay and clock() - began < longest else first
+        await asyncio.sleep(delay)
 
 
 async def await_shielded(work: Awaitable[object]) -> None:

@@ -45,7 +45,7 @@ from palaver.rooms.observer import RoomChangeEvent
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
-from palaver.tasks import TaskSet, cancel_and_wait
+from palaver.tasks import TaskSet, cancel_and_wait, run_independently
 
 log = logging.getLogger(__name__)
 
@@ -146,7 +146,7 @@ class MixManager:
         self._processor = PartProcessor(settings)
         self.uploads = self._processor.uploads
         self._recordings: dict[str, _Recording] = {}
-        self._tasks = TaskSet()
+        self._tasks = TaskSet(lambda name, error: log.error("a task has failed", exc_info=error, extra={"task": name}))
         self._is_closed = False
         self.disk_use = retention.DiskUse()
         self.part_operation = Operation("GET", "/parts/{id}", "getRecordingPart", "", self._report, PartReport | None)
@@ -154,6 +154,27 @@ class MixManager:
 
     async def run(self) -> None:
         """Load the recordings that are stored on the disk, resume the unfinished ones, and follow the rooms."""
+        has_tried = asyncio.Event()
+
+        async def load() -> None:
+            try:
+                await self._load_stored()
+            finally:
+                has_tried.set()
+
+        async def after_loading(job: Callable[[], Awaitable[None]]) -> None:
+            await has_tried.wait()
+            await job()
+
+        await run_independently(
+            {
+                "stored recordings": load,
+                "retention of recordings": lambda: after_loading(self._sweep_repeatedly),
+                "recordings of rooms": lambda: after_loading(self._follow_rooms),
+            }
+        )
+
+    async def _load_stored(self) -> None:
         if root := self._settings.recording.folder:
             for mix in await asyncio.to_thread(part_folder.read_statuses, Path(root), MAX_FINISHED):
                 if mix.id not in self._recordings:
@@ -161,11 +182,11 @@ class MixManager:
                     if not mix.is_final:
                         mix.problem = ""
                         self._follow(recording, JOIN_SECONDS if self._settings.tree.cluster.enabled else 0)
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._sweep_repeatedly(), name="retention of recordings")
-            while True:
-                self._update()
-                await asyncio.sleep(CHECK_SECONDS)
+
+    async def _follow_rooms(self) -> None:
+        while True:
+            self._update()
+            await asyncio.sleep(CHECK_SECONDS)
 
     async def _sweep_repeatedly(self) -> None:
         def sweep() -> float:

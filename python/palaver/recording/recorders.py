@@ -48,7 +48,7 @@ from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings, RecordingSettings
 from palaver.signaling.tokens import mint_for_room
-from palaver.tasks import cancel_and_wait
+from palaver.tasks import cancel_and_wait, run_independently
 
 log = logging.getLogger(__name__)
 
@@ -148,13 +148,15 @@ class RecorderManager:
         return why_no_capacity(self.usage, recorders=len(self._started_at) + expected, starting=starting, is_new=is_new)
 
     async def run(self) -> None:
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._watch_rooms(), name="recorders of rooms")
-            group.create_task(self._watch_folder(), name="folder of recordings")
-            group.create_task(self._check_start(), name="start of recorders")
-            group.create_task(self._finish_interrupted(), name="interrupted recordings")
-            group.create_task(self.mixes.run(), name="mixes")
-            group.create_task(self.mixes.uploads.watch_configured_store(), name="store of recordings")
+        jobs = {
+            "recorders of rooms": self._watch_rooms,
+            "folder of recordings": self._watch_folder,
+            "start of recorders": self._check_start,
+            "interrupted recordings": self._finish_interrupted,
+            "mixes": self.mixes.run,
+            "store of recordings": self.mixes.uploads.watch_configured_store,
+        }
+        await run_independently(jobs)
 
     async def _watch_folder(self) -> None:
         """Check the folder repeatedly, in a thread, because a network disk can block for a long time."""
@@ -214,10 +216,7 @@ class RecorderManager:
     async def _watch_rooms(self) -> None:
         while True:
             await asyncio.sleep(CHECK_SECONDS)
-            try:
-                self._update_recorders()
-            except Exception:  # the next check may succeed
-                log.exception("the recorders cannot be supervised")
+            self._update_recorders()
 
     def _update_recorders(self) -> None:
         """Start missing recorders, and stop recorders whose room is closed or should no longer be recorded.

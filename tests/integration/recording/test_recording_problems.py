@@ -20,7 +20,7 @@ from palaver.doctor.checks import reported_issues
 from palaver.errors import StartError
 from palaver.node import SignalingNode
 from palaver.node.report import node_report
-from palaver.recording import recording_watch
+from palaver.recording import part_folder, recorders, recording_watch, retention
 from palaver.recording.recording_result import NEVER_BEGAN
 
 
@@ -95,3 +95,33 @@ async def test_recording_that_a_node_accepts_just_before_it_stops_has_a_final_ev
 
         (status,) = await wait_until(final_statuses)
     assert (status["id"], status["state"], status["error"]) == (id, "aborted", NEVER_BEGAN)
+
+
+async def test_a_call_is_recorded_while_other_tasks_of_the_manager_keep_failing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def fail(*_: object) -> None:
+        raise RuntimeError("unexpected")
+
+    def failures(task: str) -> int:
+        return sum(getattr(record, "task", "") == task for record in caplog.records)
+
+    broken = {
+        "interrupted recordings": (recorders, "_find_interrupted"),
+        "stored recordings": (part_folder, "read_statuses"),
+        "retention of recordings": (retention, "sweep"),
+    }
+    for module, name in broken.values():
+        monkeypatch.setattr(module, name, fail)
+    async with (
+        running_node(recording={"folder": str(tmp_path)}, media={"engine": "native"}) as node,
+        connect(node.url, node.token("alice", "r", role="owner"), addresses=LOOPBACK) as alice,
+    ):
+        await alice.join("r")
+        await alice.publish(TestTone())
+        await wait_until(lambda: min(map(failures, broken)) >= 2, "each task is logged and starts again")
+        await alice.call("startRecording")
+        await wait_until(
+            lambda: any(part_folder.read_index(folder).get("files") for folder in tmp_path.iterdir()),
+            "the track is recorded",
+        )
