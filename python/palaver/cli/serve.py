@@ -73,11 +73,11 @@ def serve(
     from msgspec.structs import replace
 
     from palaver import settings as sources
-    from palaver.cli.service_manager import inherited_sockets, open_sockets, with_socket_address
+    from palaver.cli.service_manager import inherited_sockets, open_sockets, warn_of_unused_port, with_socket_address
     from palaver.cli.workers import SupervisorPipe, end_with_supervisor, parse_worker, receive_invitation, supervise
     from palaver.gossip.identity import node_name
     from palaver.settings.domain import read_or_create_secret
-    from palaver.settings.load import has_auto_workers, has_host_selector, secret_files
+    from palaver.settings.load import given_values, has_auto_workers, has_host_selector, secret_files
 
     flags = overrides(
         assign,
@@ -119,6 +119,8 @@ def serve(
         return settings if this_worker is None else sources.worker_settings(settings, this_worker)
 
     settings = load_settings()
+    if listeners and this_worker is None:
+        warn_of_unused_port(listeners, given_values(config, flags, os.environ).get("gateway.port", 0))
     public_url = settings.node.domain and settings.gateway.url
     if not json and has_auto_workers(config, os.environ, flags):
         print_error(f"palaver: gateway.workers is auto, which is {settings.gateway.workers} on this machine")

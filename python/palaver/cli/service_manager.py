@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
+import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, MutableMapping, Sequence
 from contextlib import contextmanager, suppress
@@ -121,3 +122,13 @@ def with_socket_address(sockets: Sequence[socket.socket], settings: Settings) ->
     if not sockets:
         return settings
     return replace(settings, gateway=replace(settings.gateway, host=sockets[0].getsockname()[0]))
+
+
+def warn_of_unused_port(sockets: Sequence[socket.socket], port: int) -> None:
+    """Print a warning if the operator has set gateway.port to a `port` that none of the inherited sockets has."""
+    ports = [listener.getsockname()[1] for listener in sockets]
+    if port and port not in ports:
+        sys.stderr.write(
+            f"palaver: gateway.port ({port}) has no effect, because the service manager listens at port {ports[0]} for this "
+            "node: change ListenStream in palaver.socket\n"
+        )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import logging
 import re
 import secrets
 import socket
@@ -27,6 +28,8 @@ from palaver.settings.keys import dev_keys, state_dir
 from palaver.settings.load import Override, load
 from palaver.settings.tls import self_signed_certificate
 
+log = logging.getLogger(__name__)
+
 LOCAL_PAGES = (f"http://{LOOPBACK}:*", "http://localhost:*")
 """Allowed origins for pages on any local port, since clients of another development node fail over to this one."""
 
@@ -48,7 +51,7 @@ def dev_settings(
     environ, overrides = environ or {}, tuple(overrides)
     if environ.get("PALAVER_NODE__DOMAIN") or any(override.path == "node.domain" for override in overrides):
         raise SettingsError("node.domain is for a public server, not for `palaver dev`: use `palaver serve --domain`")
-    has_host = "PALAVER_HTTP__HOST" in environ or any(override.path == "http.host" for override in overrides)
+    has_host = _is_given("http.host", environ, overrides)
     base = Settings(
         node=NodeSettings(name="dev"),
         http=HttpSettings(demo=True, host=lan_address() if lan and not has_host else LOOPBACK),
@@ -61,7 +64,11 @@ def dev_settings(
     key_id, secret = dev_keys(directory)
     if lan:
         settings = replace(settings, http=lan_http_settings(settings.http, directory))
-    settings = _avoid_used_ports(settings)
+    wanted, settings = settings, _avoid_used_ports(settings)
+    for group in ("gateway", "http", "cluster"):
+        port = getattr(wanted, group).port
+        if port != getattr(settings, group).port and _is_given(f"{group}.port", environ, overrides):
+            log.warning("%s.port %d is taken, so this node uses a free port", group, port)
     http = settings.http
     if http.port == 0:
         http = replace(http, port=free_port(http.host))
@@ -80,6 +87,11 @@ def dev_settings(
         media=replace(settings.media, addresses=addresses),
         http=http,
     )
+
+
+def _is_given(path: str, environ: Mapping[str, str], overrides: Iterable[Override]) -> bool:
+    variable = "PALAVER_" + path.upper().replace(".", "__")
+    return variable in environ or any(override.path == path for override in overrides)
 
 
 def _avoid_used_ports(settings: Settings) -> Settings:

@@ -166,9 +166,11 @@ def has_host_selector(path: str | Path | None, environ: Mapping[str, str], overr
     return is_host_selector(_SettingsReader(path, environ, overrides).values["cluster"]["host"])
 
 
-def given_values(path: str | Path | None, overrides: Iterable[Override]) -> dict[str, Any]:
-    """Return the values that a file and overrides set, by the path of their setting. Invalid settings are skipped."""
-    return _SettingsReader(path, {}, overrides).given_values()
+def given_values(
+    path: str | Path | None, overrides: Iterable[Override], environ: Mapping[str, str] | None = None
+) -> dict[str, Any]:
+    """Return the values that a file, overrides and variables set, by the path of their setting. Invalid settings are skipped."""
+    return _SettingsReader(path, environ or {}, overrides).given_values()
 
 
 def settings_of_node(report: Mapping[str, Mapping[str, Any]]) -> Settings:

@@ -17,6 +17,7 @@ from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.describe import all_secrets
 from palaver.settings.groups import AcmeSettings, ClusterSettings, MediaSettings, Settings
 from palaver.settings.keys import MIN_SECRET_BYTES, normalize_secret
+from palaver.settings.rules import listen_addresses
 from palaver.settings.tls import is_certificate_for, read_certificate
 
 TURN_SECRET: Final = "media.turn_secret"
@@ -53,6 +54,7 @@ def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iter
     yield from _ice_remarks(settings.media)
     yield from _turn_remarks(settings)
     yield from _media_port_remarks(settings.media)
+    yield from _unused_port_remarks(settings)
     if settings.media.max_bits_per_second and settings.media.engine == "aiortc":
         yield "media.max_bits_per_second has no effect, because only the native engine counts the bytes that it sends"
     if settings.media.advertise and settings.media.engine == "aiortc":
@@ -157,6 +159,23 @@ def _turn_remarks(settings: Settings) -> Iterator[str]:
     has_remote_clients = gateway.trusted_proxies or not is_loopback(urlsplit(gateway.url).hostname or gateway.host)
     if is_peer_to_peer and has_remote_clients and not (turn.enabled or media.ice_servers or media.turn_servers):
         yield NO_STUN_SERVER
+
+
+def _unused_port_remarks(settings: Settings) -> Iterator[str]:
+    """Yield a warning for each port in the settings at which its enabled service will not listen."""
+    media, cluster = settings.media, settings.cluster
+    if cluster.enabled and cluster.nats and cluster.port not in (0, ClusterSettings().port):
+        yield "cluster.port has no effect with cluster.nats, because the nodes then only connect to NATS"
+    if not media.embedded:
+        return
+    if media.engine == "aiortc":
+        if media.port not in (0, MediaSettings().port) or media.advertise_port:
+            name = "advertise_port" if media.advertise_port else "port"
+            yield f'media.{name} has no effect with media.engine = "aiortc", which opens a free port for each connection'
+    elif media.port == MediaSettings().port:
+        for address in listen_addresses(settings):
+            if address.port == media.port:
+                yield f"media use a free port, because media.port ({media.port}) is also {address.name}: change one of them"
 
 
 def _media_port_remarks(media: MediaSettings) -> Iterator[str]:
