@@ -42,10 +42,12 @@ class ProxyAddresses(NamedTuple):
     """Certificate for localhost, with its key."""
     nodes: int
     """Number of nodes. The files name three, of which the last can be left out."""
+    prefix: str = ""
+    """Path prefix that the proxy removes."""
 
     @property
     def url(self) -> str:
-        return f"wss://localhost:{self.port}/v1"
+        return f"wss://localhost:{self.port}{self.prefix}/v1"
 
 
 class ProxiedCluster:
@@ -139,8 +141,8 @@ def nginx_site(place: ProxyAddresses, directory: Path, lines: str) -> list[str]:
         listen 127.0.0.1:{place.port} ssl;
         ssl_certificate {place.certificate};
         ssl_certificate_key {place.certificate};
-        location / {{
-            proxy_pass http://127.0.0.1:{place.gateway};
+        location {place.prefix}/ {{
+            proxy_pass http://127.0.0.1:{place.gateway}{place.prefix and "/"};
             proxy_http_version 1.1;
             proxy_set_header Upgrade $http_upgrade;
             proxy_set_header Connection "upgrade";

@@ -121,6 +121,7 @@ class ProtocolAdapters:
                 media_sessions,
                 stream_keys,
                 accepts_tokens=settings.whip,
+                gateway_settings=lambda: plane.sessions.settings.gateway,
             )
             self.entrances += whip.entrances()
         self._gateway = gateway

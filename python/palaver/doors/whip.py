@@ -24,8 +24,10 @@ from palaver.doors.media_session import ICE_CREDENTIALS, IcePatchResult, MediaSe
 from palaver.doors.media_session_table import IcePatchBody, MediaSessionTable
 from palaver.doors.requests import HTTP_STATUS, RequestHead, bearer_of, error_of
 from palaver.doors.stream_keys import StreamKeys
+from palaver.gateway.public_url import location_of
 from palaver.protocol.types import IceServer
 from palaver.sdp.text import SdpError
+from palaver.settings import GatewaySettings
 from palaver.signaling.invitations import ENCODER_SUFFIX
 
 CORS: Final = {
@@ -56,9 +58,11 @@ class WhipAdapter:
         stream_keys: StreamKeys | None = None,
         *,
         accepts_tokens: bool = True,
+        gateway_settings: Callable[[], GatewaySettings] = GatewaySettings,
     ) -> None:
         """Create the adapter. Without `accepts_tokens`, the adapter serves only encoders that have one of the `stream_keys`."""
         self._max_sdp_bytes = max_sdp_bytes
+        self._gateway_settings = gateway_settings
         self._sessions = sessions
         self._stream_keys = stream_keys
         self._accepts_tokens = accepts_tokens
@@ -143,8 +147,9 @@ class WhipAdapter:
             if isinstance(error, SdpError):
                 raise RequestRefused(str(error), "bad_sdp") from None
             raise
+        resource, http = f"/{path}/{quote(session.room, safe='')}/{record.id}", request.http
         headers = CORS | {
-            "Location": f"/{path}/{quote(session.room, safe='')}/{record.id}",
+            "Location": location_of(resource, self._gateway_settings(), http.headers, http.rel_url.raw_path),
             "ETag": f'"{session.generation}"',
             "Accept-Patch": FRAGMENT,
         }

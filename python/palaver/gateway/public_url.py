@@ -1,4 +1,4 @@
-"""Scheme and host under which outsiders reach a node, which may be behind a proxy."""
+"""Scheme, host and path prefix under which outsiders reach a node, which may be behind a proxy."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from urllib.parse import urlsplit
 
 from palaver.gateway.handshake import host_name
 from palaver.net.outgoing import port_of
-from palaver.settings import Settings
+from palaver.settings import GatewaySettings, Settings
+from palaver.settings.page_url import public_base_url
 
 
 def requested_origin(headers: Mapping[str, str], is_secure: bool) -> tuple[bool, str]:
@@ -37,11 +38,22 @@ def page_headers(headers: Mapping[str, str], public_url: str, *, is_from_page: b
 
 
 def door_url(settings: Settings, headers: Mapping[str, str], path: str) -> str:
-    """Return the public URL of a door's path: at the host of gateway.url, or else where the request was sent."""
-    url = urlsplit(settings.gateway.url)
+    """Return the public URL of a door's path: below the public base URL, or else where the request was sent."""
+    base = public_base_url(settings.gateway)
     # With `palaver dev --lan`, gateway.url names the side port, which forwards only WebSockets.
-    if url.netloc and port_of(url) != settings.http.port:
-        is_secure, host = url.scheme == "wss", url.netloc
-    else:
-        is_secure, host = requested_origin(headers, settings.has_gateway_tls)
+    if base and port_of(urlsplit(base)) != settings.http.port:
+        return base + path
+    is_secure, host = requested_origin(headers, settings.has_gateway_tls)
     return f"{'https' if is_secure else 'http'}://{host or headers.get('Host', '')}{path}"
+
+
+def location_of(path: str, gateway: GatewaySettings, headers: Mapping[str, str], requested_path: str) -> str:
+    """Return the header Location for a path of the gateway, in the response to a request for `requested_path`.
+
+    A request for another host than the public one may or may not have passed the proxy with the prefix. Only a relative path is
+    right in both cases. Other requests get an absolute path, which simple clients also understand.
+    """
+    base = urlsplit(public_base_url(gateway))
+    if not base.path or requested_origin(headers, False)[1].lower() in (base.netloc.lower(), base.hostname):
+        return base.path + path
+    return "../" * (requested_path.count("/") - 1) + path.lstrip("/")

@@ -1,4 +1,4 @@
-"""URL at which people open the meeting page of a running node, for `palaver invite` and `palaver doctor`."""
+"""Public base URL of a node, and the URL of its meeting page for `palaver invite` and `palaver doctor`."""
 
 from __future__ import annotations
 
@@ -6,10 +6,23 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from palaver.settings.addresses import ANY_ADDRESS, url_host
-from palaver.settings.groups import Settings
+from palaver.settings.groups import GatewaySettings, Settings
 
 CERTIFICATE_SECONDS: Final = 2.0
 """Timeout for fetching the gateway's certificate, in seconds."""
+
+
+def public_base_url(gateway: GatewaySettings) -> str:
+    """Return the HTTP URL that leads outsiders to the gateway's root, without a final slash. Empty without gateway.url.
+
+    What precedes gateway.path in gateway.url is a prefix that a proxy removes.
+    """
+    if not gateway.url:
+        return ""
+    url = urlsplit(gateway.url)
+    public_path, own_path = url.path.rstrip("/"), gateway.path.rstrip("/")
+    prefix = public_path.removesuffix(own_path) if public_path.endswith(own_path) else ""
+    return f"{'https' if url.scheme == 'wss' else 'http'}://{url.netloc}{prefix}"
 
 
 def find_page_url(settings: Settings, gateway_url: str, side_port_url: str) -> str:
@@ -17,16 +30,16 @@ def find_page_url(settings: Settings, gateway_url: str, side_port_url: str) -> s
 
     The node reports `gateway_url` for its gateway, and the caller reaches the node at `side_port_url`.
     """
-    public, own = urlsplit(settings.gateway.url), urlsplit(gateway_url)
-    if public.scheme == "wss":
-        return f"https://{public.netloc}/"
+    public, own = public_base_url(settings.gateway), urlsplit(gateway_url)
+    if public.startswith("https:"):
+        return f"{public}/"
     if own.scheme == "wss":
         host = urlsplit(side_port_url).hostname if settings.gateway.host in ANY_ADDRESS else own.hostname
         port = own.port or 443
         name = settings.acme.domain or url_host(_find_certified_host(host or "", port))
         return f"https://{name}/" if port == 443 else f"https://{name}:{port}/"
-    if public.netloc and not side_port_url.startswith("https:"):
-        return f"http://{public.netloc}/"
+    if public and not side_port_url.startswith("https:"):
+        return f"{public}/"
     return f"{side_port_url}/"
 
 
