@@ -21,6 +21,8 @@ PYTHON_LOCKS: Final = {
     "tests/locks/broadcast-rivals.txt": ("tests/locks/broadcast-rivals.in",),
     "tests/locks/livekit-agents.txt": ("tests/locks/livekit-agents.in",),
     "tests/locks/socketio.txt": ("tests/locks/socketio.in",),
+    # These packages run together with the tools, so both need the same versions of common dependencies.
+    "tests/locks/web-servers.txt": ("tests/locks/web-servers.in", "--constraint=tests/locks/tools.txt"),
     # With Palaver's own dependencies, the lock also shows that both packages fit into one environment.
     "tests/locks/pipecat.txt": ("tests/locks/pipecat.in", "pyproject.toml"),
 }

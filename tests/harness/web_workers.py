@@ -13,13 +13,19 @@ from pathlib import Path
 
 import aiohttp
 
-from harness.waiting import poll_until, wait_until
+from harness.barrier import catch_up
+from harness.ports import free_port
+from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
+from palaver.client import TestTone
 from palaver.doctor.system_processes import locker_of
 
 SERVERS = {
     "uvicorn": ["uvicorn", "--timeout-worker-healthcheck", "30", "--log-level", "warning"],
     "gunicorn": ["gunicorn", "--no-control-socket", "--worker-class", "asgi"],
     "uvicorn-worker": ["gunicorn", "--no-control-socket", "--worker-class", "uvicorn_worker.UvicornWorker"],
+    "hypercorn": ["hypercorn"],
+    "granian": ["granian", "--interface", "asgi"],
+    "daphne": ["daphne"],
 }
 """Module and options of each web server. If a worker dies during uvicorn's health check, the master waits out its timeout."""
 
@@ -80,6 +86,20 @@ class WebServer:
             return await response.json()
 
 
+async def hear(speaker, listener):
+    """Publish a tone, and wait until the listener hears it."""
+    publication = await speaker.publish(TestTone())
+    await catch_up(listener)
+    subscription = await listener.subscribe(publication.id)
+    async with asyncio.timeout(TIMEOUT_SECONDS):
+        while max(memoryview((await subscription.track.recv()).planes[0]).cast("h")) < 1000:
+            pass
+
+
+def lock_files(directory):
+    return [*(directory / f"palaver-{os.geteuid()}").glob("*.lock")]
+
+
 def _command(pid: int) -> bytes:
     with suppress(OSError):
         return Path(f"/proc/{pid}/cmdline").read_bytes()
@@ -91,8 +111,11 @@ async def web_server(kind: str, application: str, directory: Path, *options: str
     """Start a web server in `directory`, and yield it at once. Kill its processes at the end."""
     with socket.create_server(("127.0.0.1", 0), backlog=512) as listener:
         descriptor, port = listener.fileno(), listener.getsockname()[1]
-        address = ["--fd", str(descriptor)] if kind == "uvicorn" else ["--bind", f"fd://{descriptor}"]
-        command = [sys.executable, "-m", *SERVERS[kind], *address, "--workers", str(workers), *options, application]
+        address = ["--fd", str(descriptor)] if kind in ("uvicorn", "daphne") else ["--bind", f"fd://{descriptor}"]
+        if kind == "granian":  # takes no descriptor
+            address = ["--port", str(port := free_port())]
+        count = ["--workers", str(workers)] if kind != "daphne" else []
+        command = [sys.executable, "-m", *SERVERS[kind], *address, *count, *options, application]
         with (log := directory / f"server-{port}.log").open("w") as output:
             process = await asyncio.to_thread(
                 subprocess.Popen,

@@ -34,6 +34,8 @@ CANCEL_SECONDS: Final = 1.0
 """Time that a cancelled node has to hand over its rooms and to deliver its last events, in seconds."""
 WORKER_MODULES: Final = {"gunicorn.workers.base", "uvicorn._subprocess", "hypercorn.asyncio.run", "granian.server.mp"}
 """Modules that are on the call stack of a web server's worker. A common parent process does not make programs workers."""
+SERVER_MODULES: Final = {*WORKER_MODULES, "uvicorn.server", "hypercorn.run", "daphne.server"}
+"""Modules that are on the call stack of any process that serves a site."""
 
 
 def create_node(
@@ -44,6 +46,7 @@ def create_node(
     engine_build: EngineBuild | None = None,
     *,
     undo: AsyncExitStack | None = None,
+    retries_ports: bool = False,
 ) -> tuple[SignalingNode, RunningNode]:
     """Create a node with the methods and callbacks of an application, on the running loop. The node has not started yet.
 
@@ -90,7 +93,9 @@ def create_node(
             running._release_node()
 
     callbacks = ApplicationCallbacks(bind(app._join_callback, join_calls), bind(app._event_callback, event_calls))
-    node = SignalingNode(settings, source, worker, engine_build, application=callbacks, undo=undo)
+    node = SignalingNode(
+        settings, source, worker, engine_build, application=callbacks, undo=undo, retries_ports=retries_ports
+    )
     admin = LocalAdmin(node)
     running = RunningNode(node, admin)
     node.on_start, node.on_close = start, close
@@ -122,34 +127,40 @@ async def embed(app: App | None = None, settings: GivenSettings = None) -> Async
 async def run_embedded(app: App, given: EmbeddedSettings) -> AsyncIterator[RunningNode]:
     from palaver.app.web_workers import WebWorker
 
-    loaded = given.load()
+    loaded, frames = given.load(), _server_frames()
+    is_worker = not WORKER_MODULES.isdisjoint(frames) and "hypercorn.run" not in frames  # Hypercorn's master can serve
+    in_web_server = given.is_mounted or bool(frames)
     async with AsyncExitStack() as stack:
         try:
-            if (frame := _find_worker_frame()) is not None:
-                web_worker = WebWorker(frame.f_locals.get("self"), stack.enter_context(ExitStack()))
+            if is_worker:
+                frame = frames.get("gunicorn.workers.base") or frames.get("uvicorn.server")
+                web_worker = WebWorker(frame and frame.f_locals.get("self"), stack.enter_context(ExitStack()))
                 given.worker, given.random_secret = await web_worker.claim(loaded), web_worker.secret.hex()
                 loaded = given.load()
-            node, running = await _create_with_lock(app, loaded, given)
+            node, running = await _create_with_lock(app, loaded, given, retries_ports=in_web_server)
             if given.worker is not None and node.on_start is not None:
                 node.on_start = partial(web_worker.on_start, node, node.on_start)
+                node.ports.reserve = partial(web_worker.reserve, node)
             serving = NodeTask(node)
             stack.push_async_callback(serving.stop)
             await serving.wait_until_started()
-            if frame is not None:
+            if is_worker:
                 await stack.enter_async_context(web_worker.serve(node))
         except OSError as error:
             raise StartError(f"the node cannot start: {error.strerror or error}") from error
         yield running
 
 
-def _find_worker_frame() -> FrameType | None:
-    """Return the call in which a web server runs this process as its worker, or None. Hypercorn's master can serve, too."""
+def _server_frames() -> dict[str, FrameType]:
+    """Return the outermost call of each module of a web server on the main thread's stack."""
     calls = traceback.walk_stack(sys._current_frames().get(threading.main_thread().ident or 0))
     frames = {frame.f_globals.get("__name__"): frame for frame, _ in calls}
-    return next((frames[name] for name in WORKER_MODULES if name in frames and "hypercorn.run" not in frames), None)
+    return {name: frames[name] for name in SERVER_MODULES if name in frames}
 
 
-async def _create_with_lock(app: App, settings: Settings, given: EmbeddedSettings) -> tuple[SignalingNode, RunningNode]:
+async def _create_with_lock(
+    app: App, settings: Settings, given: EmbeddedSettings, *, retries_ports: bool
+) -> tuple[SignalingNode, RunningNode]:
     """Lock the state directory and create a node. After an error, nothing stays open."""
     from palaver.node.state_lock import StateLock
 
@@ -160,7 +171,7 @@ async def _create_with_lock(app: App, settings: Settings, given: EmbeddedSetting
     async with AsyncExitStack() as undo:
         if lock is not None:
             undo.callback(lock.release, None)
-        node, running = create_node(app, settings, given.source, given.worker, undo=undo)
+        node, running = create_node(app, settings, given.source, given.worker, undo=undo, retries_ports=retries_ports)
         node.gateway.is_mounted = given.is_mounted
         if lock is not None:
             lock.reserve_for(node)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import hmac
+import logging
 import os
 import tempfile
 import time
@@ -20,9 +21,12 @@ from pathlib import Path
 from typing import Final, cast
 
 from msgspec import Struct, msgpack
+from msgspec.structs import replace
 
+from palaver.app.web_master import WebMaster, start_ticks
 from palaver.cluster import ClusterMember
 from palaver.errors import StartError
+from palaver.forks import parent_only
 from palaver.gossip.invitation import invite_founding_node
 from palaver.net.listening import reserve_port
 from palaver.node import SignalingNode
@@ -31,12 +35,12 @@ from palaver.settings import Settings, Worker
 from palaver.settings.domain import read_or_create_secret
 from palaver.tasks import cancel_and_wait
 
+log = logging.getLogger(__name__)
+
 POLL_SECONDS: Final = 0.1
 LINK_SECONDS: Final = 5.0
 WAIT_SECONDS: Final = 20.0
 """Maximum wait for a predecessor or a successor, in seconds. gunicorn kills a silent worker after 30 s."""
-RESPAWN_SECONDS: Final = 1.0
-"""Time in which a web server starts the replacement of a worker, in seconds. uvicorn checks twice a second."""
 _ordinals: Final[set[int]] = set()
 """Ordinals of this process's nodes. If a program embeds two nodes, each joins its counterparts in the other workers."""
 
@@ -48,26 +52,29 @@ class WorkerRecord(Struct):
     node_id: str = ""
     gossip: str = ""
     is_stopping: bool = False
+    missing_ports: tuple[str, ...] = ()
+    """Groups of settings whose fixed port the worker has not reserved."""
 
 
 class WebWorker:
     """Place of a node among the workers. Call `claim`, create the node, start it with `on_start`, and enter `serve`."""
 
     def __init__(self, server: object, stack: ExitStack) -> None:
-        """`server` is gunicorn's worker object, if any. The caller must close `stack` after the node."""
+        """`server` is the argument of WebMaster. The caller must close `stack` after the node."""
         self._server, self._stack, self._turn = server, stack, stack.enter_context(ExitStack())
-        self._master, self._number, self._is_ending = os.getppid(), 0, False
+        self._master, self._number, self._is_ending = WebMaster(server), 0, False
+        self._record = WorkerRecord(0)
         self._directory = directory = Path(tempfile.gettempdir(), f"palaver-{os.geteuid()}")
         directory.mkdir(mode=0o700, exist_ok=True)
         if directory.lstat().st_uid != os.geteuid() or directory.lstat().st_mode & 0o077:
             raise StartError(f"{directory} is not private to this user: remove it, or set TMPDIR to another directory")
         stack.callback(os.close, descriptor := os.open(directory, os.O_RDONLY))
-        fcntl.flock(descriptor, fcntl.LOCK_SH)  # systemd-tmpfiles does not clean up a locked directory
+        fcntl.flock(parent_only(descriptor), fcntl.LOCK_SH)  # systemd-tmpfiles does not clean up a locked directory
         _ordinals.add(ordinal := next(number for number in count() if number not in _ordinals))
         stack.callback(_ordinals.remove, ordinal)
-        self._group = f"{self._master}-{ordinal}"
-        with suppress(OSError):  # adds the master's start time, because process ids are reused (proc_pid_stat(5))
-            self._group += "-" + Path(f"/proc/{self._master}/stat").read_text().rpartition(")")[2].split()[19]
+        self._group = f"{self._master.pid}-{ordinal}"
+        with suppress(OSError):  # adds the master's start time, because process ids are reused
+            self._group += f"-{start_ticks(self._master.pid)}"
         user_key = read_or_create_secret(directory / "key/secret")
         self.secret = hmac.digest(user_key.encode(), self._group.encode(), "sha256")
         """Secret of this master's workers, which also outlasts the replacement of an only worker."""
@@ -94,11 +101,10 @@ class WebWorker:
                 lock.acquire()
                 lock.release(None)
             lock.acquire(shared=True)
-        if not others:  # sharing a port would hide that another program has it
-            reserve_port(self._stack, "http", http.host, http.port)
-            port = reserve_port(self._stack, "gateway", gateway.host, port)
-        self._number, port = number, port or others[0].port
-        self._path(number).write_bytes(msgpack.encode(WorkerRecord(port)))
+        fixed = tuple(group for group, value in (("gateway", port), ("http", http.port)) if value)
+        port = port or (others[0].port if others else reserve_port(self._stack, "gateway", gateway.host, 0))
+        self._number = number
+        self._write(port=port, missing_ports=fixed)
         invitation = invite_founding_node(cluster.name, self.secret, number).token()
         side_ports, gossip_ports = (http.port,) * number, (0,) * number
         first = number if try_to_be_first() else 0
@@ -110,6 +116,17 @@ class WebWorker:
         await start_application()
         await _wait_until(lambda: _try_lock(self._path("turn"), self._turn))
         cast("ClusterMember", node.cluster).bootstrap.entries += tuple(each.gossip for each in self._running())
+
+    async def reserve(self, node: SignalingNode, group: str, host: str, port: int) -> None:
+        """Raise StartError unless a port is free or belongs to these workers. Sharing it would hide that another site has it."""
+        if group not in self._record.missing_ports:
+            return
+        with ExitStack() as turn:
+            if node.started.is_set():  # a starting worker has the turn already
+                await _wait_until(lambda: _try_lock(self._path("turn"), turn))
+            if all(group in record.missing_ports for record in self._records()):
+                reserve_port(self._stack, group, host, port)
+            self._write(missing_ports=tuple({*self._record.missing_ports} - {group}))
 
     @asynccontextmanager
     async def serve(self, node: SignalingNode) -> AsyncIterator[None]:
@@ -132,8 +149,10 @@ class WebWorker:
                 await node.become_first_worker()
             await asyncio.sleep(POLL_SECONDS)
         if self._number:
-            self._expected_until = time.monotonic() + RESPAWN_SECONDS
-            await _wait_until(lambda: self._try_to_stop(node), WAIT_SECONDS)
+            if not self._try_to_stop(node):
+                log.info("this worker keeps its rooms until another one can take them")
+                await _wait_until(lambda: self._try_to_stop(node), WAIT_SECONDS)
+            await node.ports.close()
             node.gateway.stop_listening()
         node.begin_drain(0.0 if node.is_alone else None)
 
@@ -142,22 +161,23 @@ class WebWorker:
         assert node.rooms is not None, "a worker is in a cluster"
         if not _try_lock(self._path("turn"), self._turn):
             return False
-        if _has_other_workers(self._master):
-            self._expected_until = time.monotonic() + RESPAWN_SECONDS
         node.plane.sessions.resumes_delayed_at = time.monotonic()  # no worker may accept clients at present
         router = node.rooms.router
         others = [each for each in self._running() if each.node_id != router.links.me.node]
         has_successor = any(each.node_id in router.roster.eligible and not each.is_stopping for each in others)
-        may_stop = has_successor or not (others or router.rooms.open_rooms) or time.monotonic() > self._expected_until
+        may_stop = has_successor or not (others or router.rooms.open_rooms) or not self._master.is_replacing_workers()
         self._publish(node, is_stopping=may_stop)
         return may_stop
 
     def _publish(self, node: SignalingNode, *, is_stopping: bool) -> None:
         """Write this worker's record, and give up the turn."""
         cluster = cast("ClusterMember", node.cluster)
-        record = WorkerRecord(node.gateway_address[1], cluster.node_id, cluster.address, is_stopping)
-        self._path(self._number).write_bytes(msgpack.encode(record))
+        self._write(node_id=cluster.node_id, gossip=cluster.address, is_stopping=is_stopping)
         self._turn.close()
+
+    def _write(self, **changes: object) -> None:
+        self._record = replace(self._record, **changes)
+        self._path(self._number).write_bytes(msgpack.encode(self._record))
 
     def _path(self, name: str | int) -> Path:
         return self._directory / f"{self._group}.{name}.lock"
@@ -179,20 +199,11 @@ def _try_lock(path: Path, stack: ExitStack) -> bool:
     """Lock a file until `stack` closes, which also removes the file. Return False if the file is locked already."""
     with ExitStack() as attempt, suppress(BlockingIOError):
         file = attempt.enter_context(path.open("ab"))
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(parent_only(file), fcntl.LOCK_EX | fcntl.LOCK_NB)
         if os.fstat(file.fileno()).st_nlink:  # otherwise the previous holder has just removed the file
             attempt.callback(path.unlink, missing_ok=True)
             stack.push(attempt.pop_all())
             return True
-    return False
-
-
-def _has_other_workers(master: int) -> bool:
-    """Return whether the master has another worker, which may still be importing the application. Needs Linux."""
-    with suppress(OSError):
-        children = set(Path(f"/proc/{master}/task/{master}/children").read_text().split()) - {str(os.getpid())}
-        commands = (Path(f"/proc/{pid}/cmdline").read_bytes() for pid in children)
-        return any(command and b"resource_tracker" not in command for command in commands)  # a zombie has none
     return False
 
 

@@ -83,7 +83,7 @@ class AsgiTransport(asyncio.Transport):
                     await send({"type": "websocket.send", "bytes": bytes(payload)})
                 elif opcode == CLOSE:
                     code, reason = int.from_bytes(payload[:2]), payload[2:].decode()
-                    return await send({"type": "websocket.close", "code": code, "reason": reason})
+                    return await _close(send, code, reason)
                 elif opcode == PING and time.monotonic() - self._received_at < SILENT_SECONDS:
                     self._feed(control_frame(PONG))
             if self._is_blocked:
@@ -138,6 +138,8 @@ def _take_frame(frames: bytearray) -> tuple[int, bytearray]:
 async def serve(gateway: ClientGateway, scope: Scope, receive: Receive, send: Send) -> None:
     """Answer a request by the gateway's rules. Serve a WebSocket as one of the gateway's connections until it closes."""
     table, path = gateway.table, scope["path"].removeprefix(scope.get("root_path", ""))
+    if path != gateway.settings.path:
+        path = path.removesuffix("/") or "/"  # Litestar's mount appends a slash
     headers = scope["headers"]
     if scope["type"] == "websocket":
         await receive()  # websocket.connect
@@ -175,4 +177,14 @@ async def _respond(response: PageResponse, scope: Scope, send: Send) -> None:
         return await send({"type": f"{kind}.body", "body": response.body})
     if "Retry-After" in response.headers:  # the server's own refusal is 403, which clients do not retry
         await send({"type": "websocket.accept", "subprotocol": next(iter(scope.get("subprotocols", ())), None)})
-    return await send({"type": "websocket.close", "code": 1013, "reason": response.body.decode()})
+    return await _close(send, 1013, response.body.decode())
+
+
+async def _close(send: Send, code: int, reason: str) -> None:
+    """Close a WebSocket. If the web server refuses a code of RFC 6455, send 44xx in place of 10xx."""
+    try:
+        await send({"type": "websocket.close", "code": code, "reason": reason})
+    except Exception as error:
+        if "invalid close code" not in str(error):  # Daphne raises a plain Exception
+            raise
+        await send({"type": "websocket.close", "code": 4400 + code % 100, "reason": reason})

@@ -272,6 +272,10 @@ class ClientGateway:
         if listeners:
             self._acceptor.accept_from(listeners)
 
+    def move_to(self, listeners: Sequence[socket.socket]) -> None:
+        """Add listeners whose address becomes the gateway's. The earlier ones stay open for the clients that know them."""
+        self._address = self._acceptor.accept_from(listeners)
+
     def remove_listeners(self, listeners: Sequence[socket.socket]) -> None:
         """Close sockets that were passed to `add_listeners`."""
         self._acceptor.close_listeners(listeners)

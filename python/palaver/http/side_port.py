@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import re
 import secrets
+import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from http import HTTPStatus
 from typing import Final, cast
 
@@ -181,8 +182,11 @@ class SidePortHttpServer:
 
         return apply
 
-    async def start(self, *, shared: bool = False) -> None:
-        """Bind the port and start to serve. Raises StartError. `shared` sets SO_REUSEPORT, for worker processes."""
+    async def start(self, *, shared: bool = False, listeners: Sequence[socket.socket] = ()) -> None:
+        """Bind the port and start to serve. Raises StartError.
+
+        `shared` sets SO_REUSEPORT, for worker processes. `listeners` are sockets that already listen, and replace the port.
+        """
         app = web.Application(client_max_size=4096, middlewares=[track_activity])
         app.on_response_prepare.append(_add_headers)
         if self._gateway is not None and self._forwards_websockets:
@@ -196,11 +200,19 @@ class SidePortHttpServer:
         assert runner.server is not None, "setup() creates the server"
         acceptor = HttpAcceptor(runner.server, self._tls, self._handshake_seconds, self._answer_probe)
         try:
-            self._address = await acceptor.listen(self._settings.host, self._settings.port, shared=shared)
+            if listeners:
+                self._address = acceptor.accept_from(listeners)
+            else:
+                self._address = await acceptor.listen(self._settings.host, self._settings.port, shared=shared)
         except OSError as error:
             await runner.cleanup()
             raise StartError(explain_bind_error("http", self._settings.host, self._settings.port, error)) from error
         self._runner, self._acceptor = runner, acceptor
+
+    def move_to(self, listeners: Sequence[socket.socket]) -> None:
+        """Add listeners whose address becomes the side port's."""
+        assert self._acceptor is not None, "the side port has started"
+        self._address = self._acceptor.accept_from(listeners)
 
     def _handshake_seconds(self) -> float:
         """Return the timeout for the TLS handshake and first request of an HTTP connection: gateway.handshake_seconds."""

@@ -17,6 +17,7 @@ from msgspec import DecodeError, Struct
 from msgspec.msgpack import decode, encode
 
 from palaver.core import CoreError, KeyManager, PairwiseLinks, node_id_of
+from palaver.forks import parent_only
 from palaver.links.port import NodeIncarnation
 
 MAGIC: Final = b"PLNK"
@@ -165,8 +166,8 @@ def sender_of_hello(hello: bytes, cluster: str) -> NodeIncarnation:
 
 
 def configure_socket(connection: socket.socket) -> None:
-    """Configure a socket for non-blocking use without Nagle's algorithm."""
-    connection.setblocking(False)
+    """Configure a socket for non-blocking use in this process only, without Nagle's algorithm."""
+    parent_only(connection).setblocking(False)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, assert_never, cast
 import msgspec
 from msgspec import Struct
 
+from palaver.forks import parent_only_ports
 from palaver.media._engine import (
     ChannelBroken,
     ChannelChanged,
@@ -114,6 +115,7 @@ class NativeMediaNode(EmbeddedMediaNode):
         self._pipes = self._engine.pipes
         self.pipe_addresses = self._own_addresses = pipe_addresses(engine.addresses)
         self._chosen, self._bound = addresses, bound_addresses(addresses, advertised)
+        parent_only_ports[self] = self._bound, engine.port
         self._announced_port = advertised_port or engine.port
         self.announced_addresses = self._candidates_for(advertised)
 
@@ -263,6 +265,7 @@ class NativeMediaNode(EmbeddedMediaNode):
     async def close(self) -> None:
         await super().close()
         self._engine.close()
+        parent_only_ports.pop(self, None)
 
 
 class AsyncEngineWrapper:

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from palaver.forks import parent_only
 from palaver.net.listening import Address, listen
 
 _log = logging.getLogger("palaver.gateway")
@@ -154,7 +155,7 @@ class Acceptor:
         self._loop = asyncio.get_running_loop()
         self._listeners += listeners
         for listener in listeners:
-            listener.setblocking(False)
+            parent_only(listener).setblocking(False)
             if not self._is_held:
                 self._loop.add_reader(listener, self._accept, listener)
         bound = listeners[0].getsockname()
@@ -214,7 +215,7 @@ class Acceptor:
                 client.close()
                 continue
             accepted += 1
-            self._on_accept(client, address)
+            self._on_accept(parent_only(client), address)
             if descriptor >= ceiling:
                 self._handle_exhaustion()
                 return
@@ -255,7 +256,7 @@ class Acceptor:
 def accepted_socket(descriptor: int, address: str) -> socket.socket:
     """Return the socket for the descriptor of a connection that another process has accepted from the IP address."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    return _SOCKET_CLASSES[family](family, socket.SOCK_STREAM, 0, fileno=descriptor)
+    return parent_only(_SOCKET_CLASSES[family](family, socket.SOCK_STREAM, 0, fileno=descriptor))
 
 
 def open_transport(

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
+from palaver.forks import parent_only
 from palaver.net.outgoing import Proxy, RequestFailed, explain_failure, proxy_for, split_credentials, through
 
 if TYPE_CHECKING:
@@ -46,7 +48,9 @@ class HttpClient:
 
         if self._session is None:
             self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(limit=self._max_connections),
+                connector=aiohttp.TCPConnector(
+                    limit=self._max_connections, socket_factory=lambda address: parent_only(socket.socket(*address[:3]))
+                ),
                 cookie_jar=aiohttp.DummyCookieJar(),
                 timeout=aiohttp.ClientTimeout(),
             )

@@ -14,6 +14,7 @@ from contextlib import ExitStack
 from typing import Any, Final
 
 from palaver.errors import StartError
+from palaver.forks import parent_only
 
 BACKLOG: Final = 128
 """Default number of connections that wait in the kernel."""
@@ -61,7 +62,8 @@ def reserve_port(stack: ExitStack, group: str, host: str, port: int) -> int:
 
     `group` is the group of settings that an error message names. Raises StartError if another program uses the port.
     """
-    bound_port: int = bind_shared_port(stack, group, host, port, 1)[0].getsockname()[1]
+    placeholders = [parent_only(placeholder) for placeholder in bind_shared_port(stack, group, host, port, 1)]
+    bound_port: int = placeholders[0].getsockname()[1]
     return bound_port
 
 
@@ -103,7 +105,7 @@ def open_datagram_sockets(hosts: Sequence[str], port: int) -> list[socket.socket
     try:
         for host in dict.fromkeys(hosts):
             udp = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM)
-            opened.append(udp)
+            opened.append(parent_only(udp))
             if host == "::":
                 udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
             udp.bind((host, port))

@@ -50,6 +50,7 @@ def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
     yield from check_state_directory(node)
     yield from check_records(node)
     yield from check_settings(node)
+    yield from node.ports.issues()
     yield from check_acme(node)
     yield from check_expiries(node)
     yield from check_cluster(node)

@@ -18,6 +18,7 @@ from palaver.node.engine_switch import EngineBuild
 from palaver.node.event_delivery import start_event_delivery
 from palaver.node.load_sampler import LoadSampler
 from palaver.node.membership import Membership
+from palaver.node.port_retries import check_gossip_port
 from palaver.node.reload import ReloadContext
 from palaver.node.shared_port import SharedPort
 from palaver.node.voter import load_voter
@@ -62,6 +63,7 @@ class SignalingNode:
         *,
         application: ApplicationCallbacks | None = None,
         undo: AsyncExitStack | None = None,
+        retries_ports: bool = False,
     ) -> None:
         """Create a node that has not started yet.
 
@@ -69,12 +71,18 @@ class SignalingNode:
         for one of several workers on a port. In this case, pass the result of `worker_settings` as settings. With an
         `engine_build`, the node starts with aiortc and switches to the native media engine after that build.
         A node with an `application` always has an `admin_api`. A process that outlives an error of this constructor must pass
-        `undo`, and close that stack after an error.
+        `undo`, and close that stack after an error. With `retries_ports`, the node starts without the ports that are taken.
         """
         parts = self._parts = NodeComponents(
-            settings, source, worker, engine_build, application=application, undo=undo or AsyncExitStack()
+            settings,
+            source,
+            worker,
+            engine_build,
+            application=application,
+            undo=undo or AsyncExitStack(),
+            retries_ports=retries_ports,
         )
-        self.name = parts.name
+        self.name, self.ports = parts.name, parts.ports
         self.plane, self.admin_service = parts.plane, parts.admin
         self.gateway, self.side_port = parts.gateway, parts.side_port
         self.cluster, self.rooms, self.other_nodes = parts.cluster, parts.rooms, parts.other_nodes
@@ -160,12 +168,13 @@ class SignalingNode:
                 if has_twin:
                     self._standby = parts.tasks.start(self._replace_twin(), "standby")
                 else:
-                    await self._start_rooms()
+                    await self.ports.open("cluster", self._start_rooms)
             parts.tasks.start(self.health.run(), "health report")
-            if parts.gate is not None and not has_twin:
+            if parts.gate is not None and not has_twin and "cluster" not in self.ports.errors:
                 await parts.gate.wait_for_join()
             on_failure.pop_all()
         self.started.set()
+        self.ports.may_retry.set()
         self.reloader.log_warnings()
         log.info("serving", extra={"node": self.name, "gateway": self.gateway_address, "http": self.http_address})
 
@@ -173,11 +182,25 @@ class SignalingNode:
         parts, worker = self._parts, self._parts.worker
         own_port = worker.own_ports[worker.number - 1] if worker and worker.own_ports else None
         await parts.doors.start()
-        if worker is not None and not listeners:
+        gateway, http, ports = self.settings.gateway, self.settings.http, self.ports
+        if ports.is_enabled:
+            listeners = await ports.listen("gateway", gateway.host, gateway.port, self.gateway.move_to)
+        elif worker is not None and not listeners:
             listeners = SharedPort(worker).listen(worker.number)
         await self.gateway.start(own_port=own_port, listeners=listeners, shared=worker is not None)
-        await parts.turn.start(has_port=worker is None or worker.is_first)
-        await self.side_port.start(shared=worker is not None)
+        is_first = worker is None or worker.is_first
+        if not (is_first and await ports.open("turn", self._open_turn_port)):
+            await parts.turn.start(has_port=False)
+        listeners = await ports.listen("http", http.host, http.port, self._move_side_port) if ports.is_enabled else ()
+        await self.side_port.start(shared=worker is not None, listeners=listeners)
+        self._use_side_port()
+
+    def _move_side_port(self, listeners: Sequence[socket.socket]) -> None:
+        self.side_port.move_to(listeners)
+        self._use_side_port()
+
+    def _use_side_port(self) -> None:
+        worker = self._parts.worker
         self._http_address = self.side_port.address
         if self.settings.http.demo:
             ports = (*worker.side_ports, *worker.own_ports) if worker else (self.http_address[1],)
@@ -187,6 +210,8 @@ class SignalingNode:
         """Start all that a copy of a running node must not do: the membership, rooms, and deliveries of events and files."""
         parts = self._parts
         if self.cluster is not None and self.rooms is not None:
+            if self.ports.is_enabled and (gossip := self.settings.cluster).port and not gossip.nats:
+                await check_gossip_port(gossip.host, gossip.port)
             voter = await asyncio.to_thread(load_voter, self.settings, parts.worker, self.cluster)
             await self.cluster.start()
             self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request, voter)
@@ -200,6 +225,8 @@ class SignalingNode:
         parts.tasks.start(parts.address_watcher.run(), "address watcher")
         if parts.certificates is not None:
             parts.tasks.start(parts.certificates.run(), "certificates")
+        if "media" in self.ports.errors:
+            self.ports.retry("media", self._start_engine)
 
     async def _replace_twin(self) -> None:
         assert self._parts.gate is not None, "only a node in a cluster has a twin"
@@ -207,7 +234,7 @@ class SignalingNode:
         await self._parts.gate.wait_for_end_of_twin()
         try:
             async with self._transition:
-                await self._start_rooms()
+                await self.ports.open("cluster", self._start_rooms)
         except StartError as error:
             log.error("this node cannot take the place of the process that had its key: %s", error)
             self.on_restart_needed()
@@ -235,14 +262,21 @@ class SignalingNode:
         parts = self._parts
         if parts.certificates is not None:
             parts.certificates.is_ordering_process = True
-        try:
-            if self.rooms is not None and self.settings.media.embedded and self.media is None:
-                parts.replace_engine(self.settings.media.engine)
+        for group, attempt in (("media", self._start_engine), ("turn", self._open_turn_port)):
+            try:
+                await self.ports.open(group, attempt)
+            except StartError as error:
+                self.ports.give_up(group, error)
+
+    async def _start_engine(self) -> None:
+        if self.settings.media.embedded and self.media is None:
+            self._parts.replace_engine(self.settings.media.engine)
+            if self.rooms is not None:
                 self.rooms.announce_capacity()
-                parts.tasks.start(parts.address_watcher.run(), "address watcher")
-            await parts.turn.start(has_port=True)
-        except StartError as error:
-            log.error("this worker cannot replace the first worker: %s", error)
+            self._parts.tasks.start(self._parts.address_watcher.run(), "address watcher")
+
+    async def _open_turn_port(self) -> None:
+        await self._parts.turn.start(has_port=True)
 
     async def wait_for_certificate(self) -> None:
         """Return when the gateway has a valid certificate for acme.domain, or at once without this setting.
@@ -369,6 +403,7 @@ class SignalingNode:
         return {
             "drain": self._drain.close,  # first, so that no new client arrives
             "standby": lambda: cancel_and_wait(self._standby),
+            "ports": self.ports.close,
             "recorders": self.recorders.close,  # while their processes can still reach their rooms
             "TURN": parts.turn.close,
             "router": self._leave_rooms,  # before the cluster, which carries its links

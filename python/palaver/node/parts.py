@@ -15,6 +15,7 @@ from palaver.node.engine_switch import EngineSwitch
 from palaver.node.join_gate import JoinGate
 from palaver.node.machine_drain import MachineDrain
 from palaver.node.overload import OverloadMonitor
+from palaver.node.port_retries import PortRetries
 from palaver.node.reload import ReloadableParts, SettingsReloader
 from palaver.node.state_lock import StateLock
 from palaver.node.turn import TurnDriver
@@ -41,6 +42,7 @@ class NodeParts(ReloadableParts, Protocol):
     lag: LoopLag
     load: LoadMeter
     overload: OverloadMonitor
+    ports: PortRetries
     lock: StateLock | None
     ledger_writer: LedgerWriter | None
     spans: BackgroundSpanExporter | None

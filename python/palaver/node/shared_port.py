@@ -10,6 +10,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Set
 
+from palaver.forks import parent_only
 from palaver.gateway import ClientGateway
 from palaver.net.acceptor import BACKLOG
 from palaver.settings import Worker
@@ -20,6 +21,8 @@ class SharedPort:
 
     def __init__(self, worker: Worker) -> None:
         self._worker = worker
+        for descriptor in worker.shared_sockets:
+            parent_only(descriptor)
         self._borrowed: dict[int, list[socket.socket]] = {}
         """Listeners of the absent workers, by their numbers."""
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from palaver.errors import StartError
+from palaver.forks import parent_only
 from palaver.storage.file_owner import explain_file_error
 
 log = logging.getLogger(__name__)
@@ -88,7 +89,7 @@ class StateLock:
         except (OSError, ValueError) as error:  # ValueError: a null character in the name
             raise StartError(explain_unusable(directory, error)) from error
         try:
-            fcntl.flock(file, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
+            fcntl.flock(parent_only(file), (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
         except (BlockingIOError, PermissionError):  # PermissionError: locked on an SMB share
             holder = _read(file)
             os.close(file)
@@ -133,6 +134,9 @@ class StateLock:
             _write(self._file, "")
             os.close(self._file)
             self._file = self._node = None
+
+
+os.register_at_fork(after_in_child=StateLock._by_directory.clear)
 
 
 def can_lock(directory: Path) -> bool:

@@ -43,6 +43,7 @@ from palaver.node.metrics import metric_sources
 from palaver.node.overload import OverloadMonitor
 from palaver.node.page_config import page_config
 from palaver.node.parts import NodeParts
+from palaver.node.port_retries import PortRetries
 from palaver.node.reload import SettingsReloader
 from palaver.node.report import node_vitals
 from palaver.node.state_lock import StateLock
@@ -172,6 +173,7 @@ class NodeComponents(NodeParts):
         *,
         application: ApplicationCallbacks | None,
         undo: AsyncExitStack,
+        retries_ports: bool,
     ) -> None:
         """Create the parts and lock the state directory, without serving yet. Raises StartError and SettingsError.
 
@@ -187,6 +189,7 @@ class NodeComponents(NodeParts):
         self.load = LoadMeter()
         self.overload = OverloadMonitor()
         tasks = self.tasks = TaskSet(log_failure)
+        self.ports = PortRetries(TaskSet(log_failure), is_enabled=retries_ports)
         self.app_calls = AppCalls()
         self.join_authorizer = JoinAuthorizer(lambda: live.auth, None if application is None else application.on_join)
 
@@ -221,9 +224,8 @@ class NodeComponents(NodeParts):
             hosts_media = not expects_media
 
         def create_engine(events: MediaEventListener) -> EmbeddedMediaNode | None:
-            if not hosts_media:
-                return None
-            return self._create_engine(settings.media.engine if engine_build is None else "aiortc", events)
+            engine = settings.media.engine if engine_build is None else "aiortc"
+            return self._create_first_engine(engine, events) if hosts_media else None
 
         async def wait_for_media_node(answer: Awaitable[T]) -> T:
             async with asyncio.timeout(live.media.answer_seconds):
@@ -272,6 +274,7 @@ class NodeComponents(NodeParts):
             media = cast("EmbeddedMediaNode | None", rooms.hosted_media.engine)
         elif media := create_engine(plane.media_reports):
             media_nodes[name] = media
+        plane.streams.expects_media |= "media" in self.ports.errors
         self.rooms, self.media, self._media_nodes = rooms, media, media_nodes
         if media is not None:
             undo.push_async_callback(media.close)
@@ -391,6 +394,13 @@ class NodeComponents(NodeParts):
         else:
             self.media = self._create_engine(engine, cast("MediaEventListener", self.rooms.hosted_media))
             self.rooms.router.replace_engine(self.media)
+
+    def _create_first_engine(self, engine: EngineName, events: MediaEventListener) -> EmbeddedMediaNode | None:
+        try:
+            return self._create_engine(engine, events)
+        except StartError as error:
+            self.ports.tolerate("media", error)
+            return None
 
     def _create_engine(self, engine: EngineName, events: MediaEventListener) -> EmbeddedMediaNode:
         from palaver.media import media_node, with_free_port  # the import takes a second

@@ -29,6 +29,7 @@ from typing import Final, NamedTuple, Protocol
 import msgspec
 from msgspec import Struct
 
+from palaver.forks import parent_only
 from palaver.gateway import ClientGateway, WebSocketConnection
 from palaver.gateway.tls import TLS_STATE_FORMAT, TlsState
 from palaver.links.port import NodeIncarnation
@@ -149,7 +150,7 @@ class WorkerHandoff:
         self._number = worker.number
         self._settings = settings
         self._inboxes = {
-            number: socket.socket(fileno=descriptor) for number, descriptor in enumerate(worker.inboxes, 1)
+            number: socket.socket(fileno=parent_only(descriptor)) for number, descriptor in enumerate(worker.inboxes, 1)
         }
         for inbox in self._inboxes.values():
             inbox.setblocking(False)
@@ -387,7 +388,7 @@ class WorkerHandoff:
                     self._check_crowd(room)
             elif isinstance(message, TransferredClient):
                 for descriptor in descriptors:
-                    self._adopt(message, socket.socket(fileno=descriptor))
+                    self._adopt(message, socket.socket(fileno=parent_only(descriptor)))
                 self._check_crowd(message.attached.room)
             elif isinstance(message, RingOffer):
                 self._keep_ring_offer(message, descriptors)

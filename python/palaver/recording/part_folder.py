@@ -11,6 +11,7 @@ from typing import IO, Any, Final
 
 import msgspec
 
+from palaver.forks import parent_only
 from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart
 from palaver.protocol.object_store import S3Store
 from palaver.recording.lifecycle import PartFiles
@@ -178,7 +179,7 @@ def try_reopen(folder: Path, mix: Mix, store: S3Store | None) -> bool:
 def try_lock(file: IO[bytes]) -> bool:
     """Lock a file exclusively without waiting. Return False if another process holds a lock."""
     try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(parent_only(file), fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError as error:  # some network file systems have no locks
         return not isinstance(error, BlockingIOError)
     return True

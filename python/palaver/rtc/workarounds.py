@@ -38,6 +38,7 @@ from av import AudioFrame
 from av.frame import Frame
 
 from palaver.errors import StartError
+from palaver.forks import parent_only
 from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer
 from palaver.rtc.bandwidth import BandwidthEstimator
 from palaver.rtc.encoded import NegotiableCodecs, NegotiableExtensions, PassthroughCodec, PassthroughDecoder, depayload
@@ -73,6 +74,12 @@ class _PromptIceConnection(Connection):
     aioice sleeps for 20 ms after it starts a check, and notices a success only then. Each unreachable pair of higher priority
     adds as much, and a host with bridges or a VPN has many. Here, a timer paces the checks while `connect` awaits their result.
     """
+
+    async def gather_candidates(self) -> None:
+        await super().gather_candidates()
+        for protocol in self._protocols:
+            if protocol.transport is not None and (udp := protocol.transport.get_extra_info("socket")) is not None:
+                parent_only(udp)
 
     def _check_periodic(self) -> bool:
         is_running = super()._check_periodic()

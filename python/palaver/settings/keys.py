@@ -14,6 +14,7 @@ from string import Template
 from typing import TYPE_CHECKING, Final
 
 from palaver.errors import SettingsError
+from palaver.forks import parent_only
 from palaver.settings.groups import Settings
 from palaver.text.shared_secrets import MIN_SECRET_BYTES as MIN_SECRET_BYTES
 from palaver.text.shared_secrets import normalize_secret as normalize_secret
@@ -243,7 +244,7 @@ def dev_keys(state_dir: Path) -> tuple[str, str]:
                 raise
             descriptor, mode = os.open(path, os.O_RDONLY | os.O_CLOEXEC), "rb"  # existing key in a read-only directory
         with os.fdopen(descriptor, mode, buffering=0) as file:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            fcntl.flock(parent_only(descriptor), fcntl.LOCK_EX)
             secret = file.read(4096).decode("ascii").strip()
             if not secret:
                 secret = secrets.token_urlsafe(MIN_SECRET_BYTES)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from palaver.errors import SettingsError
+from palaver.forks import parent_only
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.files import write_atomically
 
@@ -64,7 +65,7 @@ def lock_directory(directory: Path) -> Iterator[None]:
         raise SettingsError(f"{directory}: cannot be opened: {error.strerror or error}") from error
     try:
         with suppress(OSError):  # the file system may not support locks
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            fcntl.flock(parent_only(descriptor), fcntl.LOCK_EX)
         yield
     finally:
         os.close(descriptor)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from palaver.core.errors import CoreError, StoppedError
 from palaver.errors import StartError
+from palaver.forks import parent_only
 from palaver.gateway.connection_table import ConnectionTable
 from palaver.gateway.tls import TlsTransport
 from palaver.native import TurnServer
@@ -173,7 +174,7 @@ class LocalTurnServer:
             except BaseException:
                 near.close()
                 raise
-        near.setblocking(False)
+        parent_only(near).setblocking(False)
         client, server = _Pump(self._table.read_buffer), _Pump(self._table.read_buffer)
         client.other, server.other = server, client
         transport.pause_reading()  # until the pair has its transport

@@ -24,6 +24,7 @@ from harness.raw_client import connected_client
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.app import App
 from palaver.client import connect
+from palaver.errors import SettingsError
 from palaver.gateway import asgi
 
 
@@ -144,12 +145,44 @@ async def test_a_client_joins_again_after_a_restart_of_the_web_server():
             assert await ada.call("app.whoami") == {"identity": "ada", "knows": True}
 
 
-def test_a_forgotten_lifespan_is_named():
-    with (
-        TestClient(Starlette(routes=[Mount("/rtc", App().asgi())])) as web,
-        pytest.raises(RuntimeError, match=r"FastAPI\(lifespan=rtc.lifespan\)"),
-    ):
+def test_a_forgotten_lifespan_is_named_and_the_first_request_starts_the_node(caplog):
+    rtc = App().asgi(NO_MEDIA)
+    with TestClient(Starlette(routes=[Mount("/rtc", rtc)])) as web:
+        assert web.get("/rtc/palaver.js").status_code == 200
+    assert "FastAPI(lifespan=rtc.lifespan)" in caplog.text
+    with pytest.raises(RuntimeError, match="not running"):
+        rtc.node.make_token("ada", "room")
+
+
+def test_a_failed_start_at_a_request_spares_the_other_application(caplog):
+    web = TestClient(App().asgi({"gateway.prot": 1}).beside(PlainTextResponse("home"), "/rtc"))
+    assert web.get("/").text == "home" and "gateway.prot" in caplog.text
+    with pytest.raises(SettingsError, match=r"gateway\.prot"):
         web.get("/rtc/palaver.js")
+
+
+@pytest.mark.parametrize("failing", ["", "startup", "shutdown"])
+async def test_beside_runs_the_other_lifespan_within_the_nodes_and_reports_its_failure(failing):
+    rtc, state, events, replies = App().asgi(NO_MEDIA), {}, asyncio.Queue(), asyncio.Queue()
+
+    @asynccontextmanager
+    async def lifespan(other):
+        async with rtc.lifespan():
+            assert failing != "startup", "no database"
+            yield {"url": rtc.node.url}
+        assert failing != "shutdown", "no database"
+        state["rooms"] = await rtc.node.admin.rooms()
+
+    for event in ("startup", "shutdown"):
+        events.put_nowait({"type": f"lifespan.{event}"})
+    await rtc.beside(Starlette(lifespan=lifespan), "/rtc")(
+        {"type": "lifespan", "state": state}, events.get, replies.put
+    )
+    *_, last = (replies.get_nowait() for _ in range(replies.qsize()))
+    if failing:
+        assert last["type"] == f"lifespan.{failing}.failed" and "no database" in last["message"]
+    else:
+        assert last["type"] == "lifespan.shutdown.complete" and state.keys() == {"url", "rooms"}
 
 
 @pytest.mark.parametrize("is_beside", [False, True])
@@ -163,7 +196,7 @@ def test_the_root_path_of_a_proxy_works_whether_or_not_the_web_server_adds_it_to
                 assert websocket.receive_json()["result"]["identity"] == "ada"
 
 
-def test_beside_keeps_the_lifespan_from_the_other_application():
+def test_beside_works_with_an_application_that_has_no_lifespan():
     async def other(scope, receive, send):
         assert scope["type"] == "http"
         await PlainTextResponse(scope["path"])(scope, receive, send)

@@ -10,6 +10,7 @@ import socket
 import sys
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import aiohttp
 import pytest
@@ -20,10 +21,10 @@ from harness.media import LOOPBACK
 from harness.ports import free_port
 from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
 from harness.waiting import TIMEOUT_SECONDS, wait_until
-from harness.web_workers import web_server
+from harness.web_workers import hear, lock_files, web_server
 from palaver.app import embed
 from palaver.app.web_workers import WebWorker
-from palaver.client import RequestRefused, TestTone, connect
+from palaver.client import RequestRefused, connect
 from palaver.errors import StartError
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
@@ -88,23 +89,9 @@ class Lessons:
             assert ada.room.attributes == {"topic": room, "check": "done"}
 
 
-async def hear(speaker, listener):
-    """Publish a tone, and wait until the listener hears it."""
-    publication = await speaker.publish(TestTone())
-    await catch_up(listener)
-    subscription = await listener.subscribe(publication.id)
-    async with asyncio.timeout(TIMEOUT_SECONDS):
-        while max(memoryview((await subscription.track.recv()).planes[0]).cast("h")) < 1000:
-            pass
-
-
 def is_bound(port):
     """Return whether a process has a UDP port."""
     return f":{port:04X} " in Path("/proc/net/udp").read_text() + Path("/proc/net/udp6").read_text()
-
-
-def lock_files(directory):
-    return [*(directory / f"palaver-{os.geteuid()}").glob("*.lock")]
 
 
 @pytest.mark.parametrize(
@@ -241,16 +228,54 @@ async def test_bans_and_prepared_rooms_outlast_reloads_restarts_and_a_killed_mas
 
 
 @release
-@pytest.mark.parametrize(
-    ("name", "message"),
-    [("gateway.port", "the port is taken"), ("http.port", "the port is taken"), ("node.state_dir", "already uses")],
-)
-async def test_second_web_server_gets_neither_the_ports_nor_the_state_directory(name, message, tmp_path):
-    settings = NO_MEDIA | {name: "state" if name == "node.state_dir" else free_port()}
+async def test_second_web_server_gets_the_ports_only_after_the_first_has_ended(tmp_path):
+    ports = {"gateway.port": free_port(), "http.port": free_port()}
+    options = {"workers": 2, "settings": NO_MEDIA | ports}
+
+    async def ports_of(server):
+        access = await server.get("/access", user="ada", room="room")
+        return {urlsplit(access[name]).port for name in ("url", "http")}
+
+    async with site("gunicorn", tmp_path, "--preload", **options) as server:
+        await server.reload()
+        async with site("gunicorn", tmp_path, "--preload", **options) as other, visitor(other, "ada", "room"):
+            assert other.log.count("the port is taken") == 4 and "is taken" not in server.log
+            assert (await ports_of(other)).isdisjoint(ports.values())
+            await server.stop()
+            await wait_until(lambda: other.log.count("is open now") == 4)
+            assert await ports_of(other) == {*ports.values()}
+
+
+HELPER_PROCESS = """
+import os, signal
+
+def when_ready(server):
+    if os.fork() == 0:
+        while True:
+            signal.pause()
+"""
+
+
+@release
+@pytest.mark.parametrize("event", ["stop", "end of the worker", "reload"])
+async def test_other_child_of_the_master_is_not_taken_for_a_new_worker(event, tmp_path):
+    (tmp_path / "gunicorn.conf.py").write_text(HELPER_PROCESS)
+    async with site("gunicorn", tmp_path, workers=1, waits=False, SITE_LOG="INFO") as server:
+        async with visitor(server, "ada", "room") as ada:
+            worker = (await ada.call("app.owner"))["pid"]
+            target = worker if event == "end of the worker" else server.process.pid
+            os.kill(target, signal.SIGHUP if event == "reload" else signal.SIGTERM)
+            await wait_until(lambda: worker not in server.workers())
+        assert ("keeps its rooms" in server.log) == (event == "reload")
+
+
+@release
+async def test_second_web_server_does_not_get_the_state_directory(tmp_path):
+    settings = NO_MEDIA | {"node.state_dir": "state"}
     async with site("gunicorn", tmp_path, workers=1, settings=settings) as server:
         await server.reload()
         async with site("gunicorn", tmp_path, "--asgi-lifespan=on", workers=1, settings=settings, waits=False) as other:
-            assert await other.wait_for_exit() == 3 and message in other.log
+            assert await other.wait_for_exit() == 3 and "already uses" in other.log
 
 
 @release

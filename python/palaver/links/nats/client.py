@@ -16,6 +16,7 @@ from itertools import cycle
 from typing import TYPE_CHECKING, Final
 
 from palaver.errors import PalaverError, StartError
+from palaver.forks import parent_only
 from palaver.settings.nats import NatsConnectionSettings, NatsServer, is_credentials, parse_servers
 from palaver.settings.tls import read_pem, readable_pem
 
@@ -143,6 +144,9 @@ async def _connect(
         if connection_end.done():
             connection_end.result()  # raises the actual reason
         raise
+    writer = getattr(client._transport, "_io_writer", None)  # the library has no public way to its socket
+    if writer is not None and (connection := writer.get_extra_info("socket")) is not None:
+        parent_only(connection)
 
 
 async def _detect_silent_close(client: Client, connection_end: ConnectionEnd) -> None:

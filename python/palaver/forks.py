@@ -1,0 +1,71 @@
+"""Sockets and file locks that a forked child does not keep. The crate `palaver-fork` does the same for the gossip and TURN.
+
+A child, such as the process of a pool, can outlive its parent. It would keep ports and locks in use, and hide the end of
+connections. In the child, such a descriptor refers to /dev/null: a closed number could be reused while its object exists.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import stat
+from collections.abc import Collection
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, TypeVar
+from weakref import WeakKeyDictionary
+
+if TYPE_CHECKING:
+    from _typeshed import FileDescriptorLike
+
+File = TypeVar("File", bound="FileDescriptorLike")
+
+parent_only_ports: Final[WeakKeyDictionary[object, tuple[Collection[str], int]]] = WeakKeyDictionary()
+"""IP addresses and port at which native code has UDP and TCP sockets, by their owner, which removes its entry when it closes."""
+_inodes: Final[dict[int, tuple[int, int]]] = {}
+"""Device and inode by descriptor. The entry of a closed descriptor stays, and matches no other file with that number."""
+
+
+def parent_only(file: File) -> File:
+    """Keep an open socket or file from forked children, and return it."""
+    descriptor = file if isinstance(file, int) else file.fileno()
+    with suppress(OSError):  # the event loop has already closed a failed connection
+        status = os.fstat(descriptor)
+        if status.st_ino:  # sockets have no inode on some systems
+            _inodes[descriptor] = status.st_dev, status.st_ino
+    return file
+
+
+def _is_at_parent_only_port(descriptor: int) -> bool:
+    # With a default timeout, a socket object would make the descriptor non-blocking, also in the parent.
+    timeout = socket.getdefaulttimeout()
+    socket.setdefaulttimeout(None)
+    try:
+        with socket.socket(fileno=os.dup(descriptor)) as copy:
+            if copy.family not in (socket.AF_INET, socket.AF_INET6):
+                return False
+            host, port = copy.getsockname()[:2]
+    finally:
+        socket.setdefaulttimeout(timeout)
+    wildcard = "::" if ":" in host else "0.0.0.0"  # noqa: S104 - only compared
+    return any(port == own and (host in hosts or wildcard in hosts) for hosts, own in parent_only_ports.values())
+
+
+def _release_in_child() -> None:
+    if not (_inodes or parent_only_ports):
+        return
+    descriptors = set(_inodes)
+    if parent_only_ports:
+        with suppress(OSError):
+            descriptors.update(map(int, os.listdir("/dev/fd")))
+    with open(os.devnull, "r+b", buffering=0) as null:
+        for descriptor in descriptors:
+            with suppress(OSError):
+                status = os.fstat(descriptor)
+                is_listed = _inodes.get(descriptor) == (status.st_dev, status.st_ino)
+                if is_listed or (stat.S_ISSOCK(status.st_mode) and _is_at_parent_only_port(descriptor)):
+                    os.dup2(null.fileno(), descriptor, inheritable=False)
+    _inodes.clear()
+    parent_only_ports.clear()
+
+
+os.register_at_fork(after_in_child=_release_in_child)

@@ -1,0 +1,127 @@
+"""Retries of taken ports, for a node inside a web server, where a failed start would end the whole site."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import logging
+import socket
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Final
+
+from palaver.errors import StartError
+from palaver.net.acceptor import BACKLOG
+from palaver.net.listening import explain_bind_error, listen, open_datagram_sockets
+from palaver.node.health import HealthIssue
+from palaver.tasks import TaskSet, cancel_and_wait
+
+log = logging.getLogger(__name__)
+
+MIN_BACKOFF_SECONDS: Final = 0.1
+MAX_BACKOFF_SECONDS: Final = 5.0
+
+Attempt = Callable[[], Awaitable[None]]
+
+
+class PortRetries:
+    """Ports that a node still has to open, each named by its group of settings, such as "media".
+
+    Unless `is_enabled`, a taken port raises StartError like any other failure. Call `close` before any part of the node closes.
+    """
+
+    def __init__(self, tasks: TaskSet, *, is_enabled: bool) -> None:
+        self.is_enabled = is_enabled
+        self.errors: dict[str, str] = {}
+        """Reason why each missing port is not open."""
+        self.reserve: Callable[[str, str, int], Awaitable[None]] | None = None
+        """Function of group, host and port that raises StartError unless this process may share the port (SO_REUSEPORT)."""
+        self.may_retry = asyncio.Event()
+        """Event that the node sets at the end of its start, with which no attempt may interleave."""
+        self._tasks = tasks
+
+    async def open(self, group: str, attempt: Attempt) -> bool:
+        """Run `attempt`. If its port is taken, return False, and repeat it in the background."""
+        try:
+            await attempt()
+        except StartError as error:
+            self.tolerate(group, error)
+            self.retry(group, attempt)
+            return False
+        return True
+
+    async def listen(
+        self, group: str, host: str, port: int, on_late: Callable[[list[socket.socket]], None]
+    ) -> list[socket.socket]:
+        """Return listeners at a TCP port. If it is taken, return some at a free port; `on_late` later gets the right ones."""
+
+        async def bind(port: int) -> list[socket.socket]:
+            if port and self.reserve is not None:
+                await self.reserve(group, host, port)
+            try:
+                return await listen(host, port, backlog=BACKLOG, shared=bool(port and self.reserve))
+            except OSError as error:
+                raise StartError(explain_bind_error(group, host, port, error)) from error
+
+        async def attempt() -> None:
+            on_late(await bind(port))
+
+        try:
+            return await bind(port)
+        except StartError as error:
+            self.tolerate(group, error)
+        listeners = await bind(0)
+        self.retry(group, attempt)
+        return listeners
+
+    def tolerate(self, group: str, error: StartError) -> None:
+        """Report a taken port, for which the caller must call `retry`. Raise `error` if it has another cause."""
+        if not (self.is_enabled and _is_taken(error)):
+            raise error
+        self.errors[group] = str(error)
+        log.error("the node runs without %s.port, and keeps trying: %s", group, error)
+
+    def retry(self, group: str, attempt: Attempt) -> None:
+        self._tasks.start(self._repeat(group, attempt), f"retry of {group}.port")
+
+    def give_up(self, group: str, error: StartError) -> None:
+        """Report a failure that waiting does not cure."""
+        self.errors[group] = f"{error}; then reload the web server"
+        log.error("the node runs without %s.port: %s", group, self.errors[group])
+
+    async def _repeat(self, group: str, attempt: Attempt) -> None:
+        await self.may_retry.wait()
+        backoff = MIN_BACKOFF_SECONDS
+        while group in self.errors:
+            await asyncio.sleep(backoff)
+            try:
+                await attempt()
+                del self.errors[group]
+            except StartError as error:
+                if not _is_taken(error):
+                    self.give_up(group, error)
+                    return
+                backoff = min(2 * backoff, MAX_BACKOFF_SECONDS)
+        log.warning("%s.port is open now", group)
+
+    def issues(self) -> Iterator[HealthIssue]:
+        for group, error in self.errors.items():
+            kind = "media" if group in ("media", "turn") else "settings"
+            yield HealthIssue(kind, f"{group}.port is not open", error, subject=f"{group}.port")
+
+    async def close(self) -> None:
+        await cancel_and_wait(*self._tasks)
+
+
+async def check_gossip_port(host: str, port: int) -> None:
+    """Raise StartError unless the port is free for TCP and UDP. A member cannot try by itself, because it starts only once."""
+    try:
+        for probe in await listen(host, port):
+            probe.close()
+        for probe in open_datagram_sockets([host], port):
+            probe.close()
+    except OSError as error:
+        raise StartError(explain_bind_error("cluster", host, port, error)) from error
+
+
+def _is_taken(error: StartError) -> bool:
+    return isinstance(error.__cause__, OSError) and error.__cause__.errno == errno.EADDRINUSE
