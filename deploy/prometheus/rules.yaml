@@ -64,8 +64,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} cannot reload its settings"
-          runbook: "The node continues with the previous settings, but would not start again after a restart. `palaver doctor` and the log name the line to correct."
+          summary: "{{ $labels.instance }} cannot apply its settings"
+          runbook: "The node continues with the previous settings, but would not start again after a restart. `palaver doctor` and the log name the line to correct. In a web server, the cause can also be a taken port."
 
       - alert: PalaverKeySetMissing
         expr: palaver_node_attention{kind="keys"} == 1

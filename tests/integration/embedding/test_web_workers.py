@@ -144,9 +144,12 @@ async def test_rooms_outlast_a_killed_worker_and_new_rooms_open_after_most_are_k
 
 
 @release
-async def test_rooms_outlast_workers_that_reach_max_requests_together(tmp_path):
+@pytest.mark.parametrize(
+    ("kind", "option"), [("uvicorn-worker", "--max-requests"), ("uvicorn", "--limit-max-requests")]
+)
+async def test_rooms_outlast_workers_that_reach_max_requests_together(kind, option, tmp_path):
     async with (
-        site("uvicorn-worker", tmp_path, "--max-requests", "60", workers=2) as server,
+        site(kind, tmp_path, option, "60", workers=2) as server,
         Lessons(server) as lessons,
     ):
         old = server.workers()
