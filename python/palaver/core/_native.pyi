@@ -745,6 +745,9 @@ class MapReplica:
     def is_loaded(self) -> bool:
         """Whether the map has been copied from another member, or no reachable member has the map."""
     @property
+    def has_lost_source(self) -> bool:
+        """Whether the loading has ended because all holders were lost before the copy was complete."""
+    @property
     def has_overflowed(self) -> bool:
         """Whether an entry of another member has ever been refused for lack of room."""
     def __len__(self) -> int: ...

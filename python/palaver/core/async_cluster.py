@@ -71,7 +71,9 @@ INCOMPLETE_DEPARTURE: Final = (
     "a cluster member has left before all of its messages were acknowledged and its requests answered"
 )
 """Warning for a departure whose result no caller sees."""
-STALLED_DELIVERY: Final = "messages %s the living member %s do not arrive: open both members' ports for UDP and TCP"
+STALLED_DELIVERY: Final = (
+    "messages %s the living member %s do not arrive: open both members' ports for UDP and TCP, and check the MTU"
+)
 MAX_HANDLERS: Final = 1024
 """Maximum number of requests that are being answered at once. Further ones are refused."""
 MAX_OTHER_EVENTS: Final = 4096
@@ -365,6 +367,7 @@ class AsyncCluster:
         except TimeoutError:
             cause = "a living member has not answered, or is still sending" if self.has_joined else self._join.explain()
             raise TimeoutError(f"the shared map has not been loaded: {cause}") from None
+        shared._warn_if_incomplete()
         return shared
 
     # --- sending ---

@@ -80,6 +80,8 @@ class JoinStatus:
         self._failed_lookups: dict[str, str] = {}
         """Description of the failure by host name, from the lookups after the first `Alone`."""
         self._has_checked_names = False
+        self._refusal = ""
+        """Reason for this member's latest refusal of a node, which may be a seed."""
 
     @property
     def has_joined(self) -> bool:
@@ -90,6 +92,8 @@ class JoinStatus:
         """Return why the member has not joined."""
         if self._problems:
             return explain_problem(next(iter(self._problems.values())))
+        if self._refusal:
+            return f"this member has refused a node, because {self._refusal}: {CREDENTIALS}"
         return "; ".join(["no seed has answered yet", *self._failed_lookups.values()])
 
     def record(self, event: Event) -> None:
@@ -117,6 +121,7 @@ class JoinStatus:
                     # A daemon, because a lookup cannot be cancelled and must not delay the end of the program.
                     threading.Thread(target=self._check_names, name="palaver-resolve", daemon=True).start()
             case Refused():
+                self._refusal = event.why
                 log.warning(
                     "a cluster member refuses the node %s, because %s: %s", event.node_id, event.why, CREDENTIALS
                 )

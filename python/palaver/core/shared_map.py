@@ -31,7 +31,7 @@ class SharedMap(Mapping[str, bytes]):
         self._replica = replica
         self._loop_thread = threading.current_thread()
         self._wakers: set[Callable[[], object]] = set()
-        self._has_logged_overflow = False
+        self._has_logged_overflow = self._has_logged_loss = False
         self._has_stopped = False
         self._failure: str | None = None
 
@@ -54,7 +54,11 @@ class SharedMap(Mapping[str, bytes]):
 
     def set(self, key: str, value: bytes | bytearray | memoryview) -> None:
         """Set a key of up to 1 KiB to a value of up to 64 KiB. Raise ArgumentError, or CapacityError if the map is full."""
-        self._replica.set(key, bytes(value) if isinstance(value, (bytearray, memoryview)) else value)
+        try:
+            self._replica.set(key, bytes(value) if isinstance(value, (bytearray, memoryview)) else value)
+        except TypeError:
+            given = f"{type(key).__name__} and {type(value).__name__}"
+            raise TypeError(f"a key must be a str and a value must be bytes, not {given}") from None
 
     def delete(self, key: str) -> None:
         """Delete a key, even one whose value has not arrived yet. Raise CapacityError after too many recent deletions."""
@@ -72,6 +76,13 @@ class SharedMap(Mapping[str, bytes]):
         if not self._has_logged_overflow and self._replica.has_overflowed:
             self._has_logged_overflow = True
             log.error("the shared map has four times its maximum size: its copies differ until keys are deleted")
+
+    def _warn_if_incomplete(self) -> None:
+        if not self._has_logged_loss and self._replica.has_lost_source:
+            self._has_logged_loss = True
+            log.warning(
+                "the shared map may lack entries: its last holder has stopped or become unreachable during the copy"
+            )
 
     def _stop(self, failure: str | None) -> None:
         """End the iterators. `failure` is the reason if the program has not called `leave`."""

@@ -98,6 +98,7 @@ pub struct MapReplica {
     has_notice: bool,
     has_overflowed: bool,
     is_loaded: bool,
+    has_lost_source: bool,
     is_closed: bool,
     /// Whether the engine will look for unpublished writes without a command.
     pub(crate) is_push_scheduled: bool,
@@ -123,6 +124,7 @@ impl MapReplica {
             has_notice: false,
             has_overflowed: false,
             is_loaded: false,
+            has_lost_source: false,
             is_closed: false,
             is_push_scheduled: false,
         }
@@ -332,7 +334,13 @@ impl MapReplica {
         self.is_loaded
     }
 
-    pub(crate) fn finish_loading(&mut self) {
+    /// Return whether the loading has ended because all holders were lost before the copy was complete.
+    pub fn has_lost_source(&self) -> bool {
+        self.has_lost_source
+    }
+
+    pub(crate) fn finish_loading(&mut self, has_lost_source: bool) {
+        self.has_lost_source = has_lost_source;
         (self.is_loaded, self.has_notice) = (true, true);
     }
 

@@ -47,6 +47,11 @@ impl MapReplica {
         self.with(|replica| replica.has_overflowed())
     }
 
+    #[getter]
+    fn has_lost_source(&self) -> CoreResult<bool> {
+        self.with(|replica| replica.has_lost_source())
+    }
+
     fn __len__(&self) -> CoreResult<usize> {
         self.with(|replica| replica.key_count())
     }

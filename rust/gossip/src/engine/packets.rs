@@ -409,7 +409,7 @@ impl Engine {
             Message::DataAck(ack) => self.handle_acknowledgement(&sender, opened.header.epoch, &ack),
             Message::RepairRequest(request) => self.handle_repair_request(&sender, &request),
             Message::Forwarded { batch } => self.handle_forwarded(batch, false)?,
-            Message::TagsRequest { subject, hash } => self.handle_tags_request(&sender, subject, &hash),
+            Message::TagsRequest { subject, hash } => self.handle_tags_request(&sender, subject, &hash, route),
             Message::Tags { subject, tags } => self.handle_tags(&subject, tags),
             Message::StartsRequest => self.handle_starts_request(&sender, opened.header.epoch),
             Message::Starts { starts, records } => {

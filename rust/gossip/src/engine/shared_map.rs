@@ -42,6 +42,8 @@ pub(super) struct MapPeer {
     epoch: u64,
     is_holder: bool,
     is_loaded: bool,
+    /// Whether the member has asked this node for entries.
+    has_fetched: bool,
     /// Number of the member's pushes whose entries this node has.
     pub(super) received: u64,
     /// Number of this node's pushes whose entries the member has.
@@ -61,6 +63,8 @@ pub(super) struct MapReplication {
     loading_since: Option<Time>,
     /// Whether the replica has had all entries of a loaded holder.
     pub(super) has_copy: bool,
+    /// Whether any loaded holder has answered. If the loading ends without a copy nevertheless, entries may be missing.
+    has_met_source: bool,
     /// Questions since the latest round that have got no answer. The next round repeats them over TCP and through a relay.
     unanswered: BTreeMap<NodeId, MapMessage>,
     round_alarm: Alarm,
@@ -162,7 +166,10 @@ impl Engine {
         };
         if is_loaded {
             self.map.loading_since = None;
-            self.replica().finish_loading();
+            self.replica().finish_loading(self.map.has_met_source && !self.map.has_copy);
+            for id in self.living_holders() {
+                self.send_map(&id, &MapMessage::Receipt, Transport::Udp); // a flush waits for a holder that is loading
+            }
         }
     }
 
@@ -227,9 +234,13 @@ impl Engine {
         self.map.pushes
     }
 
-    /// Iterate over the holders that have not confirmed the first `pushes` of this node.
+    /// Iterate over the holders that have not confirmed the first `pushes` of this node, or depend on this node for their first copy.
     pub(super) fn map_debtors(&self, pushes: u64) -> impl Iterator<Item = NodeId> {
-        self.holders().filter(move |(_, peer)| peer.confirmed < pushes).map(|(id, _)| id)
+        let is_source =
+            self.map.replica.is_some() && self.map.loading_since.is_none() && self.replica().key_count() > 0;
+        let is_only_source = !self.holders().any(|(id, peer)| peer.is_loaded && self.is_awaited(&id));
+        let is_copying = move |peer: &MapPeer| is_source && !peer.is_loaded && (peer.has_fetched || is_only_source);
+        self.holders().filter(move |(_, peer)| peer.confirmed < pushes || is_copying(peer)).map(|(id, _)| id)
     }
 
     fn request_receipts(&mut self, transport: Transport) {
@@ -318,6 +329,7 @@ impl Engine {
         let Some(header) = header else { return };
         peer.is_holder = true;
         peer.is_loaded |= header.is_loaded;
+        self.map.has_met_source |= header.is_loaded;
         peer.confirmed = peer.confirmed.max(header.received);
         if header.root == root {
             peer.received = peer.received.max(header.pushes);
@@ -341,6 +353,7 @@ impl Engine {
             }
             MapMessage::Push(entries) => self.handle_map_push(sender, header, entries),
             MapMessage::SumsRequest { id } => {
+                self.map.peers.entry(*sender).and_modify(|peer| peer.has_fetched = true);
                 let sums = self.replica().sums();
                 self.send_map(sender, &MapMessage::Sums { id, sums }, transport);
             }

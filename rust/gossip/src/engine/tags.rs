@@ -13,6 +13,7 @@ use std::sync::Arc;
 use super::Engine;
 use super::message_sending::STREAM_VERSION;
 use super::packets::Transport;
+use super::routes::{ROUTE_VERSION, Route};
 use super::timers::{Alarm, ROUNDING, Timer};
 use super::wire::Message;
 use crate::node_record::TagsField;
@@ -30,6 +31,8 @@ const FETCH_INTERVAL: f64 = 0.25;
 const FETCHES_PER_INTERVAL: usize = 32;
 /// Maximum size of tags that are sent in a datagram, in bytes.
 const MAX_DATAGRAM: usize = 800;
+/// Number of requests for the same tags of which the last takes TCP, in case UDP is blocked. Odd, so that both kinds of source get one.
+const TCP_PERIOD: u32 = 5;
 /// Number of recent values that an owner keeps and a reader waits for. At the highest rate of changes, a fetch may take six seconds.
 const MAX_VERSIONS: usize = 32;
 /// Maximum time between two values of tags that count as changing continually, in seconds.
@@ -255,7 +258,13 @@ impl Engine {
             let Some(fetch) = self.tags.missing.get_mut(&subject) else { continue };
             (fetch.attempts, fetch.next_request) = (attempts + 1, retry_at);
             if let Some(&hash) = fetch.hashes.back() {
-                self.send(&other.unwrap_or(subject), &Message::TagsRequest { subject, hash });
+                let source = other.unwrap_or(subject);
+                let tries_tcp = attempts % TCP_PERIOD == TCP_PERIOD - 1 && self.supports(&source, ROUTE_VERSION);
+                self.send_by(
+                    if tries_tcp { Route::Tcp } else { Route::Direct },
+                    &source,
+                    &Message::TagsRequest { subject, hash },
+                );
             }
         }
         if let Some(next) = self.tags.missing.values().map(|fetch| fetch.next_request).min() {
@@ -264,7 +273,7 @@ impl Engine {
     }
 
     /// Send the requested tags. Of another member's changing tags, send the latest value here, because the requested one is rarely here yet.
-    pub(super) fn handle_tags_request(&mut self, sender: &NodeId, subject: NodeId, hash: &Hash) {
+    pub(super) fn handle_tags_request(&mut self, sender: &NodeId, subject: NodeId, hash: &Hash, route: Route) {
         let Some(known) = self.tags.known.get(&subject) else { return };
         let is_changing = known.follows_closely && self.clock.now.since(known.since) < CHANGING_INTERVAL;
         let is_own = subject == self.id;
@@ -281,7 +290,8 @@ impl Engine {
         } else {
             Transport::Tcp
         };
-        self.send_as(sender, &Message::Tags { subject, tags: &tags.0 }, transport, false);
+        let answer = Message::Tags { subject, tags: &tags.0 };
+        self.send_packet_by(route, sender, answer.kind(), answer.to_packet(), transport, false);
     }
 
     /// Take fetched tags if a signed record of their member has named their hash since the known tags.

@@ -325,3 +325,25 @@ fn steady_writes_arrive_within_a_second_and_travel_once_to_each_holder() {
         assert!(bytes < 8_000 * 7 * 140, "seed {seed}: {bytes}");
     }
 }
+
+#[test]
+fn a_leaving_holder_finishes_a_copy_of_inherited_entries_and_a_crash_is_reported() {
+    for crashes in [false, true] {
+        let mut cluster = Cluster::new(2, 1);
+        cluster.write(0, 0..100, Some(&[0; 10_000]));
+        assert!(cluster.leave(0));
+        cluster.world.quality.delay = 0.05;
+        cluster.world.join(2, [1]).unwrap();
+        let map = MapHandle::default();
+        cluster.world.command(2, Command::OpenMap(map.clone()), &mut |_| {});
+        cluster.wait(10.0, |_| map.lock().key_count() > 0);
+        if crashes {
+            cluster.crash(1);
+        } else {
+            assert!(cluster.leave(1));
+        }
+        cluster.wait(60.0, |_| map.lock().is_loaded());
+        let replica = map.lock();
+        assert_eq!((replica.key_count() < 100, replica.has_lost_source()), (crashes, crashes));
+    }
+}

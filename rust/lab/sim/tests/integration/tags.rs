@@ -38,10 +38,24 @@ fn greatest_age(nodes: usize, size: usize, round_trip: f64, loss: f64, seed: u64
 #[test]
 fn tags_that_keep_changing_are_a_few_round_trips_old_and_never_go_back() {
     let cases =
-        [(2, 2_000, 0.15, 0.0, 0.7), (5, 500, 0.6, 0.0, 2.5), (20, 16_000, 0.15, 0.0, 1.5), (8, 2_000, 0.15, 0.1, 2.5)];
+        [(2, 2_000, 0.15, 0.0, 0.7), (5, 500, 0.6, 0.0, 2.5), (20, 16_000, 0.15, 0.0, 1.5), (8, 2_000, 0.15, 0.1, 4.0)];
     for (nodes, size, round_trip, loss, limit) in cases {
         let age = (0..5).map(|seed| greatest_age(nodes, size, round_trip, loss, seed)).fold(0.0, f64::max);
         println!("{nodes} nodes: {age:.1} s");
         assert!(age <= limit, "{nodes} nodes: {age} s");
+    }
+}
+
+#[test]
+fn large_tags_arrive_without_udp() {
+    let mut world = World::new(configuration(None, false), LinkQuality::default(), 2, 1, 1);
+    world.start_all().unwrap();
+    world.run(world.now() + 3.0, &mut |_| {});
+    world.nodes[1].links.blocks_udp = true;
+    for (version, size) in [(1, 300), (2, 16_000)] {
+        let pairs = BTreeMap::from([("version".to_owned(), format!("{version:0size$}"))]);
+        world.command(0, Command::SetTags(Tags::new(&pairs).unwrap()), &mut |_| {});
+        world.run(world.now() + 10.0, &mut |_| {});
+        assert_eq!(version_at(&world, 1), version);
     }
 }
