@@ -20,8 +20,9 @@ from typing import Any, Final
 
 START_SECONDS: Final = 20.0
 """Age up to which a worker counts as starting, in seconds."""
-RESPAWN_SECONDS: Final = 1.0
-"""Time in which a running master starts the replacement of a worker, in seconds. uvicorn checks twice a second."""
+RESPAWN_SECONDS: Final = 7.0
+"""Time in which a running master starts the replacement of a worker, in seconds. uvicorn may first wait 5 s for
+the ended worker's health check. A stop of the master ends this wait at once."""
 
 
 class WebMaster:

@@ -148,8 +148,9 @@ async def test_rooms_outlast_a_killed_worker_and_new_rooms_open_after_most_are_k
     ("kind", "option"), [("uvicorn-worker", "--max-requests"), ("uvicorn", "--limit-max-requests")]
 )
 async def test_rooms_outlast_workers_that_reach_max_requests_together(kind, option, tmp_path):
+    default_timeout = ["--timeout-worker-healthcheck", "5"] if kind == "uvicorn" else []
     async with (
-        site(kind, tmp_path, option, "60", workers=2) as server,
+        site(kind, tmp_path, option, "60", *default_timeout, workers=2) as server,
         Lessons(server) as lessons,
     ):
         old = server.workers()
