@@ -8,11 +8,15 @@ from urllib.parse import urlencode
 
 import pytest
 from aiohttp import web
-from playwright.async_api import Page, expect
+from playwright.async_api import Browser, Page, expect
+from starlette.responses import HTMLResponse, Response
+from starlette.routing import Route, Router
 
 from harness.browser import CLOCKS, WebSocketProxy
+from harness.embedding import NO_MEDIA
 from harness.large_meeting import join_with_camera, received_cameras
 from harness.meeting_page import ROOM, Meeting
+from harness.mounted import login_app, site, web_server
 from harness.npm import CLIENT, installed, needs_npm
 from harness.waiting import wait_until
 from harness.web_app import serve_application
@@ -131,3 +135,21 @@ async def test_react_call_hook_subscribes_to_all_cameras_except_those_of_hidden_
     page = await app(meeting, bundle, "paged", token=node.token("anna", room=ROOM))
     await expect(page.get_by_role("status")).to_have_text("2")
     await wait_until(lambda: received_cameras(node, "anna") == {"p0", "p10", "p11"}, "hidden tiles have no consumer")
+
+
+async def test_use_call_joins_by_cookie_from_a_front_end_at_a_named_origin(browser: Browser, bundle: str) -> None:
+    routes = [Route("/cookie", HTMLResponse(PAGE)), Route("/react.js", Response(bundle, media_type="text/javascript"))]
+    async with web_server(Router(routes)) as front_end:
+        rtc = login_app()[0].asgi(NO_MEDIA | {"gateway.origins": [f"http://{front_end}"]})
+        async with web_server(site(rtc)) as host, await browser.new_context() as context:
+            page = await context.new_page()
+            await page.goto(f"http://{front_end}/cookie?url=ws://{host}/rtc/v1")
+            status, switch = page.get_by_role("status"), page.get_by_role("checkbox")
+            await switch.check()
+            await expect(status).to_contain_text("log in")
+            await switch.uncheck()
+            await expect(status).to_have_text("idle")
+
+            await context.add_cookies([{"name": "session", "value": "ada", "url": f"http://{host}", "httpOnly": True}])
+            await switch.check()
+            await expect(status).to_have_text("joined ada")

@@ -48,6 +48,16 @@ function Paged({ url, token }: Given) {
   </main>;
 }
 
+/** A call by the site's cookie, which waits for the login. */
+function LoggedIn({ url }: Given) {
+  const [cookie, setCookie] = useState(false);
+  const { state, you, error } = useCall({ url, room: "garden", cookie, microphone: false, camera: false });
+  return <main>
+    <p role="status">{state} {you?.identity} {error?.message}</p>
+    <input type="checkbox" onChange={(event) => setCookie(event.target.checked)} />
+  </main>;
+}
+
 const Plain = ({ url, token }: Given) => <palaver-call url={url} token={token} preview="off" className="plain" onClick={(event) => event.currentTarget.join()} />;
 
 /** What the types refuse. */
@@ -59,5 +69,5 @@ export const wrong = [
 ];
 
 const given = Object.fromEntries(new URLSearchParams(location.search)) as unknown as Given;
-const App = { "/own": Own, "/ready": Ready, "/paged": Paged, "/plain": Plain }[location.pathname] ?? Own;
+const App = { "/own": Own, "/ready": Ready, "/paged": Paged, "/cookie": LoggedIn, "/plain": Plain }[location.pathname] ?? Own;
 createRoot(document.getElementById("root") as HTMLElement).render(<StrictMode><App {...given} /></StrictMode>);

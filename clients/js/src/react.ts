@@ -98,30 +98,34 @@ export interface CallInReact extends View {
 }
 
 export interface CallRequest extends Omit<Where, "token"> {
-  /** A token, an invitation code, or a function that returns either. While the value is empty, the hook does not join. */
-  token: Where["token"] | null | undefined;
+  /** A token, an invitation code, or a function that returns either. While the value is empty, the hook joins only with `cookie`. */
+  token?: Where["token"] | null | undefined;
+  /** Join without a token, as the user whom the application's `authenticate` finds by the site's cookie. */
+  cookie?: boolean | undefined;
   /** Devices from `useDevices`. The devices that are switched on are published after the join. */
   devices?: Devices | undefined;
 }
 
 /**
- * Join a call, and leave it when the component unmounts. The call starts when `token` is not empty. Another `url` or `room`, or a `token`
- * for another identity, starts another call. A renewed token replaces the old one. A function as `token` may be a new one at each render.
+ * Join a call, and leave it when the component unmounts. The call starts when `token` is not empty, or `cookie` is true. Another `url`
+ * or `room`, or a `token` for another identity, starts another call. A renewed token replaces the old one.
+ * A function as `token` may be a new one at each render.
  */
 export function useCall(options: CallRequest): CallInReact {
-  const { url, room, token, devices } = options;
+  const { url, room, token, cookie, devices } = options;
   const latest = useRef(options);
   const [controller, setController] = useState<CallController | null>(null);
   const [view, setView] = useState(INITIAL_VIEW);
   useIsomorphicLayoutEffect(() => void (latest.current = options));
-  const holder = typeof token === "string" ? holderOf(token) : token && "a function";
+  const holder = !token ? cookie && "a cookie" : typeof token === "string" ? holderOf(token) : "a function";
   useEffect(() => {
     if (!holder) return;
     const current = () => {
       const { token } = latest.current;
       return (typeof token === "function" ? token() : token) ?? "";
     };
-    const controller = new CallController({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
+    const credential = typeof token === "function" ? current : token || undefined;
+    const controller = new CallController({ ...latest.current, url, room, token: credential }, devices);
     const unsubscribe = controller.on("view", setView);
     // StrictMode unmounts and remounts a new component at once. Without the delay, other participants would see a join and a leave.
     const timer = setTimeout(() => void controller.join());

@@ -9,6 +9,7 @@ import threading
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from contextvars import copy_context
 from functools import partial
 from pathlib import Path
 from types import FrameType
@@ -80,6 +81,8 @@ def create_node(
         except (Exception, SystemExit) as error:
             log.exception("the application's lifespan has failed")
             raise StartError(f"the application's lifespan has failed: {type(error).__name__}: {error}") from error
+        for calls in (join_calls, event_calls, login_calls, node.app_calls):
+            calls.context = copy_context()  # with the variables that the lifespan has set
 
     async def close() -> None:
         await asyncio.gather(join_calls.close(), event_calls.close(), login_calls.close())

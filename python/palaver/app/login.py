@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http.cookies import SimpleCookie
 from typing import TYPE_CHECKING, Any, Final, NotRequired
 from urllib.parse import parse_qsl
@@ -36,6 +36,8 @@ class LoginRequest:
     cookies: Mapping[str, str]
     query: Mapping[str, str]
     address: str
+    scope: Mapping[str, Any] = field(default_factory=dict)
+    """ASGI scope, with the entries of the site's middleware. Empty at the node's own gateway."""
 
 
 class Identity(TokenOptions):
@@ -48,9 +50,15 @@ class Identity(TokenOptions):
 
 
 def log_in(
-    node: SignalingNode, running: RunningNode, call: Callback, client: WebSocketConnection, head: bytes, is_secure: bool
+    node: SignalingNode,
+    running: RunningNode,
+    call: Callback,
+    client: WebSocketConnection,
+    head: bytes,
+    is_secure: bool,
+    scope: Mapping[str, Any],
 ) -> None:
-    """Hold back the messages of a new client until `authenticate` has decided, unless a page of another origin connects."""
+    """Hold back the messages of a new client until `authenticate` has decided, unless its page may not use cookies."""
     from palaver.gateway.handshake import Request, parse_request
     from palaver.gateway.public_url import requested_origin
 
@@ -78,11 +86,14 @@ def log_in(
     is_secure, host = requested_origin({name.title(): value for name, value in headers.items()}, is_secure)
     # A proxy that terminates TLS need not report the scheme. Only programs send no Origin.
     own = {normalize_origin(f"{scheme}://{host}") for scheme in (["https"] if is_secure else ["https", "http"])}
-    if "origin" not in headers or normalize_origin(headers["origin"]) in own - {None}:
+    origin = headers.get("origin")
+    if origin is None or normalize_origin(origin) in own - {None} or node.gateway.policy.origins.has_exactly(origin):
         pairs = (pair.strip().partition("=") for pair in reversed(headers.get("cookie", "").split(";")))
         cookies = {name: SimpleCookie().value_decode(value)[0] for name, _, value in pairs if name}
         query = dict(parse_qsl(request.target.partition("?")[2]))
         client.pause_reading()
-        node.plane.spawn(
-            authenticate(LoginRequest(headers=headers, cookies=cookies, query=query, address=client.address))
-        )
+        login = LoginRequest(headers=headers, cookies=cookies, query=query, address=client.address, scope=scope)
+        node.plane.spawn(authenticate(login))
+    elif "cookie" in headers:
+        advice = f"pages at {origin[:100]!r} need a token, unless gateway.origins names that origin without a wildcard"
+        node.gateway.table.refusal_log.warn("cookie", advice, client.address, "a client's cookies were ignored: %s")

@@ -160,7 +160,7 @@ async def serve(gateway: ClientGateway, scope: Scope, receive: Receive, send: Se
         connection.may_reset = answer.may_reset
         connection.attach(descriptor=-1)
         table.report_start(connection)
-        table.log_in(connection, head, scope.get("scheme") == "wss")
+        table.log_in(connection, head, scope.get("scheme") == "wss", scope)
         return await transport.run()
     refusal = answer if isinstance(answer, HttpRefusal) else CONNECTION_ALLOWED
     record_refusal(table, refusal, peer)

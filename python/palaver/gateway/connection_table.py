@@ -187,7 +187,7 @@ class ConnectionTable:
         """Poller of a gateway that steers sockets with TLS."""
         self.door: HttpRequestHandler | None = None
         self.pages: PageSource | None = None
-        self.log_in: Callable[[Any, bytes, bool], None] = lambda connection, head, is_secure: None
+        self.log_in: Callable[[Any, bytes, bool, Mapping[str, Any]], None] = lambda client, head, is_secure, scope: None
         """Function that may give a new WebSocketConnection a `bearer` by the cookies in the head of its request."""
         self.turn: TurnEntrance | None = None
         self.followers: list[ConnectionTable] = []

@@ -48,7 +48,7 @@ class HandshakePolicy:
         for origin in origins:
             if not is_origin_entry(origin):
                 raise SettingsError(f"gateway.origins: {origin!r} is not {ORIGIN_RULE}")
-        self._origins = AllowedOrigins(origins)
+        self.origins = AllowedOrigins(origins)
         self._proxies: list[IPv4Network | IPv6Network] = []
         for proxy in trusted_proxies:
             try:
@@ -67,7 +67,7 @@ class HandshakePolicy:
             return True
         if len(origins) > 1:
             return False
-        return origins[0] in self._origins or any(self._is_own_page(origins[0], host) for host in hosts)
+        return origins[0] in self.origins or any(self._is_own_page(origins[0], host) for host in hosts)
 
     def _is_own_page(self, origin: str, host: str) -> bool:
         """Return whether an Origin is the host of the request itself, or one of this node's own HTTP ports on that host.

@@ -372,7 +372,7 @@ class PendingUpgrade(asyncio.BufferedProtocol):
         connection.push_frame(upgrade.response())  # sent with all other frames of this loop turn
         reader = connection.attach(self._descriptor)
         self._on_connected(connection)
-        self._table.log_in(connection, head, connection.is_secure)
+        self._table.log_in(connection, head, connection.is_secure, {})
         if rest:
             reader.feed(rest)
 

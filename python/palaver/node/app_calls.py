@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextvars import copy_context
 from types import TracebackType
 from typing import Final, TypeVar
 
+from palaver.observe.logs import current_traceparent, trace_context
 from palaver.protocol.errors import NodeBusyError
 from palaver.signaling.app_methods import AppCallTimeout
 from palaver.signaling.media import BUSY_RETRY_MS
@@ -26,12 +28,15 @@ class AppCalls:
     def __init__(self) -> None:
         # Without a listener, asyncio would report the exception of a handler whose caller has stopped waiting.
         self._running = TaskSet(lambda name, error: None)
+        self.context = copy_context()
+        """Context of which each handler gets a copy. The caller's context depends on the process that has the client's socket."""
 
     async def run(self, handler: Callable[[], Awaitable[T]], seconds: float) -> T:
         """Return the result of a handler or raise its exception. Raise AppCallTimeout, or NodeBusyError if too many run."""
         if len(self._running) >= MAX_RUNNING_CALLS:
             raise NodeBusyError(BUSY_RETRY_MS)
-        task = self._running.start(_without_exit(handler), "application")
+        work = _run_handler(handler, current_traceparent.get())
+        task = self.context.copy().run(self._running.start, work, "application")
         try:
             await asyncio.sleep(0)  # a handler that ends in its first step needs neither a wait nor a timer
             if not task.done():
@@ -60,9 +65,12 @@ def _traceback_of(coroutine: object) -> TracebackType | None:
     return TracebackType(_traceback_of(getattr(coroutine, "cr_await", None)), frame, frame.f_lasti, frame.f_lineno)
 
 
-async def _without_exit(handler: Callable[[], Awaitable[T]]) -> T:
-    """Run a handler. SystemExit in a task would stop the event loop, and with it every room."""
+async def _run_handler(handler: Callable[[], Awaitable[T]], traceparent: str) -> T:
+    """Run a handler in its request's trace. SystemExit in a task would stop the event loop, and with it every room."""
     try:
-        return await handler()
+        if not traceparent:
+            return await handler()
+        with trace_context(traceparent):
+            return await handler()
     except SystemExit as error:
         raise RuntimeError("the handler has called sys.exit") from error

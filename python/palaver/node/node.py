@@ -87,6 +87,7 @@ class SignalingNode:
         self.gateway, self.side_port = parts.gateway, parts.side_port
         self.cluster, self.rooms, self.other_nodes = parts.cluster, parts.rooms, parts.other_nodes
         self.webhooks, self.spans = parts.webhooks, parts.spans
+        self.app_calls = parts.app_calls
         self.health, self.recorders = parts.health, parts.recorders
         self.reloader, self.lag, self.load = parts.reloader, parts.lag, parts.load
         self.started = asyncio.Event()

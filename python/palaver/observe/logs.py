@@ -17,6 +17,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, MutableMapping
 from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Any, Final, TextIO
 
 import structlog
@@ -32,6 +33,8 @@ WRITE_BYTES: Final = 4096
 WRITE_TIMEOUT_MS: Final = 50
 """Maximum time that a log line waits for a full stderr, in ms. After a dropped line, further lines do not wait at all."""
 LOST_LINES_MESSAGE: Final = "lines of this log were lost, because nobody read it"
+current_traceparent: Final = ContextVar("palaver_traceparent", default="")
+"""Argument of the enclosing `trace_context`, for work that continues in another context."""
 
 
 class LogHandler(logging.StreamHandler[TextIO]):
@@ -287,5 +290,9 @@ def trace_context(traceparent: str) -> Iterator[None]:
     if _TRACEPARENT.fullmatch(traceparent) is None:
         yield
         return
-    with bound_contextvars(traceparent=traceparent):
-        yield
+    token = current_traceparent.set(traceparent)
+    try:
+        with bound_contextvars(traceparent=traceparent):
+            yield
+    finally:
+        current_traceparent.reset(token)

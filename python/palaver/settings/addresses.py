@@ -182,6 +182,10 @@ class AllowedOrigins:
             else:
                 self._exact.add(_format_origin(match[1], _browser_encoding(match[2]), match[3]))
 
+    def has_exactly(self, origin: str) -> bool:
+        """Return whether an entry without a wildcard names the origin. "null" never counts, because any page can send it."""
+        return normalize_origin(origin) in self._exact
+
     def __contains__(self, origin: str) -> bool:
         if self._allows_all or origin in self._exact:
             return True

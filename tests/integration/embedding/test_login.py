@@ -25,8 +25,9 @@ ADA = {"identity": "ada", "knows": True}
 KEYS = {"auth.keys": {"test": "a secret of more than thirty-two bytes"}}
 
 
-async def test_only_a_page_of_the_same_origin_gets_in_by_the_cookie():
-    rtc = login_app()[0].asgi(NO_MEDIA | {"gateway.origins": ["*", "null"]})
+async def test_only_a_page_of_the_same_or_an_exactly_named_origin_gets_in_by_the_cookie(caplog):
+    origins = ["*", "null", "file://", "https://*.school.example", "http://localhost:*", "https://App.example:443"]
+    rtc = login_app()[0].asgi(NO_MEDIA | {"gateway.origins": origins})
     async with web_server(site(rtc)) as host:
         for origin, proxy, is_in in [
             ("https://school.example", {}, True),
@@ -39,12 +40,19 @@ async def test_only_a_page_of_the_same_origin_gets_in_by_the_cookie():
             ("https://blog.school.example", {}, False),
             ("https://school.example.other.example", {}, False),
             ("null", {}, False),
+            ("file://", {}, False),
+            ("*", {}, False),
+            ("http://localhost:5173", {}, False),
+            ("https://app.example", {}, True),
+            ("http://app.example", {}, False),
+            ("https://app.example:8443", {}, False),
         ]:
             headers = cookie("ada") | {"Host": "school.example"} | proxy
             async with connected_client(f"ws://{host}/rtc/v1", origin=origin, headers=headers) as client:
                 reply = await client.ask("auth")
                 assert ("result" in reply) == is_in, (origin, proxy, reply)
                 assert is_in or await client.call("auth", token=rtc.node.make_token("ada", "room"))
+    assert "without a wildcard" in caplog.text
 
 
 async def test_private_data_reaches_on_join_and_methods_and_nothing_else(caplog):

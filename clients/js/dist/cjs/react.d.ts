@@ -45,14 +45,17 @@ export interface CallInReact extends View {
     call: CallController["call"] | null;
 }
 export interface CallRequest extends Omit<Where, "token"> {
-    /** A token, an invitation code, or a function that returns either. While the value is empty, the hook does not join. */
-    token: Where["token"] | null | undefined;
+    /** A token, an invitation code, or a function that returns either. While the value is empty, the hook joins only with `cookie`. */
+    token?: Where["token"] | null | undefined;
+    /** Join without a token, as the user whom the application's `authenticate` finds by the site's cookie. */
+    cookie?: boolean | undefined;
     /** Devices from `useDevices`. The devices that are switched on are published after the join. */
     devices?: Devices | undefined;
 }
 /**
- * Join a call, and leave it when the component unmounts. The call starts when `token` is not empty. Another `url` or `room`, or a `token`
- * for another identity, starts another call. A renewed token replaces the old one. A function as `token` may be a new one at each render.
+ * Join a call, and leave it when the component unmounts. The call starts when `token` is not empty, or `cookie` is true. Another `url`
+ * or `room`, or a `token` for another identity, starts another call. A renewed token replaces the old one.
+ * A function as `token` may be a new one at each render.
  */
 export declare function useCall(options: CallRequest): CallInReact;
 export interface TileProps extends HTMLAttributes<HTMLElement> {

@@ -45,12 +45,12 @@ function useDevices() {
     return { ...view, ...actions };
 }
 function useCall(options) {
-    const { url, room, token, devices } = options;
+    const { url, room, token, cookie, devices } = options;
     const latest = (0, react_1.useRef)(options);
     const [controller, setController] = (0, react_1.useState)(null);
     const [view, setView] = (0, react_1.useState)(palaver_call_controller_js_1.INITIAL_VIEW);
     useIsomorphicLayoutEffect(() => void (latest.current = options));
-    const holder = typeof token === "string" ? (0, palaver_credentials_js_1.holderOf)(token) : token && "a function";
+    const holder = !token ? cookie && "a cookie" : typeof token === "string" ? (0, palaver_credentials_js_1.holderOf)(token) : "a function";
     (0, react_1.useEffect)(() => {
         if (!holder)
             return;
@@ -58,7 +58,8 @@ function useCall(options) {
             const { token } = latest.current;
             return (typeof token === "function" ? token() : token) ?? "";
         };
-        const controller = new palaver_call_controller_js_1.CallController({ ...latest.current, url, room, token: typeof token === "string" ? token : current }, devices);
+        const credential = typeof token === "function" ? current : token || undefined;
+        const controller = new palaver_call_controller_js_1.CallController({ ...latest.current, url, room, token: credential }, devices);
         const unsubscribe = controller.on("view", setView);
         const timer = setTimeout(() => void controller.join());
         setController(controller);
