@@ -55,6 +55,7 @@ def create_node(
     its receivers when it opens.
     """
     from palaver.app.local_admin import LocalAdmin
+    from palaver.gateway.refusal import RefusalLog
     from palaver.node import SignalingNode
     from palaver.node.app_calls import AppCalls
     from palaver.webhooks.callbacks import ApplicationCallbacks
@@ -103,7 +104,8 @@ def create_node(
     running = RunningNode(node, admin)
     node.on_start, node.on_close = start, close
     if authenticate := bind(app._login_callback, login_calls):
-        node.gateway.table.log_in = partial(log_in, node, running, authenticate)
+        warnings = RefusalLog(node.gateway.table.clock)  # the gateway's own log would raise a health issue
+        node.gateway.table.log_in = partial(log_in, node, running, authenticate, warnings)
     if node.rooms is not None:
         node.rooms.app = app._describe()
     app._register_methods(node.plane.router, running)

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from palaver.app.running_node import RunningNode
     from palaver.gateway import WebSocketConnection
+    from palaver.gateway.refusal import RefusalLog
     from palaver.node import SignalingNode
     from palaver.webhooks.callbacks import Callback
 
@@ -53,6 +54,7 @@ def log_in(
     node: SignalingNode,
     running: RunningNode,
     call: Callback,
+    warnings: RefusalLog,
     client: WebSocketConnection,
     head: bytes,
     is_secure: bool,
@@ -96,4 +98,4 @@ def log_in(
         node.plane.spawn(authenticate(login))
     elif "cookie" in headers:
         advice = f"pages at {origin[:100]!r} need a token, unless gateway.origins names that origin without a wildcard"
-        node.gateway.table.refusal_log.warn("cookie", advice, client.address, "a client's cookies were ignored: %s")
+        warnings.warn("cookie", advice, client.address, "a client's cookies were ignored: %s")
