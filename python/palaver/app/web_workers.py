@@ -33,6 +33,7 @@ from palaver.node import SignalingNode
 from palaver.node.state_lock import StateLock, can_lock
 from palaver.settings import Settings, Worker
 from palaver.settings.domain import read_or_create_secret
+from palaver.settings.workers import gossip_port
 from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)
@@ -80,13 +81,15 @@ class WebWorker:
         """Secret of this master's workers, which also outlasts the replacement of an only worker."""
 
     async def claim(self, settings: Settings) -> Worker | None:
-        """Return this worker's number and ports. In a configured cluster, only wait for the predecessor and return None."""
+        """Return this worker's number and ports. If the cluster admits one process, wait for the predecessor and return None."""
         gateway, http, cluster, state_dir = settings.gateway, settings.http, settings.cluster, settings.node.state_dir
         try_to_be_first = partial(_try_lock, self._path("first"), self._stack)
-        if cluster.enabled:
+        if cluster.enabled and not (cluster.secret and state_dir):
             is_exclusive = any((state_dir, gateway.port, http.port, settings.media.port, cluster.port))
             if is_exclusive and not await _wait_until(try_to_be_first, WAIT_SECONDS):
-                raise StartError("with cluster.enabled, run one worker on each machine, or use `palaver serve --app`")
+                raise StartError(
+                    "with cluster.enabled, run one worker on each machine, or set cluster.secret and node.state_dir"
+                )
             return None
         await _wait_until(lambda: _try_lock(self._path("turn"), self._turn))
         others, port = self._records(), gateway.port
@@ -105,8 +108,9 @@ class WebWorker:
         port = port or (others[0].port if others else reserve_port(self._stack, "gateway", gateway.host, 0))
         self._number = number
         self._write(port=port, missing_ports=fixed)
-        invitation = invite_founding_node(cluster.name, self.secret, number).token()
-        side_ports, gossip_ports = (http.port,) * number, (0,) * number
+        invitation = "" if cluster.enabled else invite_founding_node(cluster.name, self.secret, number).token()
+        side_ports = (http.port,) * number
+        gossip_ports = tuple(gossip_port(cluster, each) if cluster.enabled else 0 for each in range(1, number + 1))
         first = number if try_to_be_first() else 0
         return Worker(number, port, (), side_ports, gossip_ports, invitation, in_web_server=True, first_number=first)
 
@@ -115,14 +119,17 @@ class WebWorker:
         self._turn.close()
         await start_application()
         await _wait_until(lambda: _try_lock(self._path("turn"), self._turn))
-        cast("ClusterMember", node.cluster).bootstrap.entries += tuple(each.gossip for each in self._running())
+        if isinstance(node.cluster, ClusterMember):
+            node.cluster.bootstrap.entries += tuple(each.gossip for each in self._running())
+        if node.settings.cluster.port:  # workers with fixed ports find each other, and wait for other machines together
+            self._turn.close()
 
     async def reserve(self, node: SignalingNode, group: str, host: str, port: int) -> None:
         """Raise StartError unless a port is free or belongs to these workers. Sharing it would hide that another site has it."""
         if group not in self._record.missing_ports:
             return
         with ExitStack() as turn:
-            if node.started.is_set():  # a starting worker has the turn already
+            if node.started.is_set() or node.settings.cluster.port:  # otherwise `on_start` has kept the turn
                 await _wait_until(lambda: _try_lock(self._path("turn"), turn))
             if all(group in record.missing_ports for record in self._records()):
                 reserve_port(self._stack, group, host, port)
@@ -132,6 +139,8 @@ class WebWorker:
     async def serve(self, node: SignalingNode) -> AsyncIterator[None]:
         """Wait for the links with the other workers. At the end of the block, wait for a successor and begin the drain."""
         if self._number and (rooms := node.rooms):
+            if node.settings.cluster.port:
+                await _wait_until(lambda: _try_lock(self._path("turn"), self._turn))
             await _wait_until(lambda: all(each.node_id in rooms.statuses() for each in self._running()), LINK_SECONDS)
             self._publish(node, is_stopping=False)
         task = asyncio.create_task(self._run(node), name="web worker")
@@ -145,7 +154,8 @@ class WebWorker:
     async def _run(self, node: SignalingNode) -> None:
         # gunicorn's ASGI worker leaves WebSockets open when it stops, and is killed about when it would end the lifespan.
         while not self._is_ending and getattr(self._server, "alive", True):
-            if self._number and _try_lock(self._path("first"), self._stack):
+            if self._number and node.rooms and node.rooms.has_started and _try_lock(self._path("first"), self._stack):
+                await node.take_over_vote()
                 await node.become_first_worker()
             await asyncio.sleep(POLL_SECONDS)
         if self._number:
@@ -159,6 +169,8 @@ class WebWorker:
     def _try_to_stop(self, node: SignalingNode) -> bool:
         """Return False while this worker must keep the rooms for a new one. gunicorn stops all old workers at once."""
         assert node.rooms is not None, "a worker is in a cluster"
+        if not node.rooms.has_started:  # the node is displaced, or its gossip port is taken
+            return True
         if not _try_lock(self._path("turn"), self._turn):
             return False
         node.plane.sessions.resumes_delayed_at = time.monotonic()  # no worker may accept clients at present

@@ -197,8 +197,8 @@ class GossipMembership(ClusterMember):
 
     @property
     def _is_searcher(self) -> bool:
-        """Whether this process searches for the seeds. Other workers learn of them from the first one."""
-        return self._has_seeds and (self._worker is None or self._worker.is_first)
+        """Whether this process searches for the seeds. A supervisor's other workers learn of them from the first one."""
+        return self._has_seeds and (self._worker is None or self._worker.is_first or self._worker.in_web_server)
 
     async def _wait_for_next_lookup(self) -> None:
         due = time.monotonic() + self.settings.seed_seconds

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 from palaver.node.cluster_rooms import POLL_SECONDS, RoomRouterDriver
-from palaver.node.membership import Membership
+from palaver.node.membership import Membership, machines_of
 from palaver.settings import Settings
 from palaver.settings.workers import Worker, machine_directory
 
@@ -53,6 +53,7 @@ class JoinGate:
         self._settings = settings
         self._cluster = cluster
         self._rooms = rooms
+        self._is_web_worker = worker is not None and worker.in_web_server
         self._twin_file = machine_directory(settings, worker) / TWIN_FILE if worker else None
 
     def closure(self) -> Closure | None:
@@ -84,6 +85,8 @@ class JoinGate:
         expected, workers = self._settings.cluster.expected_machines, self._settings.gateway.workers
         if expected <= 1 and self._cluster.may_found_soon:
             return True
+        if self._is_web_worker:  # the number of workers is unknown
+            return len({*machines_of(self._cluster).values()}) >= max(2, expected)
         living = sum(member.status == "alive" for member in self._cluster.members())
         return living > workers * max(1, expected - 1)
 

@@ -279,6 +279,15 @@ class SignalingNode:
     async def _open_turn_port(self) -> None:
         await self._parts.turn.start(has_port=True)
 
+    async def take_over_vote(self) -> None:
+        """Vote for this machine in place of a first worker that has ended. The node's rooms must have started."""
+        worker, cluster, rooms = self._parts.worker, self.cluster, self.rooms
+        if worker is None or worker.invitation or cluster is None or rooms is None:
+            return
+        with self._isolate("vote"):
+            worker.first_number = worker.number
+            rooms.router.majority.take_over_vote(await asyncio.to_thread(load_voter, self.settings, worker, cluster))
+
     async def wait_for_certificate(self) -> None:
         """Return when the gateway has a valid certificate for acme.domain, or at once without this setting.
 

@@ -140,7 +140,8 @@ class TurnDriver:
         for member in sorted(rooms.router.roster.members, key=lambda member: member.node):
             host, is_sibling = hosts.get(member.node, ""), rooms.is_sibling(member)
             is_local = (has_own_host and host == own_host) or (bool(host) and ipaddress.ip_address(host).is_loopback)
-            is_sibling |= bool(self._node.worker and self._node.worker.invitation)  # a cluster of workers only
+            if (worker := self._node.worker) is not None:  # with an invitation, the cluster consists of the workers
+                is_sibling |= bool(worker.invitation) or (worker.in_web_server and is_local)
             members.append(ClusterNode(member, statuses[member.node], host, is_sibling or is_local, is_sibling))
         return members
 

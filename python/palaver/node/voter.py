@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from palaver.cluster import ClusterMember
 from palaver.errors import StartError
+from palaver.gossip.identity import IdentityStore
 from palaver.native import HAS_CONSENSUS
 from palaver.net.outgoing import is_loopback
 from palaver.node.gossip_membership import ADDRESSES_FILE
@@ -46,7 +47,7 @@ def needs_consensus(cluster: ClusterSettings) -> bool:
 
 
 def load_voter(settings: Settings, worker: Worker | None, cluster: Membership) -> Voter:
-    """Return a node's voter. Must be called before the membership starts. Raises StartError."""
+    """Return a node's voter. Must first be called before the membership starts. Raises StartError."""
     is_own_cluster = bool(worker and worker.invitation)
     if needs_consensus(settings.cluster) and not HAS_CONSENSUS:
         raise StartError("the build of the first `make run` forms a cluster only on loopback: run `make setup`")
@@ -62,6 +63,12 @@ def load_voter(settings: Settings, worker: Worker | None, cluster: Membership) -
     )
     if (directory := cluster.keeper.directory) is None:
         return voter
+    if worker is not None and worker.in_web_server and not is_own_cluster:
+        # Any worker can become the first, so the file is bound to the machine's key. Only the first worker may write to it.
+        directory = machine_directory(settings, worker).absolute() / "cluster"
+        voter = replace(voter, record=replace(voter.record, node=IdentityStore(directory).keys().node_id))
+        if not voter.is_first_worker:
+            return replace(voter, record=_copy_record(directory / CONSENSUS_FILE, voter.record))
     path = directory / CONSENSUS_FILE
     try:
         record, rows = _load(path, voter.record)
@@ -114,6 +121,15 @@ def _load(path: Path, new: VoterRecord) -> tuple[VoterRecord, dict[int, bytes]]:
     record = replace(new, has_joined=has_joined)
     _write(path, rows := {RECORD_ROW: msgspec.msgpack.encode(record)})
     return record, rows
+
+
+def _copy_record(path: Path, new: VoterRecord) -> VoterRecord:
+    """Return the record in another process's file without its voter id, or `new` if the file has no valid record."""
+    with suppress(OSError, sqlite3.Error, msgspec.DecodeError, UnicodeDecodeError):
+        record = msgspec.msgpack.decode(_read(path).get(RECORD_ROW, b""), type=VoterRecord)
+        if record.node == new.node:
+            return replace(record, voter=new.voter)
+    return new
 
 
 def _connect(path: Path) -> closing[sqlite3.Connection]:

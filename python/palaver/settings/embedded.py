@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hmac
 import os
 import secrets
 from collections.abc import Iterator, Mapping
@@ -27,7 +28,7 @@ GivenSettings: TypeAlias = "SettingsDict | str | os.PathLike[str] | Settings | N
 """Settings as a program passes them: values by name, the path of a TOML file, or a complete tree."""
 
 KEY_ID: Final = "embedded"
-"""Id of the random key of a node that was given no key."""
+"""Id of the key of a node that was given none. The key is random, or derived from cluster.secret."""
 ORIGIN: Final = "settings"
 """Place that error messages name for a value that does not come from a file."""
 
@@ -97,7 +98,12 @@ class EmbeddedSettings:
             if getattr(cluster, name) and not cluster.enabled:
                 raise SettingsError(f"{where}: cluster.{name} has no effect while cluster.enabled is false")
         if cluster.enabled and not has_keys:
-            raise SettingsError(f"{where}: cluster.enabled requires auth.keys or auth.jwks, the same at all nodes")
+            if not cluster.secret:
+                raise SettingsError(
+                    f"{where}: cluster.enabled requires auth.keys, auth.jwks or cluster.secret, the same at all nodes"
+                )
+            key = hmac.digest(cluster.secret.encode(errors="replace"), b"palaver token key", "sha256").hex()
+            settings = replace(settings, auth=replace(settings.auth, keys={KEY_ID: key}))
         if cluster.enabled and cluster.admission != "open" and not (settings.node.state_dir or cluster.secret):
             raise SettingsError(
                 f"{where}: a cluster that admits nodes by {cluster.admission} requires node.state_dir, for this node's key"

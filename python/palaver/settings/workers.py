@@ -12,6 +12,7 @@ from msgspec import Meta, Struct
 from msgspec.structs import replace
 
 from palaver.net.cpu_usage import available_cores
+from palaver.net.host_and_port import parse_seed
 from palaver.net.platform import IS_LINUX
 from palaver.settings.addresses import InvalidSetting, invalid_value, url_host
 from palaver.settings.cluster_rules import parse_advertised
@@ -26,7 +27,7 @@ MAX_SIBLING_SEEDS: Final = 8
 """Maximum number of workers that are seeds for the others. A node uses 64 seeds, and needs some of them for other machines."""
 
 
-class Worker(Struct, frozen=True):
+class Worker(Struct):
     """Number (from 1), ports and inherited sockets that the supervisor assigns to one worker process."""
 
     number: Annotated[int, Meta(ge=1)]
@@ -48,7 +49,8 @@ class Worker(Struct, frozen=True):
     """Without `listeners`: descriptors of sockets that are bound to the gateway's port. For each address, one for each worker."""
     in_web_server: bool = False
     first_number: int = 1
-    """Number of the worker that starts what a machine has only once, such as its media engine. 0: some other worker."""
+    """Number of the worker that starts what a machine has only once, such as its media engine. 0: some other worker.
+    Changes when a web server's worker takes that role over."""
     ticket_secrets: int = -1
     """Descriptor of the shared memory with the secrets for TLS session tickets, or -1."""
 
@@ -168,5 +170,17 @@ def _shared_cluster(cluster: ClusterSettings, worker: Worker) -> ClusterSettings
     ports = worker.gossip_ports or tuple(gossip_port(cluster, number) for number in range(1, worker.number + 1))
     own = ports[worker.number - 1]
     others = (f"{url_host(cluster.host)}:{port}" for port in ports[:MAX_SIBLING_SEEDS] if port not in (0, own))
-    seeds = tuple(dict.fromkeys((*cluster.seeds, *others))) if cluster.enabled else cluster.seeds
+    counterparts = _counterparts(cluster, own) if worker.in_web_server else ()
+    seeds = tuple(dict.fromkeys((*cluster.seeds, *others, *counterparts))) if cluster.enabled else cluster.seeds
     return replace(cluster, port=own, seeds=seeds, advertise=worker_advertise(cluster, worker.number))
+
+
+def _counterparts(cluster: ClusterSettings, own_port: int) -> Iterator[str]:
+    """Yield the addresses of the seeds' workers that have the same number as this one.
+
+    A reload starts N workers beside N old ones, so nobody may have cluster.port afterwards. Two such machines each have N of the
+    numbers from 2 to 2N, and therefore at least one in common.
+    """
+    for host, port in (parse_seed(seed) for seed in cluster.seeds if not seed.startswith("file:")):
+        if (shifted := port + own_port - cluster.port) <= MAX_PORT:
+            yield f"{url_host(host)}:{shifted}"

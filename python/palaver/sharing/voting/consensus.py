@@ -71,9 +71,7 @@ class Consensus:
         """Voter id that this machine's first worker has announced last."""
         self._announced: wire.ConsensusStatus | None = None
         self._is_outside = False
-        record = self.store.record
-        if record.has_joined and (record.cluster is None or record.voter in self.voters):
-            self.doubt_log()
+        self.doubt_stored_log()
 
     @property
     def cluster(self) -> ClusterId | None:
@@ -139,6 +137,12 @@ class Consensus:
 
     def doubt_log(self, seconds: float = MAX_HOLD_SECONDS) -> None:
         self.doubtful_until = max(self.doubtful_until, self.clock() + seconds)
+
+    def doubt_stored_log(self) -> None:
+        """Doubt a voter's log that has just been read, because the file may be from a backup."""
+        record = self.store.record
+        if record.has_joined and (record.cluster is None or record.voter in self.voters):
+            self.doubt_log()
 
     # --- statuses ---
 

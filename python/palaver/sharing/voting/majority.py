@@ -153,6 +153,15 @@ class Majority:
                 self._earlier.send_status(self._earlier.statuses, with_reservations=False)
             self._update()
 
+    def take_over_vote(self, voter: Voter) -> None:
+        """Continue with the record and log of this machine's first worker, which must have ended. To Raft, that is a restart."""
+        has_joined, self._store.is_closed = self.has_joined or voter.record.has_joined, True
+        self.voter = self.consensus.voter = voter
+        self._store = self.consensus.store = VoterStore(voter, self.writes, self.later, self.soon, self._update)
+        self._store.update(has_joined=has_joined)
+        self.consensus.doubt_stored_log()
+        self._update()
+
     def is_stopping(self, member: NodeIncarnation) -> bool:
         """Return whether a linked member has announced that its process is about to stop."""
         status = self.consensus.statuses.get(member) or self._earlier.statuses.get(member)
