@@ -15,7 +15,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.rooms.observer import API_CALLER
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import RANK, SOURCES, ClaimOverrides, Claims, Grants, RoleDemotions
+from palaver.rooms.rights import RANK, SOURCES, ClaimOverrides, Claims, Grants, RoleAssignment, RoleDemotions
 from palaver.rooms.room import Room
 from palaver.signaling.administration import OPERATOR, Principal
 from palaver.signaling.admission import require_moderator
@@ -56,11 +56,13 @@ def demotions_of(room: Room | None, identity: str) -> RoleDemotions:
     """Return the demotion of one identity in a room: by a moderator, or by the application's answer to the identity's join."""
     demotions = RoleDemotions()
     if room is not None and identity in room.role_revocations.roles:
-        demotions.roles[identity] = room.role_revocations.roles[identity]
+        role, _ = room.role_revocations.roles[identity]
+        demotions.assign(identity, RoleAssignment.of(role, "", room.role_revocations.role_cutoff(identity)))
     overrides = _overrides_of(room, identity)
     if overrides is not None and overrides.role is not None:
-        role, when = demotions.roles.get(identity, (overrides.role, overrides.made_at))
-        demotions.roles[identity] = min(role, overrides.role, key=RANK.__getitem__), max(when, overrides.made_at)
+        role, _ = demotions.roles.get(identity, (overrides.role, 0.0))
+        cutoff = overrides.cutoff.after(demotions.role_cutoff(identity))
+        demotions.assign(identity, RoleAssignment.of(min(role, overrides.role, key=RANK.__getitem__), "", cutoff))
     return demotions
 
 

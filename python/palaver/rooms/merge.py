@@ -204,8 +204,8 @@ class _RoomMerger(Struct, frozen=True):
             return None  # Both sides may have had an agent for the same job.
         role = min(existing.role, record.role, key=RANK.__getitem__) if self.is_without_history else None
         if role is not None and role != existing.role:  # the merge must not repeat a local promotion
-            _, demoted_at = room.role_revocations.roles.get(record.identity, (role, None))
-            room.rules.decide({("role", record.identity, ""): RoleAssignment(role, "", demoted_at)}, "", by=None)
+            assigned = RoleAssignment.of(role, "", room.role_revocations.role_cutoff(record.identity))
+            room.rules.decide({("role", record.identity, ""): assigned}, "", by=None)
         remote, local = record.session, existing.session
         remote_connected_at = remote.connected_at + self.restorer.clock_offset
         is_newer = local.connected_at >= remote_connected_at

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from hashlib import blake2b
-from typing import Annotated, Any, Final, Literal, get_args
+from typing import Annotated, Any, Final, Literal, NamedTuple, get_args
 
 import msgspec
 from msgspec import Meta, Struct
@@ -255,6 +256,13 @@ class Claims(Struct, frozen=True):
     """Worker that runs the agent of a job."""
     private: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
     """Private data of a login by the application's `authenticate`, whose token must never reach a client. Unset for others."""
+    seen_at: float | None = None
+    """Time at which a node first saw an undated token, in seconds since the Unix epoch. None for other tokens."""
+
+    @property
+    def is_undated(self) -> bool:
+        """Whether the application's token has no issue time. Renewals then state the time 0, as logins do."""
+        return self.decided_at is None or (self.decided_at == 0 and self.decided_end is not None)
 
     @property
     def original_expiry(self) -> float:
@@ -360,6 +368,51 @@ UNRESTRICTED: Final = MediaRights()
 NO_MEDIA: Final = MediaRights(frozenset(), frozenset())
 
 
+JUST_BEFORE: Final = 0.001
+"""Distance of a cutoff from the first whole second that counts as newer, in seconds."""
+
+
+class TokenCutoff(NamedTuple):
+    """Boundary between the tokens that a change of rights covers and newer ones. Times are in seconds since the Unix epoch."""
+
+    issued_at: float
+    expires_at: float | None = None
+    """Latest original expiry of a covered undated token. None covers all undated tokens."""
+
+    @classmethod
+    def of_change(cls, held: Claims, now: float) -> TokenCutoff:
+        """Return the cutoff for a change to the holder of a token. The cutoff always covers that token and its renewals.
+
+        Issuers round times down, so a token of the current second counts as newer. Undated tokens are assumed to have one
+        lifetime: a token that is issued from now on outlasts `held` by at least the time since `held` was first seen.
+        """
+        second = math.floor(now) - JUST_BEFORE
+        if held.seen_at is not None:
+            return cls(second, held.original_expiry + max(0.0, second - math.floor(held.seen_at)))
+        issued_at = held.decided_at or 0.0
+        is_rounded = issued_at > 0 and issued_at % 1 == 0
+        return cls(max(issued_at, second if is_rounded else now))
+
+    def covers(self, token: Claims) -> bool:
+        if token.is_undated:
+            was_seen_before = token.seen_at is not None and token.seen_at <= self.issued_at
+            return was_seen_before or self.expires_at is None or token.original_expiry <= self.expires_at
+        return (token.decided_at or 0.0) <= self.issued_at
+
+    def extended_to(self, token: Claims) -> TokenCutoff:
+        """Return the cutoff that also covers a newer token."""
+        if token.is_undated:
+            return self._replace(expires_at=token.original_expiry)
+        return self._replace(issued_at=token.decided_at or 0.0)
+
+    def after(self, earlier: TokenCutoff | None) -> TokenCutoff:
+        """Return this cutoff, with no time before that of an earlier change. A participant may have returned to an old token."""
+        if earlier is None:
+            return self
+        expires_at = self.expires_at and max(self.expires_at, earlier.expires_at or 0.0)
+        return TokenCutoff(max(self.issued_at, earlier.issued_at), expires_at)
+
+
 class ClaimOverrides(Struct, frozen=True):
     """Overrides of a participant's role, grants, name and attributes by the application's server or the admin API."""
 
@@ -371,6 +424,11 @@ class ClaimOverrides(Struct, frozen=True):
     grants: JoinGrants | None = None
     name: str | None = None
     attributes: dict[str, str] = {}
+    covered_expiry: float | None = None
+
+    @property
+    def cutoff(self) -> TokenCutoff:
+        return TokenCutoff(self.made_at, self.covered_expiry)
 
     @property
     def claims(self) -> Claims:
@@ -388,8 +446,7 @@ class ClaimOverrides(Struct, frozen=True):
 
     def with_token(self, token: Claims) -> ClaimOverrides | None:
         """Apply these overrides to a refreshed token. Return None if the application issued it later, which voids them."""
-        is_newer = token.decided_at is not None and token.decided_at > self.made_at
-        return None if is_newer else replace(self, token=token)
+        return replace(self, token=token) if self.cutoff.covers(token) else None
 
 
 def _given(grants: JoinGrants | None) -> dict[str, Any]:
@@ -431,15 +488,21 @@ class RoleAssignment(Struct, frozen=True, array_like=True):
 
     role: Role
     peer: str
-    demoted_at: float | None
-    """Time in seconds since the Unix epoch if the role is below that of the session's token, and otherwise None."""
+    demoted_at: float | None = None
+    """With `covered_expiry`, the TokenCutoff if the role is below that of the session's token. Otherwise None."""
+    covered_expiry: float | None = None
+
+    @classmethod
+    def of(cls, role: Role, peer: str, cutoff: TokenCutoff | None) -> RoleAssignment:
+        return cls(role, peer) if cutoff is None else cls(role, peer, *cutoff)
 
 
 class GrantChange(Struct, frozen=True, array_like=True):
-    """Decision about one grant. None leaves the grant to the token. `made_at` is in seconds since the Unix epoch."""
+    """Decision about one grant. None leaves the grant to the token. The other fields are those of a TokenCutoff."""
 
     value: bool | tuple[Source, ...] | None
     made_at: float
+    covered_expiry: float | None = None
 
 
 class RoleDemotions(Struct):
@@ -453,19 +516,34 @@ class RoleDemotions(Struct):
     """New role and time of the demotion (seconds since the Unix epoch), by identity."""
     grants: dict[str, tuple[JoinGrants, float]] = {}
     """Changed grants and time of the last change (seconds since the Unix epoch), by identity."""
+    role_expiries: dict[str, float] = {}
+    grant_expiries: dict[str, float] = {}
+    """`TokenCutoff.expires_at` by identity, apart from `roles` and `grants`, whose pairs earlier releases read."""
+
+    def role_cutoff(self, identity: str) -> TokenCutoff | None:
+        demotion = self.roles.get(identity)
+        return None if demotion is None else TokenCutoff(demotion[1], self.role_expiries.get(identity))
+
+    def grant_cutoff(self, identity: str) -> TokenCutoff | None:
+        change = self.grants.get(identity)
+        return None if change is None else TokenCutoff(change[1], self.grant_expiries.get(identity))
 
     def overrides_of(self, token: Claims) -> ClaimOverrides | None:
         """Return the changes of grants that apply to a token, or None."""
         if token.identity not in self.grants:
             return None
         changes, when = self.grants[token.identity]
-        return ClaimOverrides(when, token, grants=changes).with_token(token)
+        expiry = self.grant_expiries.get(token.identity)
+        return ClaimOverrides(when, token, grants=changes, covered_expiry=expiry).with_token(token)
 
     def assign(self, identity: str, assigned: RoleAssignment) -> None:
         """Record a role change, which ends an earlier demotion."""
         self.roles.pop(identity, None)
+        self.role_expiries.pop(identity, None)
         if assigned.demoted_at is not None:
             self.roles[identity] = assigned.role, assigned.demoted_at
+            if assigned.covered_expiry is not None:
+                self.role_expiries[identity] = assigned.covered_expiry
         self._drop_oldest()
 
     def change_grant(self, identity: str, name: str, change: GrantChange) -> None:
@@ -473,17 +551,25 @@ class RoleDemotions(Struct):
         grants, made_at = self.grants.pop(identity, (None, 0.0))
         changed = msgspec.convert(given_grants(grants) | {name: change.value}, JoinGrants)
         self.grants[identity] = changed, max(made_at, change.made_at)
+        if change.made_at > made_at:  # the latest change decides, in whichever order a node stores the changes
+            self.grant_expiries.pop(identity, None)
+        if change.made_at >= made_at and change.covered_expiry is not None:
+            self.grant_expiries[identity] = max(change.covered_expiry, self.grant_expiries.get(identity, 0.0))
         self._drop_oldest()
 
     def _drop_oldest(self) -> None:
         while len(self.roles) > MAX_REVOCATIONS:
-            del self.roles[next(iter(self.roles))]
+            oldest = next(iter(self.roles))
+            del self.roles[oldest]
+            self.role_expiries.pop(oldest, None)
         while len(self.grants) > MAX_REVOCATIONS:
-            del self.grants[next(iter(self.grants))]
+            oldest = next(iter(self.grants))
+            del self.grants[oldest]
+            self.grant_expiries.pop(oldest, None)
 
     def role_of(self, claims: Claims) -> Role:
         """Return the role that the holder of a token gets when joining."""
-        role, when = self.roles.get(claims.identity, (claims.role, 0.0))
-        if claims.decided_at is not None and claims.decided_at > when:
+        cutoff = self.role_cutoff(claims.identity)
+        if cutoff is None or not cutoff.covers(claims):
             return claims.role
-        return min(role, claims.role, key=RANK.__getitem__)
+        return min(self.roles[claims.identity][0], claims.role, key=RANK.__getitem__)

@@ -50,6 +50,7 @@ from palaver.rooms.rights import (
     Grants,
     ModeratorMutes,
     RoleDemotions,
+    TokenCutoff,
     combine_grants,
     is_moderator,
 )
@@ -776,12 +777,14 @@ class Room:
                 self.notify(closed, to=participant.peer)
         self.negotiation.apply_rights(participant)
 
-    def override_grants(self, participant: Participant, grants: JoinGrants, now: float, by: str) -> None:
-        """Change grants of a participant's session until its next token. `now` is in seconds since the Unix epoch."""
+    def override_grants(self, participant: Participant, grants: JoinGrants, cutoff: TokenCutoff, by: str) -> None:
+        """Change grants of a participant's session until it has a token that `cutoff` does not cover."""
         session, could_publish = participant.session, participant.may_publish_media
         assert session.token_claims is not None, "every participant has a token"
-        decision = session.decision or ClaimOverrides(now, session.token_claims)
-        decision = replace(decision, made_at=now, grants=combine_grants(decision.grants, grants))
+        decision = session.decision or ClaimOverrides(cutoff.issued_at, session.token_claims)
+        made_at, expiry = cutoff.after(decision.cutoff)
+        grants = combine_grants(decision.grants, grants)
+        decision = replace(decision, made_at=made_at, covered_expiry=expiry, grants=grants)
         session.decision, session.claims = decision, decision.claims
         self.set_grants(participant, decision.claims.grants, by)
         if could_publish:

@@ -36,7 +36,7 @@ class Promotion(Struct, frozen=True, array_like=True):
         """Return False if the claims have fewer rights than the claims of the promoted participant had."""
         if RANK[demotions.role_of(claims)] < max(RANK[claims.role], RANK[self.token_role]):
             return False
-        has_changed_grants = claims.decided_at == self.decided_at and claims.identity in demotions.grants
+        has_changed_grants = claims.decided_at == self.decided_at and demotions.overrides_of(claims) is not None
         return has_changed_grants or self.token_rights <= _rights_of(claims.grants)
 
 

@@ -58,6 +58,7 @@ from palaver.rooms.rights import (
     SOURCES,
     GrantChange,
     RoleAssignment,
+    TokenCutoff,
     WorkerClaim,
     check_kind_unchanged,
     given_grants,
@@ -231,14 +232,15 @@ class ModerationService:
         session = target.session
         token = session.token_claims
         assert token is not None, "every participant has a token"
-        now, demotions = self.wall(), room.role_revocations
+        demotions = room.role_revocations
+        cutoff = TokenCutoff.of_change(token, self.wall()).after(demotions.grant_cutoff(token.identity))
         is_void = demotions.overrides_of(token) is None and token.identity in demotions.grants
         ended = dict.fromkeys(given_grants(demotions.grants[token.identity][0]) if is_void else ())
         changes = (ended | given_grants(grants)).items()
-        values = {("grant", token.identity, name): GrantChange(value, now) for name, value in changes}
-        room.rules.decide(values, actor.identity, by=None)  # the change also applies to a token whose time is ahead
+        values = {("grant", token.identity, name): GrantChange(value, *cutoff) for name, value in changes}
+        room.rules.decide(values, actor.identity, by=None)
         by, could_publish = room.dispatcher.visible_actor(actor.peer), target.may_publish_media
-        room.override_grants(target, grants, now, by)
+        room.override_grants(target, grants, cutoff, by)
         if not could_publish and target.may_publish_media and self.sessions.capacity.can_list(room, by_moderator=True):
             room.list_participant(target)
         room.notify(events.YouRole(target.role, target.effective_grants, by), to=target.peer)
@@ -294,8 +296,11 @@ class ModerationService:
         if RANK[params.role] > target.rank:
             self.sessions.capacity.check_listing(room, target, by_moderator=True)
         if may_change:  # otherwise the participant already has this role: a repeated request
-            demoted_at = self.wall() if RANK[params.role] < _rank_by_token(target) else None
-            assigned = RoleAssignment(params.role, target.peer, demoted_at)
+            token = target.session.token_claims
+            assert token is not None, "every participant has a token"
+            cutoff = TokenCutoff.of_change(token, self.wall()).after(room.role_revocations.role_cutoff(target.identity))
+            is_demotion = RANK[params.role] < _rank_by_token(target)
+            assigned = RoleAssignment.of(params.role, target.peer, cutoff if is_demotion else None)
             room.rules.decide({("role", target.identity, ""): assigned}, actor.identity, actor.peer)
         return SetRoleResult(target.role, target.effective_grants, room.version)
 

@@ -604,6 +604,8 @@ class TokenVerifier:
             raise self._lifetime_error(claims)
         if settings.audience and settings.audience not in payload.audiences:
             raise ProtocolError("token_invalid", "the token is for another audience (aud)")
+        if claims.is_undated:
+            claims = replace(claims, seen_at=self._wall())
         return claims, payload.nbf or 0.0
 
     def _verify_signature(self, token: bytes, parts: TokenParts, issuer: object) -> str:
@@ -830,6 +832,8 @@ class TokenExpiryManager:
         """Give a participant the grants and the role that follow from a new token."""
         session, before = participant.session, participant.effective_grants
         previous = session.token_claims or token
+        if token.seen_at and previous.seen_at and token.original_expiry == previous.original_expiry:  # a renewal
+            token = replace(token, seen_at=min(token.seen_at, previous.seen_at))
         role, session.decision = decide_renewal(token, room.rules, participant, self.wall())
         claims = session.claims = session.decision.claims if session.decision else token
         room.set_grants(participant, claims.grants)
@@ -838,16 +842,16 @@ class TokenExpiryManager:
         elif (grants := participant.effective_grants) != before and not session.awaits_join_reply:
             room.notify(events.YouRole(role, grants, participant.peer), to=participant.peer)
         demotions, identity = room.role_revocations, token.identity
+        cutoff = demotions.role_cutoff(identity)
         if token.role != previous.role:
             # A merge must not repeat an earlier `setRole` for this session. A demotion stays for the older tokens.
-            assigned, demoted_at = demotions.roles.get(identity, (role, None))
-            room.rules.decide({("role", identity, ""): RoleAssignment(assigned, "", demoted_at)}, identity, by=None)
+            assigned = RoleAssignment.of(role if cutoff is None else demotions.roles[identity][0], "", cutoff)
+            room.rules.decide({("role", identity, ""): assigned}, identity, by=None)
             room.standings.record_join(participant, claims)
-        elif RANK[demoted := demotions.role_of(previous)] < RANK[demotions.role_of(token)]:
+        elif cutoff and RANK[demoted := demotions.role_of(previous)] < RANK[demotions.role_of(token)]:
             # The client joins with this token after a restart, so the demotion must cover the token.
-            room.rules.decide(
-                {("role", identity, ""): RoleAssignment(demoted, participant.peer, token.decided_at)}, identity, by=None
-            )
+            assigned = RoleAssignment.of(demoted, participant.peer, cutoff.extended_to(token))
+            room.rules.decide({("role", identity, ""): assigned}, identity, by=None)
 
     def send_changed_token(self, session: SignalingSession) -> None:
         """Send `youToken` with a token that has the participant's changed grants and the same expiry.

@@ -6,6 +6,7 @@ import asyncio
 import json
 import logging
 import socket
+import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from typing import Any
@@ -30,11 +31,14 @@ from harness.entrances import (
     is_admitted,
     raw_connection,
 )
-from harness.livekit.client import python_client
+from harness.livekit.client import HERE, python_client
 from harness.livekit.raw_client import joined, receive, send
 from harness.livekit.scenarios import join, ours
+from harness.livekit.server_sdks import python_server
 from harness.node import RunningNode, running_node
+from harness.npm import installed, needs_npm, run
 from harness.raw_client import joined_client
+from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.whip import endpoint_url, player
 from palaver.doors.livekit.room_view import RoomView
@@ -116,6 +120,34 @@ async def test_withdrawn_livekit_permission_stays_withdrawn_after_a_full_reconne
     sessions.close_room(sessions.rooms[ROOM], "the node restarts", is_final=False)
     async with joined(node, token) as ann:
         assert not (await receive(ann, "join")).join.participant.permission.can_publish
+
+
+@needs_npm
+@pytest.mark.parametrize("can_publish", [False, True], ids=["granted", "withdrawn"])
+async def test_new_token_of_an_sdk_without_dates_ends_changed_permissions(node: RunningNode, can_publish: bool) -> None:
+    project, grants = (
+        HERE.parent / "undated_sdk",
+        json.dumps({"room": ROOM, "roomJoin": True, "canPublish": can_publish}),
+    )
+    await asyncio.to_thread(installed, "livekit-server-sdk", project)
+
+    async def issue() -> str:
+        return (await asyncio.to_thread(run, "node", "token.mjs", KEY_ID, SECRET, "ann", grants, cwd=project)).strip()
+
+    async def may_publish(token: str) -> bool:
+        async with joined(node, token) as ann:
+            return (await receive(ann, "join")).join.participant.permission.can_publish
+
+    old = await issue()
+    assert node.node.plane.verifier.verify(old).is_undated
+    async with joined(node, old) as ann, python_server(node) as call:
+        refreshed = (await receive(ann, "refresh_token")).refresh_token
+        second = int(time.time())
+        await wait_until(lambda: int(time.time()) > second, "a new token would differ from the old one")
+        await call("updateParticipant", ROOM, "ann", {"permission": {"canPublish": not can_publish}})
+    new = await issue()
+    assert await may_publish(refreshed) == await may_publish(old) != can_publish
+    assert await may_publish(new) == can_publish
 
 
 async def test_livekit_participant_cannot_pose_as_an_agent_through_its_attributes(node: RunningNode) -> None:

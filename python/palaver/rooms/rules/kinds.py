@@ -204,7 +204,7 @@ class Grant(Kind):
             token = participant.session.token_claims
             if token is not None and (overrides := room.role_revocations.overrides_of(token)) is not None:
                 before = participant.effective_grants
-                room.override_grants(participant, overrides.grants or JoinGrants(), overrides.made_at, change.by)
+                room.override_grants(participant, overrides.grants or JoinGrants(), overrides.cutoff, change.by)
                 if (grants := participant.effective_grants) != before:
                     room.notify(YouRole(participant.role, grants, change.by), to=participant.peer)
 
