@@ -177,7 +177,9 @@ class SimulatedMediaNode:
         mids = {name: f"m{name}" for name, (at, _, _) in self.consumers.items() if at == handle}
         return SdpWithConsumerMids(f"{sdp}s={self.node}\r\n", mids)
 
-    async def make_offer(self, handle: SfuTransportId, restart: str | None = None) -> SdpWithConsumerMids:
+    async def make_offer(
+        self, handle: SfuTransportId, restart: str | None = None, channels: object = ()
+    ) -> SdpWithConsumerMids:
         self.offered.add(handle)
         mids = {name: f"m{name}" for name, (at, _, _) in self.consumers.items() if at == handle}
         return SdpWithConsumerMids(f"v=0\r\ns={self.node}\r\n", mids)

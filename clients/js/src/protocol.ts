@@ -1306,6 +1306,8 @@ export interface RequestOffer {
   transport: string;
   /** `ice` for new ICE credentials, `connection` if the client has a new RTCPeerConnection. */
   restart?: "connection" | "ice" | null | undefined;
+  /** Whether the media node opens LiveKit's data channels on a new connection. */
+  dataPackets?: boolean | undefined;
 }
 
 export interface RequestOfferResult {

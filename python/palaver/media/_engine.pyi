@@ -266,11 +266,18 @@ class Engine:
         `state` is the result of `export_state` for the connection that a new peer replaces.
         """
 
-    def offer(self, request: int, peer: int, kinds: Sequence[str], restarts_ice: bool = False) -> None:
+    def offer(
+        self,
+        request: int,
+        peer: int,
+        kinds: Sequence[str],
+        restarts_ice: bool = False,
+        channels: Sequence[tuple[str, bool]] | None = None,
+    ) -> None:
         """Create an SDP offer with one more media section for each of `kinds` ("audio" or "video"), and the peer if it is new.
 
         The offer arrives in `events` with the id `request`. The first offer may be without media, so that the peer can connect in
-        advance.
+        advance. `channels` has the label of each data channel that the engine opens to a new peer, and whether it is reliable.
         """
 
     def accept(self, request: int, peer: int, answer: str) -> None: ...

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 from palaver.observe.connection_outcomes import GIVE_UP_SECONDS, Outcome, Path
-from palaver.rooms.participant import MAX_LAYER
+from palaver.rooms.participant import MAX_LAYER, DataChannels
 from palaver.sdp import Description, NegotiatedSections, SdpError, Section
 from palaver.sdp.translation import TranslatedOffer
 from palaver.signaling.ports import BadSdp, Candidate, Direction, TransportState
@@ -69,8 +69,8 @@ class MediaConnection(ABC):
         """ICE credentials and certificate of the client, once known."""
         self.streams: dict[str, str] = {}
         """MediaStream id of each outgoing section by mid. See `palaver.sdp.streams`."""
-        self.data_channels: dict[str, None] = {}
-        """Labels of the client's open data channels, oldest first."""
+        self.data_channels: dict[str, float] = {}
+        """Monotonic time at which each open data channel was opened, by label."""
         self.hangs_on_close = False
         """Whether the client is FFmpeg, which hangs after a DTLS `close_notify`, but notices a closed or silent port."""
         self.path: Path = "none"
@@ -129,13 +129,13 @@ class MediaConnection(ABC):
         """
         return await self.answer(offer, direction)
 
-    async def offer(self, kinds: Sequence[str], *, restarts_ice: bool = False) -> str:
-        """Return an offer of the node with one more outgoing section for each of `kinds`.
+    async def offer(self, kinds: Sequence[str], *, restarts_ice: bool = False, channels: DataChannels = ()) -> str:
+        """Return an offer of the node with one more outgoing section for each of `kinds`. Only the first offer opens `channels`.
 
         An offer that the client has not answered yet is returned again instead. Raise MediaUnavailable.
         """
         if not self._awaits_answer():
-            self._last_offer = await self._make_offer(kinds, restarts_ice)
+            self._last_offer = await self._make_offer(kinds, restarts_ice, channels)
         return self._last_offer
 
     async def accept(self, answer: Description) -> None:
@@ -177,7 +177,7 @@ class MediaConnection(ABC):
 
     def report_data_channel(self, label: str, is_open: bool) -> None:
         if is_open:
-            self.data_channels[label] = None
+            self.data_channels[label] = time.monotonic()
         else:
             self.data_channels.pop(label, None)
 
@@ -194,7 +194,7 @@ class MediaConnection(ABC):
         """Return whether an offer of the node is waiting for the client's answer."""
 
     @abstractmethod
-    async def _make_offer(self, kinds: Sequence[str], restarts_ice: bool) -> str:
+    async def _make_offer(self, kinds: Sequence[str], restarts_ice: bool, channels: DataChannels) -> str:
         """Create an SDP offer with one more outgoing section for each of `kinds`. No other offer is pending."""
 
     @abstractmethod

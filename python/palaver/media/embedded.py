@@ -23,7 +23,7 @@ from palaver.media.connection import IncomingSection, LayerLimits, MediaConnecti
 from palaver.media.transport import Consumer, Producer, Transport
 from palaver.net.turn_share import TurnShare
 from palaver.observe.connection_outcomes import Attempt, ConnectionOutcomes, Outcome, Path
-from palaver.rooms.participant import BACKUP_SUFFIX
+from palaver.rooms.participant import BACKUP_SUFFIX, DataChannels
 from palaver.sdp import (
     Codec,
     Description,
@@ -229,7 +229,9 @@ class EmbeddedMediaNode(ABC):
         await self._flush_candidates(transport)
         return described
 
-    async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
+    async def make_offer(
+        self, handle: SfuTransportId, restart: Restart | None = None, channels: DataChannels = ()
+    ) -> SdpWithConsumerMids:
         transport = self._ensure_transport(handle)
         async with transport.lock, self._queue(handle.room, is_large=len(transport.consumers) > LARGE_SDP_CONSUMERS):
             await self._wait_for_turn(transport)
@@ -243,7 +245,7 @@ class EmbeddedMediaNode(ABC):
                 kinds = [consumer.kind for consumer in consumers]
                 if len(kinds) > (space := self.max_sections - connection.section_count):
                     kinds = sorted(kinds)[: max(0, space)]  # audio comes first, and the result shows who has no section
-                offer = await connection.offer(kinds, restarts_ice=restart == "ice")
+                offer = await connection.offer(kinds, restarts_ice=restart == "ice", channels=channels)
             result = transport.describe(offer, self.max_sections)
             return replace(result, sdp=set_stream_ids(offer, result.streams))
 
@@ -401,11 +403,15 @@ class EmbeddedMediaNode(ABC):
                 self.close_producer(room, producer)
         for producer in self._piped.get(room, set()) - kept_producers:
             self.close_producer(room, producer)
+        channels: list[tuple[float, SfuTransportId, str]] = []
         for handle in transports:
             connection = self._transports[handle].connection if handle in self._transports else None
             self._report_state(handle, "failed" if connection is None else connection.state)
-            for label in () if connection is None else connection.data_channels:
-                asyncio.get_running_loop().call_soon(self._events.data_channel, handle, label, True)
+            if connection is not None:
+                channels += [(opened_at, handle, label) for label, opened_at in connection.data_channels.items()]
+        # The order decides which of a client's channels with one label is used, and the new owner must choose the same.
+        for _, handle, label in sorted(channels, key=lambda channel: channel[0]):
+            asyncio.get_running_loop().call_soon(self._events.data_channel, handle, label, True)
 
     def issues(self) -> Sequence[MediaHealthIssue]:
         """Return the current problems of this media node."""

@@ -49,7 +49,7 @@ from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayers
 from palaver.media.pipes import Pipes
 from palaver.media.shards import ShardPlacement, ShardSpeakers
 from palaver.media.transport import Producer
-from palaver.rooms.participant import BACKUP_SUFFIX, MAX_LAYER
+from palaver.rooms.participant import BACKUP_SUFFIX, MAX_LAYER, DataChannels
 from palaver.sdp import Description, NegotiatedSections, SdpError, Section
 from palaver.sdp.codecs import NATIVE_CODECS
 from palaver.sdp.later_offers import LaterOffers
@@ -555,10 +555,10 @@ class NativeConnection(MediaConnection):
                 self.downtracks[mid] = _OutgoingSection(downtrack.kind, (self.peer, mid))
         return answer
 
-    async def _make_offer(self, kinds: Sequence[str], restarts_ice: bool) -> str:
+    async def _make_offer(self, kinds: Sequence[str], restarts_ice: bool, channels: DataChannels) -> str:
         if not self._negotiated.is_plain:
             raise MediaUnavailable("this transport has media sections that only its client can offer")
-        offer = await self._engine.negotiate(self._engine.engine.offer, self.peer, kinds, restarts_ice)
+        offer = await self._engine.negotiate(self._engine.engine.offer, self.peer, kinds, restarts_ice, channels)
         self._check_open()
         self._negotiated_before_offer, self._negotiated = self._negotiated, NegotiatedSections.from_engine_offer(offer)
         known = self.sources.keys() | self.downtracks.keys()

@@ -14,6 +14,7 @@ from aiortc import MediaStreamTrack, RTCRtpTransceiver
 
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, OnLayersChanged, OnState
+from palaver.rooms.participant import DataChannels
 from palaver.rtc import (
     CODECS,
     FanOut,
@@ -96,7 +97,7 @@ class AiortcConnection(MediaConnection):
         self._store_negotiation(negotiated, description)
         return self._local_sdp()
 
-    async def _make_offer(self, kinds: Sequence[str], restarts_ice: bool) -> str:
+    async def _make_offer(self, kinds: Sequence[str], restarts_ice: bool, channels: DataChannels) -> str:
         if restarts_ice:
             raise MediaUnavailable("this media node cannot restart ICE: request a new connection")
         if self._pc.signalingState == "have-remote-offer":

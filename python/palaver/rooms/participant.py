@@ -102,6 +102,10 @@ class EarlyCandidates:
 
 LOSSY_CHANNEL: Final = "lossy"
 """Label of the data channel for lossy messages."""
+DataChannels = tuple[tuple[str, bool], ...]
+"""Label of each of several data channels, and whether the channel is reliable and ordered."""
+PACKET_CHANNELS: Final[DataChannels] = ("_reliable", True), ("_lossy", False), ("_data_track", False)
+"""Data channels of LiveKit's clients."""
 MAX_UPSCALING: Final = 1.5
 """Factor by which a video may be enlarged on screen before the next spatial layer is worth its bitrate."""
 MAX_LAYER: Final = 7

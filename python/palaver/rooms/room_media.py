@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from msgspec import convert
@@ -41,6 +41,10 @@ class RoomMedia:
         self._participants_at: dict[str, int] = {}
         self._data_channels: dict[str, dict[str, SfuTransportId]] = {}
         """Transports with an open data channel, by label and peer id."""
+        self._spare_channels: dict[str, dict[str, SfuTransportId]] = {}
+        """Transports with a second open channel, which replaces the first when that closes, by label and peer id."""
+        self.data_sources: dict[str, SfuTransportId] = {}
+        """Transport of each participant's last data packet, by peer id. A client may receive on another transport."""
 
     # --- media nodes ---
 
@@ -101,24 +105,41 @@ class RoomMedia:
         return self._data_channels.get(label, {})
 
     def set_data_channel(self, handle: SfuTransportId, label: str, is_open: bool) -> None:
-        """Record that a participant has opened or closed a data channel. Only their newest channel with each label is used."""
-        if is_open and handle.peer in self._room.participants:
-            self._data_channels.setdefault(label, {})[handle.peer] = handle
-        elif self.data_channels(label).get(handle.peer) == handle:
-            del self._data_channels[label][handle.peer]
+        """Record that a participant has opened or closed a data channel.
+
+        Of several channels with one label, the first stays in use, because a change would reorder messages. For LOSSY_CHANNEL,
+        the newest is used.
+        """
+        if not is_open:
+            self._lose_data_channel(label, handle.peer, lambda other: other == handle)
+        elif handle.peer in self._room.participants:
+            channels = self._data_channels.setdefault(label, {})
+            if label == LOSSY_CHANNEL or handle.peer not in channels:
+                channels[handle.peer] = handle
+            elif channels[handle.peer] != handle:
+                self._spare_channels.setdefault(label, {})[handle.peer] = handle
 
     def lose_data_channels(self, peer: str, transport: str | None = None) -> None:
         """Forget the data channels of one transport of a participant, or of all their transports if `transport` is None."""
-        for channels in self._data_channels.values():
-            if peer in channels and transport in (None, channels[peer].transport):
+        for label in self._data_channels:
+            self._lose_data_channel(label, peer, lambda handle: transport in (None, handle.transport))
+        if peer in self.data_sources and transport in (None, self.data_sources[peer].transport):
+            del self.data_sources[peer]
+
+    def _lose_data_channel(self, label: str, peer: str, is_lost: Callable[[SfuTransportId], bool]) -> None:
+        used, spare = self._data_channels.get(label, {}), self._spare_channels.get(label, {})
+        for channels in (used, spare):
+            if peer in channels and is_lost(channels[peer]):
                 del channels[peer]
+        if peer in spare and peer not in used:
+            used[peer] = spare.pop(peer)
 
     def send_data(
         self, label: str, peers: Iterable[str], data: bytes, *, is_text: bool = False, sender: str | None = None
     ) -> list[str]:
         """Send a message over the data channels with this label, and return the ids of the peers that have none.
 
-        If the message has come from a participant's data channel with the same label (`sender`), that participant is slowed down
+        If the message has come from a participant's data channel (`sender`), that participant is slowed down
         while others read too slowly.
         """
         if self.router is None:
@@ -129,7 +150,8 @@ class RoomMedia:
                 to.append(channels[peer])
             else:
                 without_channel.append(peer)
-        self._send_to_channels(to, label, data, is_text, None if sender is None else channels.get(sender))
+        source = None if sender is None else self.data_sources.get(sender)
+        self._send_to_channels(to, label, data, is_text, source)
         return without_channel
 
     def has_lossy_channel(self, peer: str) -> bool:

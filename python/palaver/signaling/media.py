@@ -897,9 +897,9 @@ class MediaEventHandler:
             return
         room, participant = found
         if (blocked := participant.session.blocked_channels) is not None:
-            if is_open:
+            if is_open and (label == LOSSY_CHANNEL or label not in blocked):
                 blocked[label] = handle
-            elif blocked.get(label) == handle:
+            elif not is_open and blocked.get(label) == handle:
                 del blocked[label]
             return
         room.media.set_data_channel(handle, label, is_open)
@@ -919,6 +919,7 @@ class MediaEventHandler:
             return
         rights = MediaRights.of(participant.grants, room.role_in_chat(participant))
         if (handler := self.data_handlers.get(label)) and "data" in rights.sends:
+            room.media.data_sources[handle.peer] = handle
             handler.received(room, participant, label, data, is_text)
             self.sessions.deliver_all()
 

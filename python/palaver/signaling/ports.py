@@ -21,6 +21,7 @@ from palaver.protocol.types import LayerReason as LayerReason
 from palaver.protocol.types import Restart as Restart
 from palaver.rooms.media_router import PipeEnd as PipeEnd
 from palaver.rooms.media_router import RoutedSfu
+from palaver.rooms.participant import DataChannels
 from palaver.rooms.participant import SfuTransportId as SfuTransportId
 
 if TYPE_CHECKING:
@@ -239,12 +240,14 @@ class MediaNode(RoutedSfu, Protocol):
     async def accept_offer(self, handle: SfuTransportId, direction: Direction, sdp: str) -> SdpWithConsumerMids:
         """Apply a client's offer, creating the transport if needed. Return the complete answer with all candidates."""
 
-    async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
+    async def make_offer(
+        self, handle: SfuTransportId, restart: Restart | None = None, channels: DataChannels = ()
+    ) -> SdpWithConsumerMids:
         """Create an offer with a section for each consumer, creating the transport if needed. The result's `sdp` is the offer.
 
         Without consumers, the first offer only lets the client connect in advance. An offer that the client has not answered
         yet is returned again. `restart` requests new ICE credentials, or a new connection for a client with a new
-        RTCPeerConnection.
+        RTCPeerConnection. An engine with data channels opens `channels` on a new connection.
         """
 
     async def accept_answer(self, handle: SfuTransportId, sdp: str) -> None:

@@ -132,11 +132,19 @@ impl Engine {
         self.request_reply(request, peer, move |sfu, now| sfu.answer_with_state(peer, &offer, &state, now))
     }
 
-    #[pyo3(signature = (request, peer, kinds, restarts_ice = false))]
-    fn offer(&self, request: u64, peer: PeerId, kinds: Vec<String>, restarts_ice: bool) -> PyResult<()> {
+    #[pyo3(signature = (request, peer, kinds, restarts_ice = false, channels = None))]
+    fn offer(
+        &self,
+        request: u64,
+        peer: PeerId,
+        kinds: Vec<String>,
+        restarts_ice: bool,
+        channels: Option<Vec<(String, bool)>>,
+    ) -> PyResult<()> {
+        let channels = channels.unwrap_or_default();
         let kinds: Vec<MediaKind> =
             kinds.iter().map(|kind| if kind == "video" { MediaKind::Video } else { MediaKind::Audio }).collect();
-        self.request_reply(request, peer, move |sfu, now| sfu.offer(peer, &kinds, restarts_ice, now))
+        self.request_reply(request, peer, move |sfu, now| sfu.offer(peer, &kinds, &channels, restarts_ice, now))
     }
 
     fn accept(&self, request: u64, peer: PeerId, answer: String) -> PyResult<()> {

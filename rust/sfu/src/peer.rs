@@ -163,8 +163,8 @@ pub(crate) struct Peer {
     pub(crate) packet_rate: LeakyBucket,
     /// Rate limit for connectivity checks from unknown addresses. Separate, because the checks need not come from the peer.
     new_address_rate: LeakyBucket,
-    /// Whether an unused data channel has been added, which gives an offer without media a section for ICE and DTLS to connect with.
-    has_unused_stream: bool,
+    /// Whether the node has added a data channel, which gives an offer without media a section for ICE and DTLS to connect with.
+    has_offered_channel: bool,
 }
 
 struct ConnectivityCheck {
@@ -242,7 +242,7 @@ impl Peer {
             burst: None,
             packet_rate: LeakyBucket::default(),
             new_address_rate: LeakyBucket::default(),
-            has_unused_stream: false,
+            has_offered_channel: false,
         }
     }
 
@@ -282,13 +282,31 @@ impl Peer {
     }
 
     /// Create an offer with one additional section for each kind. An offer without any media has a section for data channels, so that the
-    /// peer can connect. Return None if there is nothing to offer.
-    pub(crate) fn offer(&mut self, kinds: &[MediaKind], restarts_ice: bool) -> Option<String> {
+    /// peer can connect. Return None if there is nothing to offer. See `Sfu::offer` for `channels`.
+    pub(crate) fn offer(
+        &mut self,
+        kinds: &[MediaKind],
+        channels: &[(String, bool)],
+        restarts_ice: bool,
+    ) -> Option<String> {
         self.lend_streams();
         let sending: Vec<Mid> = self.egress.streams.keys().copied().filter(|&mid| self.is_sending(mid)).collect();
         let mut changes = self.rtc.sdp_api();
         for &kind in kinds {
             changes.add_media(kind, Direction::SendOnly, None, None, None);
+        }
+        for (label, is_reliable) in channels {
+            changes.add_channel_with_config(ChannelConfig {
+                label: label.clone(),
+                ordered: *is_reliable,
+                reliability: if *is_reliable {
+                    Reliability::Reliable
+                } else {
+                    Reliability::MaxRetransmits { retransmits: 0 }
+                },
+                ..ChannelConfig::default()
+            });
+            self.has_offered_channel = true;
         }
         if restarts_ice {
             changes.ice_restart(true);
@@ -298,7 +316,7 @@ impl Peer {
                 changes.set_direction(mid, Direction::Inactive); // str0m makes no offer without a change
                 changes.set_direction(mid, Direction::SendOnly);
             }
-            if self.egress.streams.is_empty() && !std::mem::replace(&mut self.has_unused_stream, true) {
+            if self.egress.streams.is_empty() && !std::mem::replace(&mut self.has_offered_channel, true) {
                 changes.add_channel_with_config(ChannelConfig {
                     negotiated: Some(UNUSED_STREAM),
                     ..ChannelConfig::default()

@@ -214,18 +214,20 @@ impl Sfu {
     /// Create an offer with one additional section for each kind. Create the peer if it is new.
     ///
     /// The first offer may be without media, so that the peer can connect in advance. `restarts_ice`: the offer has new ICE credentials.
+    /// `channels` has the label of each data channel that the node opens to a new peer, and whether the channel is reliable and ordered.
     pub fn offer(
         &mut self,
         id: PeerId,
         kinds: &[MediaKind],
+        channels: &[(String, bool)],
         restarts_ice: bool,
         now: Instant,
     ) -> Result<String, NegotiationError> {
         if let Some(peer) = self.peers.get(id) {
-            return peer.offer(kinds, restarts_ice).ok_or(NegotiationError::NothingToNegotiate);
+            return peer.offer(kinds, &[], restarts_ice).ok_or(NegotiationError::NothingToNegotiate);
         }
         let mut new_peer = Peer::new(&self.certificate, &self.candidates, false, now);
-        let offer = new_peer.offer(kinds, false).ok_or(NegotiationError::NothingToNegotiate)?;
+        let offer = new_peer.offer(kinds, channels, false).ok_or(NegotiationError::NothingToNegotiate)?;
         self.add_peer(id, new_peer, now);
         Ok(offer)
     }

@@ -34,6 +34,8 @@ class PacketMedia(QuietMedia):
         """Recipients and content of each packet of a data track."""
         self.copies = 0
         """Number of recipients of all packets."""
+        self.last_route: tuple[Sequence[SfuTransportId], SfuTransportId | None] = (), None
+        """Transports of the recipients and of the sender of the last packet."""
 
     def send_data(
         self,
@@ -48,6 +50,7 @@ class PacketMedia(QuietMedia):
             self.frames.append(({handle.peer for handle in to}, data))
             return
         self.copies += len(to)
+        self.last_route = to, sender
         self.sent.append(({handle.peer for handle in to}, label, DataPacket.FromString(data)))
 
 

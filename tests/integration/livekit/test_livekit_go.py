@@ -12,7 +12,8 @@ import pytest
 
 from harness.cluster import process_cluster
 from harness.encoder import encoder
-from harness.livekit.client import LiveKitClient, process_client, python_client
+from harness.go import go_program
+from harness.livekit.client import HERE, LiveKitClient, process_client, python_client
 from harness.livekit.go_sdk import build_go_participant, needs_go
 from harness.livekit.scenarios import ROOM, follow_a_move, join, ours
 from harness.node import RunningNode, running_node
@@ -21,9 +22,11 @@ from harness.suites import for_release
 from harness.video_measurements import NATIVE, joined_client
 from harness.waiting import wait_until
 from harness.whip import endpoint_url
+from palaver.client import Client
 from palaver.doors import websocket
 from palaver.doors.client import InProcessClient
 from palaver.doors.livekit.publications import TRANSPORT
+from palaver.doors.livekit.subscriber_connection import SUBSCRIBER
 from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.signaling.tokens import mint
 
@@ -207,6 +210,53 @@ async def test_livekit_go_sdk_can_send_a_message_as_soon_as_it_has_connected(
         otto.on("message", lambda event: heard.append(event["data"]))
         await join(gus, node, "gus", greeting="hello")
         await wait_until(lambda: heard == ["hello"], "the message arrives")
+
+
+async def exchange_messages(gus: LiveKitClient, otto: Client) -> None:
+    """Check that Gus gets Otto's messages once and in order, before and after he has sent one himself."""
+    sent: list[str] = []
+    heard: list[str] = []
+    otto.on("message", lambda event: heard.append(event["data"]))
+
+    async def send(count: int, *, lossy: bool = False) -> None:
+        for _ in range(count):
+            sent.append(str(len(sent)))
+            await otto.call("sendMessage", topic="chat", data=sent[-1], lossy=lossy)
+        await gus.until(lambda state: state["messages"] == sent, "has all messages")
+
+    await send(10)
+    await gus.run("say", "hello")
+    await wait_until(lambda: heard == ["hello"], "the answer arrives")
+    await send(5)
+    await send(1, lossy=True)
+
+
+async def test_livekit_go_sdk_gets_data_channels_on_its_primary_connection(
+    node: RunningNode, program: list[Path]
+) -> None:
+    async with ours(node, "otto") as otto, process_client(program, has_two_connections=True) as gus:
+        await join(gus, node, "gus")
+        await exchange_messages(gus, otto)
+        (media,) = node.node.plane.streams.nodes.values()
+        (primary,) = (transport for handle, transport in media._transports.items() if handle.transport == SUBSCRIBER)
+        assert primary.connection.data_channels.keys() == {"_reliable", "_lossy", "_data_track"}
+
+
+@pytest.mark.release  # compiles a second SDK
+@pytest.mark.parametrize("has_track", [False, True], ids=["silent room", "room with a track"])
+async def test_livekit_go_sdk_without_fast_publish_receives_messages_before_it_has_sent_any(
+    tmp_path: Path, has_track: bool
+) -> None:
+    listener = go_program(HERE / "go_listener")
+    with process_cluster(tmp_path, "", "--set", "doors.livekit=true") as cluster:
+        cluster.start("media", *NATIVE, "--set", "cluster.weight=0")
+        owner = cluster.start("a")
+        async with joined_client(owner, "otto") as otto, process_client([listener], has_two_connections=True) as gus:
+            if has_track:
+                await otto.publish(TestTone(), source="microphone")
+            token = mint(KEY_ID, SECRET, identity="gus", room=ROOM, now=time.time())
+            await gus.join(f"ws://{urlsplit(owner.running.url).netloc}", token)
+            await exchange_messages(gus, otto)
 
 
 async def test_livekit_go_sdk_connects_and_publishes_without_the_grant_to_subscribe(

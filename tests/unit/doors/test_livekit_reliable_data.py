@@ -10,6 +10,7 @@ from harness.plane import Client
 from palaver.doors.livekit import reliable_data
 from palaver.doors.livekit.data_packets import LOSSY
 from palaver.doors.livekit.reliable_data import HISTORY_SECONDS, MAX_BACKLOG_BYTES, MAX_BACKLOG_SECONDS, RELIABLE
+from palaver.rooms.participant import SfuTransportId
 
 LARGE = 60_000
 
@@ -176,3 +177,14 @@ def test_livekit_client_must_rejoin_if_its_data_backlog_was_lost_with_the_rooms_
     resumed = successor.stage.connect(successor.stage.token("nora"))
     resumed.resume(nora)
     assert "failed" in [event["state"] for event in resumed.take("transportState")]
+
+
+def test_client_with_two_connections_receives_on_its_first_channel_and_is_throttled_where_it_sends(
+    packets: Packets,
+) -> None:
+    reports, second = packets.stage.plane.media_reports, SfuTransportId("media", "room", packets.alice.peer, "second")
+    reports.data_channel(second, RELIABLE, True)
+    reports.data(second, RELIABLE, DataPacket(user={"payload": b"hello"}).SerializeToString(), False)
+    assert packets.media.last_route[1] == second
+    say(packets, packets.bob, 1)
+    assert [handle.transport for handle in packets.media.last_route[0]] == ["t"]

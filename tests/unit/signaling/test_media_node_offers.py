@@ -23,7 +23,9 @@ class OfferingMedia(QuietMedia):
         self.consumers.append(consumer)
         return None
 
-    async def make_offer(self, handle: SfuTransportId, restart: str | None = None) -> SdpWithConsumerMids:
+    async def make_offer(
+        self, handle: SfuTransportId, restart: str | None = None, channels: object = ()
+    ) -> SdpWithConsumerMids:
         self.offered.append(restart)
         return SdpWithConsumerMids(
             SDP, {consumer: str(mid) for mid, consumer in enumerate(dict.fromkeys(self.consumers))}

@@ -106,6 +106,8 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
         "__weakref__",
         "dirty_records",
         "_data_channels",
+        "_spare_channels",
+        "data_sources",
         "_listeners",
         "deliver",
         "faults",

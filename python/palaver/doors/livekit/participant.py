@@ -247,6 +247,8 @@ class LiveKitParticipant(ClientEventListener):
         self._client_info = request.client_info
         if self._subscriber is not None:
             self._subscriber.is_pion = request.client_info.sdk == ClientInfo.GO
+            # Otherwise the Go SDK waits for its own first offer, which it delays, and sends data before its channels are open.
+            self._subscriber.is_primary = self._subscriber.is_pion
         self._is_adaptive = request.connection_settings.adaptive_stream
         has_settings = request.HasField("connection_settings")
         self._auto_subscribe = request.connection_settings.auto_subscribe or not has_settings
@@ -304,8 +306,7 @@ class LiveKitParticipant(ClientEventListener):
             server_info=self._server_info,
             server_version=SERVER_INFO.version,
             server_region=self._server_info.region,
-            # Otherwise the Go SDK waits for its own first offer, which it delays, and sends data before its channels are open.
-            subscriber_primary=self._subscriber is not None and request.client_info.sdk == ClientInfo.GO,
+            subscriber_primary=self._subscriber is not None and self._subscriber.is_primary,
             fast_publish=True,
             enabled_publish_codecs=[Codec(mime=mime) for mime in MIME_TYPES if mime.partition("/")[2] not in broken],
             ice_servers=self._ice_servers(joined),

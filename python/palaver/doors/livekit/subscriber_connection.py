@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from livekit.protocol.rtc import SessionDescription, SignalResponse
+from msgspec.structs import replace
 
 from palaver.doors.client import InProcessClient, RequestRefused
 from palaver.doors.livekit.media_sections import (
@@ -58,6 +59,8 @@ class SubscriberConnection:
         self.is_pion = False
         """Whether the client is built on Pion, like the Go SDK. Pion's time for an offer grows with the square of the formats
         in each section, so a section lists only the codecs that it needs."""
+        self.is_primary = False
+        """Whether the client is told that this connection is its primary one, and so expects the node to open data channels."""
         self._tracks: dict[str, SubscribedTrack] = {}
         """Tracks in the last offer, by mid."""
         self._known_sections = 0
@@ -128,9 +131,10 @@ class SubscriberConnection:
         self.send(SignalResponse(offer=description))
 
     async def _request_offer(self, restart: Restart | None) -> RequestOfferResult:
+        request = RequestOffer(SUBSCRIBER, restart, data_packets=self.is_primary)
         try:
-            return await self.client.call("requestOffer", RequestOffer(SUBSCRIBER, restart), RequestOfferResult)
+            return await self.client.call("requestOffer", request, RequestOfferResult)
         except RequestRefused as error:
             if restart is None or error.reason != "rate_limited":
                 raise
-            return await self.client.call("requestOffer", RequestOffer(SUBSCRIBER), RequestOfferResult)
+            return await self.client.call("requestOffer", replace(request, restart=None), RequestOfferResult)

@@ -92,6 +92,9 @@ class RequestOffer(Params):
         Restart | None,
         Meta(description="`ice` for new ICE credentials, `connection` if the client has a new RTCPeerConnection."),
     ] = None
+    data_packets: Annotated[
+        bool, Meta(description="Whether the media node opens LiveKit's data channels on a new connection.")
+    ] = False
 
 
 class RequestOfferResult(Result):

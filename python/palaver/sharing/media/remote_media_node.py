@@ -14,6 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.links.port import Links, NodeIncarnation
+from palaver.rooms.participant import DataChannels
 from palaver.sdp import Description, Offer, SdpError, complete_answer
 from palaver.sdp.codecs import NATIVE_CODECS
 from palaver.sdp.streams import set_stream_ids
@@ -110,8 +111,10 @@ class RemoteMediaNode:
             raise BadSdp(str(error), error.line, error.limit) from error
         await self._call_and_wait("apply_answer", handle, answer)
 
-    async def make_offer(self, handle: SfuTransportId, restart: Restart | None = None) -> SdpWithConsumerMids:
-        offer = await self._negotiate("make_offer", handle, restart)
+    async def make_offer(
+        self, handle: SfuTransportId, restart: Restart | None = None, channels: DataChannels = ()
+    ) -> SdpWithConsumerMids:
+        offer = await self._negotiate("make_offer", handle, restart, channels)
         self._sections[handle.room].transport(handle).expect_changes()  # the client may reject sections
         return offer
 

@@ -25,7 +25,7 @@ from palaver.protocol.methods.transport import (
     SdpOfferResult,
 )
 from palaver.protocol.types import Candidate, DtlsFingerprint
-from palaver.rooms.participant import MAX_EARLY_CANDIDATES, Participant, WebRtcTransport
+from palaver.rooms.participant import MAX_EARLY_CANDIDATES, PACKET_CHANNELS, Participant, WebRtcTransport
 from palaver.rooms.peer_to_peer import PeerConnection
 from palaver.rooms.rights import NO_MEDIA, token_identity
 from palaver.rooms.room import Room
@@ -139,7 +139,7 @@ class TransportHandler:
         generation = transport.next_generation
 
         def request(media: MediaNode, handle: SfuTransportId) -> Awaitable[SdpWithConsumerMids]:
-            return media.make_offer(handle, params.restart)
+            return media.make_offer(handle, params.restart, PACKET_CHANNELS if params.data_packets else ())
 
         work = self._negotiate(room, participant, transport, "recv", generation, request)
         return self._await_offer(transport, work)

@@ -346,7 +346,7 @@ fn the_video_orientation_extension_is_never_negotiated() {
     changes.add_media(MediaKind::Video, Direction::SendOnly, None, None, None);
     let offer = changes.apply().unwrap().0.to_sdp_string();
     let answer = world.sfu.answer(0, &offer, world.now).unwrap();
-    let own_offer = world.sfu.offer(1, &[MediaKind::Video], false, world.now).unwrap();
+    let own_offer = world.sfu.offer(1, &[MediaKind::Video], &[], false, world.now).unwrap();
     assert!(offer.contains("urn:3gpp:video-orientation"));
     assert!(!answer.contains("video-orientation") && !own_offer.contains("video-orientation"));
 }
@@ -693,7 +693,7 @@ fn a_flood_on_an_unreliable_data_channel_is_rate_limited() {
 
 /// Answer an offer of the unit, and return the sections that the unit sends.
 fn negotiate(world: &mut World, kinds: &[MediaKind], restarts_ice: bool) -> Vec<String> {
-    let offer = world.sfu.offer(0, kinds, restarts_ice, world.now).unwrap();
+    let offer = world.sfu.offer(0, kinds, &[], restarts_ice, world.now).unwrap();
     let rtc = &mut world.clients[0].rtc;
     let answer = rtc.sdp_api().accept_offer(SdpOffer::from_sdp_string(&offer).unwrap()).unwrap();
     world.sfu.accept(0, &answer.to_sdp_string(), world.now).unwrap();
@@ -714,7 +714,7 @@ fn a_peer_can_connect_before_there_are_media_to_offer() {
     assert!(is_connected(&world));
     assert!(world.seen.contains(&Event::State(0, State::Connected)));
     assert!(!world.seen.iter().any(|event| matches!(event, Event::Channel(..))), "the client has no channel");
-    assert!(matches!(world.sfu.offer(0, &[], false, world.now), Err(NegotiationError::NothingToNegotiate)));
+    assert!(matches!(world.sfu.offer(0, &[], &[], false, world.now), Err(NegotiationError::NothingToNegotiate)));
 
     assert_eq!(negotiate(&mut world, &[MediaKind::Audio], false), ["application", "audio"]);
     assert_eq!(negotiate(&mut world, &[], false), ["application", "audio"], "an offer without a change");
@@ -930,7 +930,7 @@ fn a_subscriber_gets_no_payload_type_that_its_later_offer_has_withdrawn() {
 #[test]
 fn a_check_that_overtakes_the_answer_triggers_a_check_when_the_answer_arrives() {
     let mut world = World::new(&[]);
-    let offer = world.sfu.offer(0, &[], false, world.now).unwrap();
+    let offer = world.sfu.offer(0, &[], &[], false, world.now).unwrap();
     let attribute = |name| offer.lines().find_map(|line| line.strip_prefix(name)).unwrap().to_owned();
     let (at, mut rtc) = (SocketAddr::from(([10, 0, 1, 1], 5000)), Rtc::new(world.now));
     let answer = rtc.sdp_api().accept_offer(SdpOffer::from_sdp_string(&offer).unwrap()).unwrap();

@@ -36,6 +36,8 @@ type participant struct {
 	received map[string]int
 	// log has the events of the connection and of received tracks, in order.
 	log []string
+	// messages has the payloads of the received data packets, in order.
+	messages []string
 }
 
 func (p *participant) run(name string, arguments []json.RawMessage) (any, error) {
@@ -61,13 +63,19 @@ func (p *participant) run(name string, arguments []json.RawMessage) (any, error)
 	case "film":
 		close(p.filming)
 		return nil, nil
+	case "say":
+		var text string
+		if err := json.Unmarshal(arguments[0], &text); err != nil {
+			return nil, err
+		}
+		return nil, p.say(text)
 	case "resume":
 		p.room.Simulate(lksdk.SimulateSignalReconnect)
 		return nil, nil
 	case "state":
 		p.lock.Lock()
 		defer p.lock.Unlock()
-		return map[string]any{"room": p.room.Name(), "received": maps.Clone(p.received), "log": p.log}, nil
+		return map[string]any{"room": p.room.Name(), "received": maps.Clone(p.received), "log": p.log, "messages": p.messages}, nil
 	}
 	return nil, fmt.Errorf("unknown command %q", name)
 }
@@ -86,14 +94,24 @@ func (p *participant) join(url, token string, options joinOptions) (err error) {
 		connectOptions = append(connectOptions, lksdk.WithTrack(track, microphone))
 	}
 	callback := &lksdk.RoomCallback{ParticipantCallback: lksdk.ParticipantCallback{OnTrackSubscribed: p.count}}
+	callback.OnDataPacket = p.receive
 	callback.OnReconnected = func() { p.note("reconnected") }
 	callback.OnRoomMoved = func(string, string) { p.note("moved") }
 	p.room, err = lksdk.ConnectToRoomWithToken(url, token, callback, connectOptions...)
 	if err != nil || options.Greeting == "" {
 		return err
 	}
-	greeting := lksdk.UserData([]byte(options.Greeting))
-	return p.room.LocalParticipant.PublishDataPacket(greeting, lksdk.WithDataPublishReliable(true))
+	return p.say(options.Greeting)
+}
+
+func (p *participant) say(text string) error {
+	return p.room.LocalParticipant.PublishDataPacket(lksdk.UserData([]byte(text)), lksdk.WithDataPublishReliable(true))
+}
+
+func (p *participant) receive(packet lksdk.DataPacket, _ lksdk.DataReceiveParams) {
+	p.lock.Lock()
+	defer p.lock.Unlock()
+	p.messages = append(p.messages, string(packet.ToProto().GetUser().GetPayload()))
 }
 
 func (p *participant) publish(file string, source livekit.TrackSource) error {

@@ -230,6 +230,6 @@ fn a_microphone_that_becomes_one_of_the_loudest_has_its_lost_packets_restored() 
 #[test]
 fn offers_of_the_node_have_nack_for_opus() {
     let mut world = World::new(&[]);
-    let offer = world.sfu.offer(0, &[MediaKind::Audio], false, world.now).unwrap();
+    let offer = world.sfu.offer(0, &[MediaKind::Audio], &[], false, world.now).unwrap();
     assert!(offer.contains("a=rtcp-fb:111 nack\r\n"), "{offer}");
 }

@@ -416,7 +416,7 @@ impl Studio {
 
     /// Make the viewer answer an offer of the unit.
     pub(crate) fn answer_offer(&mut self, kinds: &[MediaKind], restarts_ice: bool) {
-        let offer = self.sfu.offer(2, kinds, restarts_ice, self.now).unwrap();
+        let offer = self.sfu.offer(2, kinds, &[], restarts_ice, self.now).unwrap();
         let answer = self.viewer.rtc.sdp_api().accept_offer(SdpOffer::from_sdp_string(&offer).unwrap()).unwrap();
         self.sfu.accept(2, &answer.to_sdp_string(), self.now).unwrap();
     }
