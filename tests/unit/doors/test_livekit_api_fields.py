@@ -12,12 +12,15 @@ import pytest
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.json_format import Parse
 from livekit.api import access_token
-from livekit.protocol import agent_dispatch, egress, ingress, models, room, webhook
+from livekit.protocol import agent_dispatch, egress, ingress, models, room, rtc, webhook
 
 from harness.node import running_node
 from harness.settings import KEY_ID, SECRET
 from harness.webhook_cluster import WebhookCluster
+from palaver.doors.livekit.agent_worker import UNSUPPORTED_OPTIONS
+from palaver.doors.livekit.participant import SIMULATED_LEAVES
 from palaver.doors.livekit.request_fields import REQUEST_FIELDS, unsupported_fields
+from palaver.doors.livekit.room_service import CONSTANT_PERMISSIONS
 from palaver.doors.livekit.webhooks import livekit_events
 from palaver.doors.requests import VideoGrantsClaim
 from palaver.protocol.mixes import Mix, Mp4Options
@@ -37,6 +40,8 @@ DOCUMENTED = {
     for word in re.findall(r"\w+", code)
 }
 """Names that the reference mentions, or the guide after its list of what works."""
+REFUSALS = set(re.findall(r"`(\w+)`", GUIDE.partition("## What is missing")[2]))
+"""Names in the guide's list of refusals."""
 SERVICES = [
     service for module in (room, agent_dispatch, ingress) for service in module.DESCRIPTOR.services_by_name.values()
 ]
@@ -58,9 +63,9 @@ FILLED = {
 """Fields that a node fills in responses."""
 
 
-def undocumented(names: Iterable[str]) -> list[str]:
+def undocumented(names: Iterable[str], documented: set[str] = DOCUMENTED) -> list[str]:
     camel_case = (re.sub(r"_(.)", lambda match: match[1].upper(), name) for name in names)
-    return sorted(name for name in camel_case if name not in DOCUMENTED)
+    return sorted(name for name in camel_case if name not in documented)
 
 
 async def test_each_livekit_server_api_method_is_served_or_documented_as_missing() -> None:
@@ -70,7 +75,14 @@ async def test_each_livekit_server_api_method_is_served_or_documented_as_missing
     missing = {
         method.name for service in SERVICES for method in service.methods if method.name not in served[service.name]
     }
-    assert missing == REFUSED_METHODS <= DOCUMENTED
+    assert missing == REFUSED_METHODS <= REFUSALS
+    assert egress.DESCRIPTOR.services_by_name["Egress"].methods_by_name.keys() - served["Egress"].keys() <= REFUSALS
+
+
+def test_guide_lists_each_refused_field_permission_scenario_and_worker_option() -> None:
+    fields = [name for row in REQUEST_FIELDS.values() for name in row.refused.split()]
+    scenarios = set(rtc.SimulateScenario.DESCRIPTOR.fields_by_name) - set(SIMULATED_LEAVES)
+    assert undocumented([*fields, *CONSTANT_PERMISSIONS, *scenarios, *UNSUPPORTED_OPTIONS], REFUSALS) == []
 
 
 def test_table_of_livekit_api_fields_matches_the_fields_of_each_protobuf_request() -> None:

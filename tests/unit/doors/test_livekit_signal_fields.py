@@ -169,7 +169,9 @@ def test_livekit_adapter_source_code_mentions_every_field_listed_as_supported() 
 
 
 def test_manual_documents_every_field_that_differs_from_livekit() -> None:
-    page = (Path(__file__).parents[3] / "docs/livekit-reference.md").read_text()
+    docs = Path(__file__).parents[3] / "docs"
+    refusals = (docs / "coming-from-livekit.md").read_text().partition("## What is missing")[2]
+    page = (docs / "livekit-reference.md").read_text() + refusals
     named = {name.lower().replace("_", "") for name in re.findall(r"`(\w+)`", page)}
     different = {field for fields in DIFFERENT.values() for field in fields.split()}
     assert {field for field in different if field.replace("_", "") not in named} == set()

@@ -67,6 +67,8 @@ from palaver.signaling.ports import GOING_AWAY
 
 log = logging.getLogger(__name__)
 
+UNSUPPORTED_OPTIONS: Final = ("deployment", "namespace", "endpoints")
+"""Fields of a registration for which a worker is refused, unless they have their default."""
 ANSWER_SECONDS: Final = 5.0
 """Time that a worker has to answer a job offer, in seconds. Meanwhile other workers also get an offer, and the first
 worker to accept gets the job."""
@@ -175,9 +177,7 @@ class AgentWorker(ClientEventListener):
             self._websocket.close(CloseCode.PROTOCOL_ERROR, "the first message must be `register`")
             return False
         if unsupported := [
-            name
-            for name in ("deployment", "namespace", "endpoints")
-            if getattr(message.register, name) not in ("", "default", [])
+            name for name in UNSUPPORTED_OPTIONS if getattr(message.register, name) not in ("", "default", [])
         ]:
             self._refuse(CloseCode.PROTOCOL_ERROR, f"{unsupported[0]} is not supported")
             return False
