@@ -22,7 +22,10 @@ File = TypeVar("File", bound="FileDescriptorLike")
 parent_only_ports: Final[WeakKeyDictionary[object, tuple[Collection[str], int]]] = WeakKeyDictionary()
 """IP addresses and port at which native code has UDP and TCP sockets, by their owner, which removes its entry when it closes."""
 _inodes: Final[dict[int, tuple[int, int]]] = {}
-"""Device and inode by descriptor. The entry of a closed descriptor stays, and matches no other file with that number."""
+"""Device and inode by descriptor. The entry of a closed descriptor stays.
+
+A later file can get the same number and inode. Listed files are therefore also marked by O_NONBLOCK, which has no effect on them.
+"""
 
 
 def parent_only(file: File) -> File:
@@ -30,9 +33,15 @@ def parent_only(file: File) -> File:
     descriptor = file if isinstance(file, int) else file.fileno()
     with suppress(OSError):  # the event loop has already closed a failed connection
         status = os.fstat(descriptor)
+        if _is_on_disk(status):
+            os.set_blocking(descriptor, False)
         if status.st_ino:  # sockets have no inode on some systems
             _inodes[descriptor] = status.st_dev, status.st_ino
     return file
+
+
+def _is_on_disk(status: os.stat_result) -> bool:
+    return stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
 
 
 def _is_at_parent_only_port(descriptor: int) -> bool:
@@ -61,6 +70,8 @@ def _release_in_child() -> None:
         for descriptor in descriptors:
             with suppress(OSError):
                 status = os.fstat(descriptor)
+                if _is_on_disk(status) and os.get_blocking(descriptor):
+                    continue
                 is_listed = _inodes.get(descriptor) == (status.st_dev, status.st_ino)
                 if is_listed or (stat.S_ISSOCK(status.st_mode) and _is_at_parent_only_port(descriptor)):
                     os.dup2(null.fileno(), descriptor, inheritable=False)

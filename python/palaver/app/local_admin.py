@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Awaitable, Coroutine
 from typing import Any, Final, TypeVar
 from urllib.parse import parse_qsl, unquote
@@ -36,6 +37,7 @@ class LocalAdmin(AsyncAdmin):
         self._url = "the node in this process"
         self._node: SignalingNode | None = node
         self._loop = asyncio.get_running_loop()
+        self._pid = os.getpid()
         self._running = TaskSet()
 
     async def _send(self, method: str, path: str, query: dict[str, str], body: bytes | None) -> tuple[int, bytes]:
@@ -78,6 +80,10 @@ class LocalAdmin(AsyncAdmin):
         return work if is_own_loop else asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
 
     async def _open_node(self) -> SignalingNode:
+        if os.getpid() != self._pid:
+            raise RuntimeError(
+                "a forked child cannot use its parent's node: use palaver.server.Admin with the side port"
+            )
         if self._node is not None and not self._node.started.is_set():
             await self._on_loop(_wait_for_start(self._node))
         if self._node is None:

@@ -26,7 +26,7 @@ Application = Callable[..., Awaitable[None]]
 
 LIFESPAN_ADVICE: Final = (
     "A mounted application gets no lifespan events: pass its `lifespan` to the outer one, as in "
-    "FastAPI(lifespan=rtc.lifespan), and leave the web server's lifespan on"
+    "FastAPI(lifespan=rtc.lifespan), and leave the web server's lifespan on. Daphne has no lifespan: serve rtc.beside(...)"
 )
 
 

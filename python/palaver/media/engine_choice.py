@@ -48,18 +48,23 @@ def media_node(
     *,
     ipv6_prefix: int = 64,
     source: AddressSource | None = None,
+    is_port_explicit: bool = False,
 ) -> EmbeddedMediaNode:
     """Return the media node for these settings and gateway.ipv6_prefix. Raise StartError if it cannot run.
 
-    Blocks while waiting for the `source` of the public addresses, which is media.stun_server by default.
+    Blocks while waiting for the `source` of the public addresses, which is media.stun_server by default. With
+    `is_port_explicit`, the default port is not replaced by a free one if it is taken.
     """
     if settings.engine == "aiortc":
         return _aiortc_node(settings, node, events)
     try:
-        return _native_node(settings, node, events, ipv6_prefix, source or stun_source(settings))
+        return _native_node(
+            settings, node, events, ipv6_prefix, source or stun_source(settings), is_port_explicit=is_port_explicit
+        )
     except StartError as error:
         needs_native = settings.engine == "native" or settings.advertise_port or settings.stun_server
-        if needs_native or settings.port not in (0, DEFAULT_PORT):
+        is_port_missing = is_port_explicit and settings.port and isinstance(error.__cause__, OSError)
+        if needs_native or is_port_missing or settings.port not in (0, DEFAULT_PORT):
             raise
         sfu = _aiortc_node(settings, node, events)
         _add_limitation(sfu, "media use aiortc, which only supports a handful of participants", str(error))
@@ -74,7 +79,13 @@ def _aiortc_node(settings: MediaSettings, node: str, events: MediaEventListener)
 
 
 def _native_node(
-    settings: MediaSettings, node: str, events: MediaEventListener, ipv6_prefix: int, source: AddressSource | None
+    settings: MediaSettings,
+    node: str,
+    events: MediaEventListener,
+    ipv6_prefix: int,
+    source: AddressSource | None,
+    *,
+    is_port_explicit: bool,
 ) -> EmbeddedMediaNode:
     """Create a native media node, on a free port if another node uses the default port. Raise StartError."""
     try:
@@ -110,7 +121,12 @@ def _native_node(
         sfu = listen_on(settings.port)
     except OSError as error:
         # With media.advertise_port, a NAT forwards to exactly this port.
-        if error.errno != errno.EADDRINUSE or settings.port != DEFAULT_PORT or settings.advertise_port:
+        if (
+            error.errno != errno.EADDRINUSE
+            or settings.port != DEFAULT_PORT
+            or settings.advertise_port
+            or is_port_explicit
+        ):
             raise StartError(_explain_listen_error(settings, error)) from error
         sfu = listen_on(0)
         what = f"media.port {DEFAULT_PORT} is taken, so media use port {sfu.port}"

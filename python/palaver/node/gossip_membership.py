@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from palaver.core import CoreError, StoppedError, events
+from palaver.core.join_status import SECRET_REFUSALS
 from palaver.errors import SettingsError
 from palaver.gossip.bootstrap import Address
 from palaver.gossip.manager import format_address
@@ -117,13 +118,18 @@ class GossipMembership(ClusterMember):
         # New addresses of seeds make the engine join again, and those seeds may all be silent.
         return None if reason and self._has_other_machine(self.members()) else reason
 
+    def _explain_refusal(self, seed: str, reason: str) -> str:
+        has_other_secret = self.settings.secret and reason in SECRET_REFUSALS
+        cure = ": give all nodes the same cluster.secret" if has_other_secret else ""
+        return f"the seed {seed} refuses this node, because {reason}{cure}"
+
     def _handle(self, event: events.Event) -> None:
         super()._handle(event)
         match event:
             case events.JoinProblem(why=why, seed=seed, text=text) if why == "ended" or text == OTHER_CLUSTER:
                 self._join_problems.pop(seed, None)
             case events.JoinProblem(why="refused", seed=seed, text=text):
-                self._join_problems[seed] = f"the seed {seed} refuses this node, because {text}"
+                self._join_problems[seed] = self._explain_refusal(seed, text)
             case events.JoinProblem(why="address" | "seed_address" | "udp", seed=seed):
                 self._join_problems[seed] = f"the seed {seed} runs, but datagrams do not pass in both directions"
             case events.Joined():
@@ -231,7 +237,7 @@ class GossipMembership(ClusterMember):
         answer, refusal = await self._queries.ask_with_refusal(seed)
         self._refusals.pop(seed, None)
         if refusal:
-            self._refusals[seed] = f"the seed {format_address(seed)} refuses this node, because {refusal}"
+            self._refusals[seed] = self._explain_refusal(format_address(seed), refusal)
         if answer is None or format_address(seed) in self._join_problems:
             return None
         member = self.member(answer.sender.node)

@@ -408,4 +408,12 @@ class NodeComponents(NodeParts):
 
         settings = replace(with_free_port(self.live.tree), engine=engine)
         source = address_source(self.live.tree)
-        return media_node(settings, self.name, events, ipv6_prefix=self.live.gateway.ipv6_prefix, source=source)
+        is_explicit = self.ports.is_enabled  # in a web server, media.port is 0 unless the program has set it
+        return media_node(
+            settings,
+            self.name,
+            events,
+            ipv6_prefix=self.live.gateway.ipv6_prefix,
+            source=source,
+            is_port_explicit=is_explicit,
+        )

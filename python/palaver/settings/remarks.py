@@ -162,10 +162,15 @@ def _turn_remarks(settings: Settings) -> Iterator[str]:
 
 
 def _unused_port_remarks(settings: Settings) -> Iterator[str]:
-    """Yield a warning for each port in the settings at which its enabled service will not listen."""
+    """Yield a warning for each port in the settings at which the node will not listen."""
     media, cluster = settings.media, settings.cluster
     if cluster.enabled and cluster.nats and cluster.port not in (0, ClusterSettings().port):
         yield "cluster.port has no effect with cluster.nats, because the nodes then only connect to NATS"
+    for group, switch in (("cluster", "enabled"), ("turn", "enabled"), ("media", "embedded")):
+        given = getattr(settings, group)
+        is_derived = group == "turn" and settings.node.domain
+        if not (getattr(given, switch) or is_derived) and given.port not in (0, type(given)().port):
+            yield f"{group}.port has no effect while {group}.{switch} is false"
     if not media.embedded:
         return
     if media.engine == "aiortc":

@@ -9,6 +9,7 @@ import socket
 import sys
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import AsyncExitStack, suppress
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -24,6 +25,7 @@ from harness.web_workers import hear
 from palaver.app import App, embed
 from palaver.client import connect
 from palaver.forks import parent_only
+from palaver.media import engine_choice
 from palaver.net.http_client import HttpClient
 
 pytestmark = [
@@ -88,9 +90,32 @@ async def test_forked_child_keeps_a_socket_that_has_the_number_of_a_closed_one()
         assert (f"socket:[{os.fstat(reused.fileno()).st_ino}]", 0) in await in_forked_child(sockets_and_locks)
 
 
+async def test_forked_child_writes_to_a_file_that_has_the_number_and_inode_of_a_closed_lock(tmp_path):
+    path = tmp_path / "file"
+    with parent_only(path.open("wb")) as reused, path.open("wb") as own:
+        os.dup2(own.fileno(), reused.fileno())
+        await in_forked_child(partial(os.write, reused.fileno(), b"kept"))
+    assert path.read_bytes() == b"kept"
+
+
+async def test_forked_child_that_uses_the_node_gets_an_error():
+    def use_node():
+        with pytest.raises(RuntimeError, match="forked child"):
+            asyncio.run(asyncio.wait_for(node.admin.rooms(), TIMEOUT_SECONDS))
+
+    async with embed() as node:
+        child = multiprocessing.get_context("fork").Process(target=use_node)
+        child.start()
+        await asyncio.to_thread(child.join)
+    assert child.exitcode == 0
+
+
 @pytest.mark.parametrize("groups", ["gateway http media turn cluster", *for_release("media", "turn")])
-async def test_mounted_node_reports_taken_ports_and_opens_them_when_they_are_free(groups, tmp_path, caplog):
+async def test_mounted_node_reports_taken_ports_and_opens_them_when_they_are_free(
+    groups, tmp_path, caplog, monkeypatch
+):
     settings = settings_with_all_ports(tmp_path) | {"cluster.enabled": "cluster" in groups}
+    monkeypatch.setattr(engine_choice, "DEFAULT_PORT", settings["media.port"])  # as in the manual's examples
     rtc, names = App().asgi(settings), [f"{group}.port" for group in groups.split()]
 
     def missing():

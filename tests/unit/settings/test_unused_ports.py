@@ -17,6 +17,7 @@ from palaver.settings.remarks import remarks
     ("groups", "warning"),
     [
         ({"gateway": {"port": 7883}, "media": {"port": 7883}}, "media.port (7883) is also gateway.port"),
+        ({"turn": {"port": 9000}}, "turn.port has no effect while turn.enabled is false"),
         ({"media": {"engine": "aiortc", "port": 9000}}, "media.port has no effect"),
         ({"media": {"engine": "aiortc", "advertise_port": 443}}, "media.advertise_port has no effect"),
         ({"cluster": {"enabled": True, "nats": "nats://localhost", "port": 9000}}, "cluster.port has no effect"),
