@@ -11,13 +11,15 @@ import socket
 import stat
 from collections.abc import Collection
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
-if TYPE_CHECKING:
-    from _typeshed import FileDescriptorLike
 
-File = TypeVar("File", bound="FileDescriptorLike")
+class HasDescriptor(Protocol):
+    def fileno(self) -> int: ...
+
+
+File = TypeVar("File", bound=int | HasDescriptor)
 
 parent_only_ports: Final[WeakKeyDictionary[object, tuple[Collection[str], int]]] = WeakKeyDictionary()
 """IP addresses and port at which native code has UDP and TCP sockets, by their owner, which removes its entry when it closes."""

@@ -1,4 +1,4 @@
-"""The same application under each web server and in each framework that docs/web-servers.md names."""
+"""Tests of one application under each web server and in each framework that docs/web-servers.md names."""
 
 from __future__ import annotations
 

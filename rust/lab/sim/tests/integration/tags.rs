@@ -37,6 +37,7 @@ fn greatest_age(nodes: usize, size: usize, round_trip: f64, loss: f64, seed: u64
 
 #[test]
 fn tags_that_keep_changing_are_a_few_round_trips_old_and_never_go_back() {
+    // With loss, four timeouts of TCP in a row take three seconds.
     let cases =
         [(2, 2_000, 0.15, 0.0, 0.7), (5, 500, 0.6, 0.0, 2.5), (20, 16_000, 0.15, 0.0, 1.5), (8, 2_000, 0.15, 0.1, 4.0)];
     for (nodes, size, round_trip, loss, limit) in cases {
