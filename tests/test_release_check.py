@@ -20,6 +20,7 @@ HELPER_PROGRAMS = {
     "benches.all_tables",
     "benches.broadcasts.broadcast_distance",
     "benches.broadcasts.broadcast_members",
+    "benches.gossip.map_member",
     "benches.networks.impaired_viewer",
     "benches.networks.sender_programs",
     "benches.program",
