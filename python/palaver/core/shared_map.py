@@ -107,8 +107,7 @@ class MapChanges:
 
     def __init__(self, shared: SharedMap) -> None:
         self._map = shared
-        self._reader = shared._replica.add_reader()
-        weakref.finalize(self, shared._replica.remove_reader, self._reader).atexit = False
+        self._reader = _add_reader(shared._replica, self)
 
     def __iter__(self) -> Self:
         return self
@@ -144,3 +143,10 @@ class MapChanges:
         if change is None and has_stopped:
             raise StoppedError(f"this member has stopped: {self._map._failure}") if self._map._failure else end
         return change
+
+
+def _add_reader(replica: MapReplica, owner: MapChanges) -> int:
+    """Return the id of a new reader of changes, which is removed when `owner` is collected."""
+    reader = replica.add_reader()
+    weakref.finalize(owner, replica.remove_reader, reader).atexit = False
+    return reader
