@@ -17,6 +17,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from typing import Final, Protocol
+from urllib.parse import urlsplit
 
 from picows import WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, WSUpgradeResponse, ws_connect
 from python_socks import ProxyError
@@ -25,7 +26,7 @@ from palaver.client.errors import ConnectionLost
 from palaver.client.node_selector import with_room_hint
 from palaver.net.outgoing import explain_failure, proxy_for, through
 from palaver.protocol.close_codes import RESET_SUBPROTOCOL, CloseCode
-from palaver.settings.addresses import can_bind
+from palaver.settings.addresses import can_bind, is_address
 
 MAX_MESSAGE_BYTES = 64 * 1024 * 1024
 """Maximum size of a received message, in bytes. Fits the snapshot of a thousand participants with maximal attributes."""
@@ -34,6 +35,8 @@ _KEEPALIVE_OPTIONS = {"TCP_KEEPIDLE": 2, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 3, "
 default timeouts are a quarter of an hour, but a node keeps a disconnected session only for ten seconds."""
 CLOSE_SECONDS = 2.0
 """Timeout for the other side's CLOSE frame, in seconds."""
+NEXT_ADDRESS_SECONDS: Final = 0.25
+"""Delay before the next address of a host name is tried in parallel, in seconds (RFC 8305 § 5). A lost machine never answers."""
 SUBPROTOCOL = "palaver.v1"
 _CAUSES: Final = {
     403: "gateway.origins does not let this client or page in",
@@ -123,6 +126,7 @@ class WebSocket(WSListener):
         websocket, proxy = cls(listener), None
         try:
             proxy = proxy_for(url)
+            resolves_name = not proxy and not is_address(urlsplit(url).hostname or "")
             async with asyncio.timeout(seconds):
                 _, opened = await ws_connect(
                     lambda: websocket,
@@ -132,6 +136,7 @@ class WebSocket(WSListener):
                     websocket_handshake_timeout=seconds,
                     max_frame_size=MAX_MESSAGE_BYTES,
                     max_redirects=0,
+                    happy_eyeballs_delay=NEXT_ADDRESS_SECONDS if resolves_name else None,  # an option of aiofastnet
                     logger_name=_picows_log,
                     extra_headers={"Sec-WebSocket-Protocol": f"{SUBPROTOCOL}, {RESET_SUBPROTOCOL}", **(headers or {})},
                 )

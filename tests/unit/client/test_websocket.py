@@ -1,15 +1,18 @@
-"""Error messages for a WebSocket that cannot be opened."""
+"""Opening of the client's WebSocket, and the error messages if that fails."""
 
 from __future__ import annotations
 
 import asyncio
 import json
+import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from urllib.parse import urlsplit
 
 import pytest
 from aiohttp import web
 
+from harness.node import running_node
 from harness.npm import CLIENT, needs_websocket, node_command, run
 from harness.unreachable_addresses import refusing_address, silent_address
 from harness.web_app import serve_application
@@ -82,3 +85,19 @@ async def test_python_and_typescript_clients_explain_an_http_response_without_we
 async def test_client_connection_to_an_unresponsive_address_times_out() -> None:
     with silent_address() as silent:
         assert await why(silent, 0.05) == f"cannot connect to {silent}: no answer in time"
+
+
+async def test_client_connects_to_the_next_address_of_a_name_if_the_first_is_silent(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with running_node(media={"embedded": False}) as node:
+        with silent_address() as silent:
+
+            async def resolve(*_: object, **__: object) -> list[tuple[object, ...]]:
+                ports = (urlsplit(url).port for url in (silent, node.url))
+                return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port)) for port in ports]
+
+            monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", resolve)
+            async with connect("ws://localhost/v1", node.token("alice")) as alice:
+                await alice.join("garden")
+                assert alice.state == "joined"
