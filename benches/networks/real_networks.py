@@ -9,7 +9,7 @@ The table `poor` compares clients and servers on lossy and congested links; poor
 Chromium runs the meeting page on two hosts of their own (network namespaces), as the sender and as the viewer. The viewer's
 link has the delay and rate that a row names. Further rows measure a single distant browser, the Python client in a new
 network, calls in a partitioned cluster, and calls whose media node falls silent.
-The program needs root, `ip`, `nft`, a C compiler, Chromium, Go and npm.
+The program needs root, `ip`, `nft`, a C compiler, Chromium, Go and npm. The production cluster also needs systemd and nginx.
 """
 
 from __future__ import annotations
@@ -36,6 +36,9 @@ from harness import moving_client
 from harness.browser import Participant
 from harness.distant_browser import distant_browser
 from harness.failover_calls import calls_on_both_sides, room_on_hosts
+from harness.machine import missing_for_machines
+from harness.production_call import lose_machine
+from harness.production_site import prepared_site
 from harness.shaped_call import (
     SENDER,
     TEXT_SCREEN,
@@ -48,6 +51,7 @@ from harness.shaped_call import (
     video,
 )
 from harness.silent_media_node import CallOnHosts, call_on_hosts
+from harness.steady_tone import listen, longest_pause, wait_for_sound
 from harness.still_screen import STILL_SCREEN, wait_until_sharp
 from harness.video_measurements import longest_freeze, send_video
 
@@ -231,11 +235,11 @@ async def median_pause(folder: Path, fault: Callable[[CallOnHosts], None]) -> fl
         async with call_on_hosts(folder / str(run)) as call:
             if call.media_node is not call.home:  # the node was busy, and the fault would be an easier one
                 continue
-            await call.listen()
-            await call.longest_pause()
+            await listen(call.ben, "ada")
+            await longest_pause(call.ben)
             fault(call)
-            await call.wait_for_sound()
-            pauses.append(await call.longest_pause())
+            await wait_for_sound(call.ben)
+            pauses.append(await longest_pause(call.ben))
         print_progress(f"pause of the audio: {pauses[-1]:.2f} s")
         if len(pauses) == RUNS:
             return statistics.median(pauses)
@@ -251,7 +255,43 @@ async def lost_public_network(folder: Path) -> list[Row]:
 
 async def silent_machine(folder: Path) -> list[Row]:
     seconds = await median_pause(folder, CallOnHosts.silence_machine)
-    return [row_with_verdict("Media node's machine falls silent: pause of the audio, seconds", seconds, ".2f", 1, 0.6)]
+    return [
+        row_with_verdict("Media node is lost, but not the owner: pause of the audio, seconds", seconds, ".1f", 1, 0.6)
+    ]
+
+
+async def production_pauses(folder: Path, *, has_proxy: bool) -> list[float]:
+    """Return the pauses of `RUNS` calls whose room, WebSockets and media were all on the machine that fell silent.
+
+    Each call gets a new cluster, because a member that fails repeatedly is avoided for a minute.
+    """
+    pauses: list[float] = []
+    for run in range(2 * RUNS):
+        room = f"call-{has_proxy:d}-{run}"
+        async with prepared_site(folder / room) as site, site.browser() as browser:
+            await site.install()
+            loss = await lose_machine(site, browser, room, has_proxy=has_proxy)
+        print_progress(f"pause of the audio: {loss.pause:.2f} s{'' if loss.had_whole_call else ' (not counted)'}")
+        if loss.had_whole_call:
+            pauses.append(loss.pause)
+        if len(pauses) == RUNS:
+            return pauses
+    raise WorkMissing("too few calls were on a single machine")
+
+
+async def production_machine(folder: Path) -> list[Row]:
+    labels = {
+        False: "Production cluster loses a call's machine: pause of the audio, seconds",
+        True: "… if the pages also used that machine's nginx",
+    }
+    if missing := missing_for_machines():
+        return [Row(labels[False], f"not measured: {missing}")]
+    rows = []
+    for has_proxy, label in labels.items():
+        pauses = await production_pauses(folder, has_proxy=has_proxy)
+        spread = f" ({min(pauses):.1f} to {max(pauses):.1f})"
+        rows.append(row_with_verdict(label, statistics.median(pauses), ".1f", 3, 2, spread))
+    return rows
 
 
 async def needless_moves(folder: Path) -> list[Row]:
@@ -264,7 +304,7 @@ async def needless_moves(folder: Path) -> list[Row]:
             await asyncio.sleep(LOSS_SECONDS / 3)
             await person.click("microphone")
         moves = await call.moves()
-        await call.listen()  # the call has survived
+        await listen(call.ben, "ada")  # the call has survived
     return [row_with_verdict("15 % loss in bursts for ten minutes: moves to another media node", moves, ".0f", 0, 0)]
 
 
@@ -285,11 +325,12 @@ OTHER_ROWS: Final[dict[str, Callable[[Path], Awaitable[list[Row]]]]] = {
     "cut": cut_link,
     "partition": partition,
     "public": lost_public_network,
+    "production": production_machine,
     "silent": silent_machine,
     "needless": needless_moves,
 }
 ROWS: Final = (*CALL_ROWS, *OTHER_ROWS)
-PUBLISHED_ROWS: Final = ["network", "silent"]
+PUBLISHED_ROWS: Final = ["network", "production", "silent"]
 TABLES: Final = {"poor": tuple(poor_networks.SCENARIOS), "events": ROWS}
 
 

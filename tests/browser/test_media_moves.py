@@ -8,6 +8,7 @@ import pytest
 
 from harness.host_network import needs_hosts
 from harness.silent_media_node import call_on_hosts
+from harness.steady_tone import listen, wait_for_sound
 
 pytestmark = [pytest.mark.timeout(180), needs_hosts(), pytest.mark.default_timeouts]
 
@@ -17,8 +18,8 @@ async def test_sound_returns_when_the_media_node_loses_its_public_network(tmp_pa
     async with call_on_hosts(tmp_path) as call:
         if is_ben_muted:  # so Ada only sends
             await call.ben.click("microphone")
-        await call.listen()
+        await listen(call.ben, "ada")
         call.cut_public_network()
         await call.wait_until_moved()
-        await call.wait_for_sound()
+        await wait_for_sound(call.ben)
         assert await call.moves() >= 2

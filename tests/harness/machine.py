@@ -54,9 +54,15 @@ def _own_cgroup() -> Path | None:
     return Path(mount[1], own[1]) if mount and own and os.access(Path(mount[1], own[1]), os.W_OK) else None
 
 
-def needs_machines() -> pytest.MarkDecorator:
+def missing_for_machines() -> str:
+    """Return why this computer cannot run machines, or "" if it can."""
     is_possible = shutil.which("systemctl") and shutil.which("nginx") and _own_cgroup()
-    return pytest.mark.skipif(not is_possible, reason="needs Debian's systemd and nginx, and a writable cgroup v2")
+    return "" if is_possible else "needs Debian's systemd and nginx, and a writable cgroup v2"
+
+
+def needs_machines() -> pytest.MarkDecorator:
+    reason = missing_for_machines()
+    return pytest.mark.skipif(bool(reason), reason=reason)
 
 
 class Machine:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from harness.browser import Participant, join_link, participant
 from harness.failover_calls import CLIENT_HOST, media_flags, moves, owners
@@ -14,37 +14,8 @@ from harness.host_cluster import HostCluster, HostNode, host_cluster
 from harness.shaped_call import chromium_on_host
 from harness.shaped_link import ShapedLink
 from harness.spanning_rooms import media_nodes
+from harness.steady_tone import TONE
 from harness.video_measurements import ROOM
-
-# A steady tone as the microphone, and no camera.
-_TONE: Final = """navigator.mediaDevices.getUserMedia = async ({ audio }) => {
-    if (!audio) throw new DOMException("none", "NotFoundError");
-    const context = new AudioContext();
-    const [tone, microphone] = [context.createOscillator(), context.createMediaStreamDestination()];
-    tone.connect(microphone);
-    tone.start();
-    return microphone.stream;
-};"""
-# Listens to the audio track that the tile of a participant has at each moment. `heard` has the times of sound, in ms.
-_LISTEN: Final = """(identity) => {
-    const context = new AudioContext();
-    const analyser = Object.assign(context.createAnalyser(), { fftSize: 256 });
-    const samples = new Float32Array(analyser.fftSize);
-    let playing, source;
-    globalThis.heard = [];
-    setInterval(() => {
-        const track = document.querySelector(`.tile[data-identity=${identity}] video`)?.srcObject?.getAudioTracks()[0];
-        if (track !== playing) {
-            source?.disconnect();
-            source = track && context.createMediaStreamSource(new MediaStream([track]));
-            source?.connect(analyser);
-        }
-        playing = track;
-        analyser.getFloatTimeDomainData(samples);
-        if (track && samples.some((value) => Math.abs(value) > 0.05)) heard.push(performance.now());
-    }, 10);
-}"""
-_LONGEST_PAUSE: Final = "Math.max(...heard.slice(1).map((at, index) => at - heard[index])) / 1000"
 
 
 class CallOnHosts(NamedTuple):
@@ -66,19 +37,6 @@ class CallOnHosts(NamedTuple):
         self.cluster.network.partition(
             [self.media_node.host], {*self.cluster.nodes, CLIENT_HOST} - {self.media_node.host}
         )
-
-    async def listen(self) -> None:
-        """Start to record when Ben hears Ada, and wait for the first second of sound."""
-        await self.ben.page.evaluate(_LISTEN, "ada")
-        await self.wait_for_sound()
-
-    async def wait_for_sound(self) -> None:
-        count = await self.ben.page.evaluate("heard.length")
-        await self.ben.page.wait_for_function(f"() => heard.length > {count + 100}", polling=100)
-
-    async def longest_pause(self) -> float:
-        """Return the longest time without sound since the previous call, in seconds."""
-        return float(await self.ben.page.evaluate(f"[{_LONGEST_PAUSE}, heard = heard.slice(-1)][0]"))
 
     async def wait_until_moved(self) -> None:
         while self.media_node.name in (await media_nodes(self.owner)).values():
@@ -108,7 +66,7 @@ async def call_on_hosts(directory: Path, *, is_shaped: bool = False) -> AsyncIte
 
         async def join(name: str) -> Participant:
             address = join_link(page, home.running.token(name), ROOM)
-            return await stack.enter_async_context(participant(browser, address, name, camera=_TONE))
+            return await stack.enter_async_context(participant(browser, address, name, camera=TONE))
 
         ada, ben = await join("ada"), await join("ben")
         for listener, speaker in ((ada, "ben"), (ben, "ada")):
