@@ -26,10 +26,11 @@ class Quantity(NamedTuple):
     unit: str
     """Noun for the figures. More is better only for `RATE`."""
 
-    def ratios(self) -> list[float]:
+    def ratios(self) -> list[str]:
+        """Return the ratios as the table has rounded them."""
         head, *rows = table_of(self.section) or [[]]
         return [
-            float(row[-1].split()[0])
+            row[-1].split()[0]
             for row in rows
             if re.search(self.label, row[0]) and self.rival in head[2] + row[2] and row[-1]
         ]
@@ -37,11 +38,11 @@ class Quantity(NamedTuple):
     def describe_loss(self) -> str:
         """Return the title with Palaver's worst ratio, or "" if Palaver is behind in no row."""
         ratios, is_rate = self.ratios(), self.unit == RATE
-        worst = min(ratios, default=1) if is_rate else max(ratios, default=1)
-        if worst >= 1 if is_rate else worst <= 1:
+        worst = (min if is_rate else max)(ratios, key=float, default="1")
+        if float(worst) >= 1 if is_rate else float(worst) <= 1:
             return ""
         limit = ("down to " if is_rate else "up to ") * (len(ratios) > 1)
-        return f"{self.title} ({limit}{worst:.2f} times {self.rival}'s {self.unit})"
+        return f"{self.title} ({limit}{worst} times {self.rival}'s {self.unit})"
 
 
 SET_UP: Final = Quantity("set-ups", "servers", "CPU per person to set up", "LiveKit", CPU)
@@ -131,28 +132,29 @@ def _losses() -> Iterator[str]:
 def _costs() -> Iterator[str]:
     for set_up, packet in zip(SET_UP.ratios(), PACKET.ratios(), strict=False):
         yield (
-            f"**[Video calls](docs/benchmarks/servers.md)** need {set_up:.2f} times LiveKit's CPU time to set up,"
-            f" and {packet:.2f} times per packet."
+            f"**[Video calls](docs/benchmarks/servers.md)** need {set_up} times LiveKit's CPU time to set up,"
+            f" and {packet} times per packet."
         )
     for ratio in BROADCAST.ratios():
-        yield f"**[Broadcasts](docs/benchmarks/core.md)** of 1 KiB to four processes need {ratio:.2f} times Zenoh's CPU time."
+        yield f"**[Broadcasts](docs/benchmarks/core.md)** of 1 KiB to four processes need {ratio} times Zenoh's CPU time."
 
 
 def _failures() -> Iterator[str]:
-    rows = [row_of("rooms", label) for label in ("home killed", "owner and home killed", "owner frozen")]
-    if all(rows):
-        *after_kills, after_freeze = (float(row["Palaver"].split()[0]) for row in rows)
+    pauses = [row_of("networks", label).get("Palaver", "") for label in ("Production cluster", "… if the pages")]
+    if all(pauses):
+        usual, with_proxy = (pause.split()[0] for pause in pauses)
         yield (
-            "**[Failures](docs/benchmarks/failures.md)**: 1,000 sessions without media each send one request. It waits"
-            f" {max(after_kills):.2f} s (p99) if their node was killed,"
-            f" and {after_freeze:.2f} s if their rooms' owner froze."
+            "**[Failures](docs/benchmarks/networks.md#failures-during-a-call)**: when the production cluster loses the machine"
+            f" with a call's room, sockets and media, the sound in Chromium pauses for {usual} s, or for {with_proxy} s if the"
+            " pages also used that machine's proxy."
         )
     ours, livekit = (
         row_of("overload-loss", f"killed, {kind}") for kind in ("with SFU connections", "LiveKit's clients")
     )
     if ours and livekit:
         yield (
-            f"**Calls recover**: after one of three nodes at {ours['load']} load is killed, {ours['people']} people need"
+            "**[Calls recover](docs/benchmarks/failures.md#the-loss-of-a-busy-node)**:"
+            f" after one of three nodes at {ours['load']} load is killed, {ours['people']} people need"
             f" {ours['everybody back']} to negotiate all tracks. With LiveKit's client, {livekit['people']} people at"
             f" {livekit['load']} load need {livekit['everybody back']}. Each event loop has a tenth of a core, and no media"
             " packets flow."

@@ -54,8 +54,8 @@ def test_readme_names_a_loss_for_a_lower_rate_or_a_higher_cost(tmp_path: Path, m
     (tmp_path / "benchmarks.md").write_text(
         "<!-- work -->\n"
         "|  | Palaver | baseline | ratio |\n"
-        "| joins, one core | 4 | Other: 1 | 4.00 |\n"
-        "|  |  | Rival: 2 | 2.00 (1.90 to 2.10) |\n"
+        "| joins, one core | 4 | Other: 1 | 4.0 |\n"
+        "|  |  | Rival: 2 | 2.0 (1.9 to 2.1) |\n"
         "| joins, four cores | 1 | Rival: 2 | 0.50 |\n"
         "| joins, three nodes | 1 | Rival: none |  |\n"
         "<!-- /work -->"
@@ -66,7 +66,7 @@ def test_readme_names_a_loss_for_a_lower_rate_or_a_higher_cost(tmp_path: Path, m
         return headlines.Quantity("joins", "work", label, "Rival", unit).describe_loss()
 
     assert loss("joins", headlines.RATE) == "joins (down to 0.50 times Rival's rate)"
-    assert loss("one core", headlines.CPU) == "joins (2.00 times Rival's CPU time)"
+    assert loss("one core", headlines.CPU) == "joins (2.0 times Rival's CPU time)"
     assert loss("one core", headlines.RATE) == loss("four cores", headlines.CPU) == ""
 
 

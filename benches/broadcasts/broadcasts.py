@@ -13,7 +13,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
-from statistics import geometric_mean, median, quantiles
+from statistics import median, quantiles
 from typing import Final, NamedTuple
 
 from benches.broadcasts.broadcast_distance import NetworkPath, obstacle, throughput
@@ -26,11 +26,11 @@ from benches.common.page import (
     check_bars,
     check_condition,
     describe_origin,
-    format_ratio,
     options,
     report,
     row_with_verdict,
 )
+from benches.common.ratio import Ratio
 
 MEMBERS: Final = 5
 ZENOH: Final = "Zenoh with TLS"
@@ -98,11 +98,10 @@ def measure_cost(amount: WorkAmount) -> Iterator[Row]:
             our_runs, *rival_runs = zip(*rounds, strict=True)
             cost, rate = median(run.delivery_cost for run in our_runs), median(run.rate for run in our_runs)
             for name, runs in zip(rivals, rival_runs, strict=True):
-                ratios = [run.cost / theirs.cost for run, theirs in zip(our_runs, runs, strict=True)]
-                baseline = f"{name}: {median(run.delivery_cost for run in runs):,.1f} µs"
-                ratio = format_ratio(geometric_mean(ratios), (min(ratios), max(ratios)))
-                check = check_bars(geometric_mean(ratios), bars if name == ZENOH else None)
-                yield Row(f"CPU per delivery of {label}", f"{cost:,.1f} µs", baseline, ratio, check)
+                ratio = Ratio([run.delivery_cost for run in our_runs], [run.delivery_cost for run in runs])
+                baseline = f"{name}: {median(ratio.baseline):,.1f} µs"
+                check = check_bars(ratio.value, bars if name == ZENOH else None)
+                yield Row(f"CPU per delivery of {label}", f"{cost:,.1f} µs", baseline, str(ratio), check)
             yield Row(f"… messages of {label} a second", f"{rate:,.0f} ({rate * size / 1e6:,.0f} MB/s)")
 
 

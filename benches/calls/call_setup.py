@@ -21,12 +21,12 @@ from io import StringIO
 from itertools import count
 from multiprocessing.connection import Connection
 from pathlib import Path
-from statistics import median
 from typing import Final, NamedTuple, TypeVar
 
 from benches.common.gateway_tls import issue_certificate
 from benches.common.loaded_node import ADMIN_API, print_progress
-from benches.common.page import Check, check_bars, format_ratio, options, print_results
+from benches.common.page import Check, check_bars, options, print_results
+from benches.common.ratio import Ratio, format_ratio
 from benches.program import WorkMissing
 from harness.process import NodeProcess, serving_process
 from harness.raw_client import connected_client
@@ -196,10 +196,10 @@ def cost_row(nodes: Sequence[MeasuredNode], protocol: str, size: int, rounds: in
     if not others or isinstance(others[0], str):
         return CallRow((*cells, "".join(map(str, others)), ""))
     earlier = middle(others[0])
-    ratio = median(own.total / other.total for own, other in zip(costs, others[0], strict=True))
+    ratio = Ratio([own.total for own in costs], [other.total for other in others[0]])
     baseline = f"{format_ms(earlier.loop)} + {format_ms(earlier.media)}, {earlier.offers:,} offers"
     bars = BARS.get((size, protocol)) if nodes[1].version == "0.3.0" else None
-    return CallRow((*cells, f"{nodes[1].version}: {baseline}", format_ratio(ratio)), check_bars(ratio, bars))
+    return CallRow((*cells, f"{nodes[1].version}: {baseline}", str(ratio)), check_bars(ratio.value, bars))
 
 
 def wait_row(nodes: Sequence[MeasuredNode], protocol: str, size: int) -> CallRow:

@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, ExitStack
 from functools import partial
 from pathlib import Path
-from statistics import geometric_mean, median
+from statistics import median
 from typing import Final, NamedTuple
 
 import uvloop
@@ -29,11 +29,11 @@ from benches.common.page import (
     add_part_options,
     check_bars,
     describe_origin,
-    format_ratio,
     options,
     report,
 )
 from benches.common.pairs import LOAD_CORE
+from benches.common.ratio import Ratio
 from benches.media.compare_media import CALLERS, KIB, VIDEO_BITRATE
 from benches.media.media_bookkeeping import media_thread_seconds
 from benches.media.media_callers import Callers, PacketCounts
@@ -139,9 +139,9 @@ class CallingNode:
 
 
 def cost_row(what: str, ours: list[float], name: str, theirs: list[float], bars: tuple[float, float] | None) -> Row:
-    ratio = geometric_mean(own / other for own, other in zip(ours, theirs, strict=True))
+    ratio = Ratio(ours, theirs)
     baseline = f"{name}: {median(theirs):.1f} µs"
-    return Row(what, f"{median(ours):.1f} µs", baseline, format_ratio(ratio), check_bars(ratio, bars))
+    return Row(what, f"{median(ours):.1f} µs", baseline, str(ratio), check_bars(ratio.value, bars))
 
 
 async def audio_calls(stack: AsyncExitStack, program: Path, size: BenchSize) -> AsyncIterator[Row]:

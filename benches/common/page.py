@@ -147,12 +147,6 @@ def row_with_verdict(what: str, figure: float, form: str, bar: float, goal: floa
     return Row(what, format(figure, form) + more, check=check_bars(figure, (bar, goal)))
 
 
-def format_ratio(ratio: float, spread: tuple[float, float] | None = None) -> str:
-    """Format a ratio with at least two significant digits, followed by its spread."""
-    text = f"{ratio:#.2g}" if 0 < ratio < 0.1 else f"{ratio:.2f}"
-    return f"{text} ({spread[0]:.2f} to {spread[1]:.2f})" if spread else text
-
-
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     """Return a table in Markdown without a final line break."""
     first, *others = ("| " + " | ".join(cells) + " |" for cells in [head, *rows])

@@ -1,15 +1,12 @@
 """Comparison of servers in alternating bursts: the cost of a message for each, and the certainty of the ratio.
 
 Both servers keep running with all clients connected. A pair is a burst of some tenths of a second on each server, back to back,
-in alternating order. The ratio is calculated for each pair, so a condition of the machine that lasts longer than a second
+in alternating order. So a condition of the machine that lasts longer than a second
 (clock rate, other virtual machines, caches) affects both figures. A pair is ignored if other processes used more than
 `MAX_FOREIGN_SHARE` of a core. More than two servers take turns in rounds, and any two bursts of a round form a pair.
 
 Some conditions last as long as a process, such as its memory layout and the result of a just-in-time compiler. So all servers
 are restarted several times (Kalibera and Jones, "Rigorous benchmarking in reasonable time", 2013, § 4).
-
-The result is the geometric mean of all pairs that count, with their quartiles. A median would be less stable: a virtual machine
-can change its speed for minutes, and if half of the pairs fall into either phase, the median jumps between the two.
 """
 
 from __future__ import annotations
@@ -17,11 +14,12 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
-from statistics import geometric_mean, median, quantiles
+from statistics import median
 from typing import Final, NamedTuple, Protocol
 
+from benches.common.ratio import Ratio
 from benches.program import WorkMissing
 from palaver.bench.load_test import LoadGeneratorReport, LoadTestRun, RunMeasurement
 from palaver.bench.plan import PhaseDurations
@@ -112,32 +110,16 @@ class Outcome(NamedTuple):
         return sum(pair.quiet for pair in self.pairs) < MIN_QUIET_PAIRS
 
     @property
-    def ratio(self) -> float:
-        return geometric_mean(pair.ratio for pair in self.counted)
-
-    @property
-    def spread(self) -> tuple[float, float]:
-        """Quartiles of the ratio."""
-        return quartiles([pair.ratio for pair in self.counted])
+    def ratio(self) -> Ratio:
+        return Ratio([pair.ours.cost for pair in self.counted], [pair.theirs.cost for pair in self.counted])
 
     @property
     def ours(self) -> float:
-        return median_cost([pair.ours for pair in self.pairs])
+        return median(self.ratio.ours)
 
     @property
     def theirs(self) -> float:
-        return median_cost([pair.theirs for pair in self.pairs])
-
-
-def median_cost(bursts: Sequence[Burst]) -> float:
-    """Return the median cost of one server's quiet bursts, or of all its bursts if too few were quiet."""
-    quiet = [burst for burst in bursts if burst.quiet]
-    return median(burst.cost for burst in (quiet if len(quiet) >= MIN_QUIET_PAIRS else bursts))
-
-
-def quartiles(values: Sequence[float]) -> tuple[float, float]:
-    first, _, third = quantiles(values, n=4, method="inclusive") if len(values) > 1 else (values[0],) * 3
-    return first, third
+        return median(self.ratio.baseline)
 
 
 def other_processes_ticks(known: Collection[int]) -> dict[int, int]:

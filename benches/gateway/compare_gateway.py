@@ -24,7 +24,7 @@ from msgspec.structs import replace
 
 from benches.common.gateway_tls import issue_certificate
 from benches.common.loaded_node import LoadedNode, print_progress
-from benches.common.page import Row, check_bars, format_ratio, options, print_results
+from benches.common.page import Row, check_bars, options, print_results
 from benches.common.pairs import (
     FULL,
     LOAD_CORE,
@@ -226,8 +226,8 @@ def print_pair(row: Comparison, pair: Pair) -> None:
 
 
 def table_row(row: Comparison, outcome: Outcome) -> Row:
-    check = check_bars(outcome.ratio, row.at_most)
-    ratio = format_ratio(outcome.ratio, outcome.spread) + (", noisy" if outcome.noisy else "")
+    check = check_bars(outcome.ratio.value, row.at_most)
+    ratio = str(outcome.ratio) + (", noisy" if outcome.noisy else "")
     figures = f"{outcome.ours:.1f} µs", f"{row.rival}: {outcome.theirs:.1f} µs"
     return Row(row.label, *figures, ratio, check)
 

@@ -11,8 +11,9 @@ from statistics import median
 from typing import Any, NamedTuple
 
 from benches.common.loaded_node import LoadedNode, print_progress
-from benches.common.page import Row, check_bars, format_ratio
+from benches.common.page import Row, check_bars
 from benches.common.pairs import LOAD_CORE, Burst, MeasuredServer, Pair
+from benches.common.ratio import format_ratio
 from benches.gateway.gateway_rivals import RIVALS, serve
 from benches.gateway.gateway_wires import rival_plan
 from benches.program import WorkMissing

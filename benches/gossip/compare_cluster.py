@@ -21,7 +21,8 @@ from io import StringIO
 from statistics import median
 from typing import NamedTuple
 
-from benches.common.page import Row, Section, describe_origin, format_ratio, options, report
+from benches.common.page import Row, Section, describe_origin, options, report
+from benches.common.ratio import format_ratio
 from benches.gossip.cluster_sides import CLUSTERS, ClusterUnderTest, serf_program
 from benches.program import Skipped
 from harness.host_network import missing_requirement

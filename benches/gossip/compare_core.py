@@ -26,12 +26,12 @@ from benches.common.page import (
     add_part_options,
     check_condition,
     describe_origin,
-    format_ratio,
     options,
     print_results,
     report,
     table,
 )
+from benches.common.ratio import format_ratio
 from benches.gossip.compare_map import measure_map
 from benches.program import Skipped, install
 

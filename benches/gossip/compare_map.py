@@ -17,7 +17,8 @@ from pathlib import Path
 from statistics import median
 from typing import Final, NamedTuple
 
-from benches.common.page import ROOT, Row, Section, check_bars, describe_origin, format_ratio
+from benches.common.page import ROOT, Row, Section, check_bars, describe_origin
+from benches.common.ratio import Ratio
 from benches.program import Skipped, WorkMissing, install
 
 MEMBERS: Final = 10
@@ -155,15 +156,9 @@ def describe(workload: Workload, ours: Sequence[Cost], theirs: Sequence[Cost] = 
     for index, (what, form, bars) in enumerate(figures):
         figure = median(cost[index] for cost in ours)
         if theirs:
-            baseline = median(cost[index] for cost in theirs)
-            ratio = figure / baseline
-            yield Row(
-                what,
-                form.format(figure),
-                f"chitchat: {form.format(baseline)}",
-                format_ratio(ratio),
-                check_bars(ratio, bars),
-            )
+            ratio = Ratio([cost[index] for cost in ours], [cost[index] for cost in theirs])
+            baseline = f"chitchat: {form.format(median(ratio.baseline))}"
+            yield Row(what, form.format(figure), baseline, str(ratio), check_bars(ratio.value, bars))
         else:
             yield Row(what, form.format(figure))
 

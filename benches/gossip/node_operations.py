@@ -17,7 +17,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from benches.common.page import ROOT, Row, check_bars, format_ratio, options, print_results
+from benches.common.page import ROOT, Row, check_bars, options, print_results
+from benches.common.ratio import format_ratio
 from benches.program import WorkMissing
 from palaver.core import KeyManager, NodeRecord, ProductionNode, Status
 

@@ -19,9 +19,8 @@ import time
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, nullcontext
 from functools import partial
-from operator import truediv
 from pathlib import Path
-from statistics import geometric_mean, median
+from statistics import median
 from typing import Final, NamedTuple
 
 import uvloop
@@ -34,12 +33,12 @@ from benches.common.page import (
     add_part_options,
     check_bars,
     describe_origin,
-    format_ratio,
     options,
     report,
     row_with_verdict,
 )
 from benches.common.pairs import LOAD_CORE
+from benches.common.ratio import Ratio, format_ratio
 from benches.common.server import SERVER_CORE
 from benches.media.media_bookkeeping import join_costs, packet_cost
 from benches.media.media_callers import Callers, ReceivedVideo, Refused, dropped_datagrams
@@ -272,10 +271,8 @@ async def earlier_release(bench: Bench, python: Path) -> AsyncIterator[Row]:
             for side in (*sides, *reversed(sides)) * extent.rounds:
                 costs[side].append((await side.burst(extent.burst, extent.warm_up, size, VIDEO_BITRATE)).cost)
             now, before = costs.values()
-            ratios = sorted(map(truediv, now, before))
-            ratio = format_ratio(median(ratios), (ratios[1], ratios[-2]) if len(ratios) > 2 else None)
             baseline = f"earlier release: {median(before):.1f} µs"
-            yield Row(f"CPU per packet, {size} receivers", f"{median(now):.1f} µs", baseline, ratio)
+            yield Row(f"CPU per packet, {size} receivers", f"{median(now):.1f} µs", baseline, str(Ratio(now, before)))
 
 
 async def audience(bench: Bench) -> AsyncIterator[Row]:
@@ -334,9 +331,10 @@ def cost_rows(size: int, bursts: Mapping[str, list[BurstResult]], floors: list[f
     row = Row(f"CPU per packet, {size} receivers", f"{median(ours):.1f} µs{describe_loss(bursts[OURS])}")
 
     def beside(name: str, costs: list[float], loss: str, bars: tuple[float, float]) -> Row:
-        ratio = geometric_mean(own / other for own, other in zip(ours, costs, strict=True))
-        baseline, check = f"{name}: {median(costs):.1f} µs{loss}", check_bars(ratio, bars if size >= 100 else None)
-        return row._replace(baseline=baseline, ratio=format_ratio(ratio), check=check)
+        ratio = Ratio(ours, costs)
+        baseline = f"{name}: {median(costs):.1f} µs{loss}"
+        check = check_bars(ratio.value, bars if size >= 100 else None)
+        return row._replace(baseline=baseline, ratio=str(ratio), check=check)
 
     yield beside("kernel floor", floors, "", (2.0, 1.5))
     for name, theirs in bursts.items():

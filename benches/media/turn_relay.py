@@ -29,7 +29,8 @@ from typing import Any, Final, NamedTuple
 from aioice import stun
 
 from benches.common.gateway_tls import HOST, Certificate, issue_certificate
-from benches.common.page import Row, Section, check_condition, describe_origin, format_ratio, options, report
+from benches.common.page import Row, Section, check_condition, describe_origin, options, report
+from benches.common.ratio import Ratio
 from benches.common.server import SERVER_CORE, Server
 from harness.ports import free_port
 from harness.waiting import TIMEOUT_SECONDS
@@ -223,13 +224,13 @@ def compare(certificate: Certificate, traffic: Traffic, has_tls: bool, rounds: i
             sides.append((relay, clients))
         pairs = [[measure(*side, engine, traffic, seconds) for side in sides] for _ in range(rounds)]
     ours, theirs = (median(times) * 1e6 for times in zip(*pairs, strict=True))
-    ratios = [our_time / their_time for our_time, their_time in pairs]
+    ratio = Ratio(*zip(*pairs, strict=True))
     return Row(
         f"{traffic.name}, {'TLS' if has_tls else 'UDP'}",
         f"{ours:.1f} µs",
         f"{theirs:.1f} µs",
-        format_ratio(median(ratios), (min(ratios), max(ratios))),
-        check_condition("≤ 1", median(ratios) <= 1),
+        str(ratio),
+        check_condition("≤ 1", ratio.value <= 1),
     )
 
 

@@ -21,7 +21,8 @@ from typing import Final, NamedTuple
 
 import av
 
-from benches.common.page import Check, Section, check_condition, describe_origin, format_ratio, options, report
+from benches.common.page import Check, Section, check_condition, describe_origin, options, report
+from benches.common.ratio import format_ratio
 from benches.networks.impaired_senders import SENDERS
 from benches.networks.leg_measurements import (
     CONDITIONS,

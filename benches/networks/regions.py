@@ -24,7 +24,8 @@ from typing import Final, NamedTuple
 from playwright.async_api import Browser
 
 from benches.common.loaded_node import print_progress
-from benches.common.page import ROOT, Row, format_ratio, options, print_results
+from benches.common.page import ROOT, Row, options, print_results
+from benches.common.ratio import format_ratio
 from benches.media.media_callers import Callers
 from benches.media.media_doors import PalaverSignaling
 from benches.media.media_floor import AUDIO_PACKETS_PER_SECOND, FRAMES, packets_per_frame
@@ -285,7 +286,8 @@ async def measure_traffic(setup: Setup) -> Rows:
                 ratio = between / published
                 rows += [
                     Row(
-                        f"30 viewers at three nodes, {description}: bytes between two nodes ÷ the track", f"{ratio:.2f}"
+                        f"30 viewers at three nodes, {description}: bytes between two nodes ÷ the track",
+                        format_ratio(ratio),
                     ),
                     Row(
                         "… viewers who use their own node", f"{running.viewers_at_own_node()} of {len(running.viewers)}"

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from benches.common.cpu_quota import CpuQuota
 from benches.common.loaded_node import print_progress
 from benches.common.page import check_condition
+from benches.common.ratio import format_ratio
 from benches.overload.overload_lab import CALL_SIZE, CLIENTS, Crowd, Monitor, Node, Result, Setup, ShortCall, door_flags
 
 CORES: Final = 0.1
@@ -138,7 +139,7 @@ class RushedNode:
         cells = (
             factor + suffix,
             f"{capacity * CALL_SIZE:.1f}",
-            f"{share:.2f}",
+            format_ratio(share),
             f"{median(setup_seconds(call, end) for call in served):.1f} s" if served else "",
             f"{presence.disconnected}, {presence.seats_lost}",
             presence.chat_wait,

@@ -43,12 +43,18 @@ GeneratorProcess.register("load_run", _start_run)
 
 
 class CallLoad:
-    """Calls that run from `join` until `leave`. Each `measure` observes them for `seconds`."""
+    """Calls that run from `join` until `leave`. Each `measure` observes them for `seconds`.
 
-    def __init__(self, stack: ExitStack, node: LoadedNode, calls: CallsStage, seconds: float) -> None:
+    `other_hosts` are the addresses of further nodes with the same port, over which the people are spread.
+    """
+
+    def __init__(
+        self, stack: ExitStack, node: LoadedNode, calls: CallsStage, seconds: float, other_hosts: tuple[str, ...] = ()
+    ) -> None:
         self.people = 0
         """Number of people who have been prepared."""
         self._stack, self._node, self._calls = stack, node, calls
+        self._other_hosts = other_hosts
         self._timing = PhaseDurations(connect=900, settle=0, warm_up=0, measure=seconds, drain=15, rounds=True)
         self._runs: list[LoadRun] = []
         self._plans: list[tuple[GeneratorProcess, Plan]] = []
@@ -64,7 +70,7 @@ class CallLoad:
                 for index, client in enumerate(plan.clients, first)
             )
             process = self._stack.enter_context(GeneratorProcess(ctx=multiprocessing.get_context("spawn")))
-            self._plans.append((process, replace(plan, clients=clients)))
+            self._plans.append((process, replace(plan, clients=clients, other_hosts=self._other_hosts)))
         self.people = total
 
     def join(self) -> None:

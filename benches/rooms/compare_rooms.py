@@ -32,22 +32,29 @@ from benches.common.page import (
     add_part_options,
     check_bars,
     describe_origin,
-    format_ratio,
     options,
     report,
     row_with_verdict,
 )
 from benches.common.pairs import LOAD_CORE, MIN_QUIET_PAIRS, TIMING, Effort, MeasuredServer, Outcome, measure
 from benches.common.pairs import QUICK as QUICK_EFFORT
+from benches.common.ratio import format_ratio
 from benches.gateway.scaling import AUDIENCE_SIZE_SECONDS, compare_room_sizes, compare_workers
+from benches.overload.overload_lab import wait_until_linked
+from benches.program import WorkMissing
+from benches.rooms.call_load import CallLoad
 from benches.rooms.room_nodes import LoadedCluster, RedirectServer
 from benches.rooms.room_seats import RoomClient, connect_all
 from harness.operator import metrics
+from harness.ports import free_port
+from harness.waiting import poll_until
 from palaver.bench.load_test import LoadTestRun, raise_file_limit
-from palaver.bench.scenario import JoinsStage, RelayStage, Scenario
+from palaver.bench.results import latency_of
+from palaver.bench.scenario import CallsStage, JoinsStage, RelayStage, Scenario
 from palaver.bench.server_process import ServerProcess
 
 T = TypeVar("T")
+HOSTS: Final = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 ROOM_SIZE = 10
 EVENTS_PER_ROOM = 5
 """Number of events in each room. One of them is in flight when the node is killed."""
@@ -67,7 +74,7 @@ class WorkAmount(NamedTuple):
     audience_seconds: float = AUDIENCE_SIZE_SECONDS
 
 
-QUICK: Final = WorkAmount(QUICK_EFFORT, 30, 1.0, (60, 3), 1.0)
+QUICK: Final = WorkAmount(QUICK_EFFORT, 40, 1.0, (60, 3), 1.0)
 
 
 # --- a node fails ---
@@ -94,6 +101,8 @@ FAILURES: Final = (
 class Outage(NamedTuple):
     pauses: list[float]
     """Time from the failure to the reply to each client's next request, in seconds."""
+    client_seconds: float
+    """CPU time of all clients during the longest pause."""
     lost: int
     duplicated: int
 
@@ -120,8 +129,9 @@ async def measure_outage(nodes: LoadedCluster, failure: Failure, clients: int) -
     speaking = asyncio.create_task(speak(EVENTS_PER_ROOM - 2))
     await asyncio.sleep(0)
     os.kill(nodes.all[-1].pid, failure.cause)
-    began = time.monotonic()
+    began, cpu_before = time.monotonic(), time.process_time()
     pauses = [at - began for at in await asyncio.gather(*(each.ask() for each in seats))]
+    client_seconds = time.process_time() - cpu_before
     await speaking
     await speak(EVENTS_PER_ROOM - 1)
     words = [(each, f"{each.room}-{word}") for each in seats if each not in speakers for word in range(EVENTS_PER_ROOM)]
@@ -129,10 +139,40 @@ async def measure_outage(nodes: LoadedCluster, failure: Failure, clients: int) -
     for each in seats:
         each.close()
     lost = sum(word not in each.heard for each, word in words)
-    return Outage(pauses, lost, sum(each.heard[word] > 1 for each, word in words))
+    return Outage(pauses, client_seconds, lost, sum(each.heard[word] > 1 for each, word in words))
+
+
+def pause_row(what: str, p99: float, typical: float, client_seconds: float, bars: tuple[float, float]) -> Row:
+    more = f" s (median {typical:.2f} s; CPU time of the clients {client_seconds:.2f} s)"
+    return row_with_verdict(f"{what}, p99", p99, ".2f", *bars, more)
+
+
+def measure_resumes(amount: WorkAmount) -> Row:
+    """Kill one of three nodes with people in calls. The clients are native, because TLS handshakes in Python would dominate."""
+    calls = CallsStage(sessions=amount.seats * len(HOSTS))
+    with ExitStack() as stack:
+        nodes = LoadedCluster(stack, 0, "--port", str(free_port()), tls=True)
+        for host in HOSTS:
+            nodes.start("--set", f"gateway.host={host}")
+        wait_until_linked([node.where["http"] for node in nodes.all])
+        load = CallLoad(stack, nodes.all[0], calls, seconds=1, other_hosts=HOSTS[1:])
+        load.prepare(calls.sessions)
+        load.join()
+        load.measure()
+        cpu_before = load.count("cpu")
+        os.kill(nodes.all[-1].pid, signal.SIGKILL)
+        poll_until(lambda: load.count("closed") >= amount.seats and load.count("ready") == calls.sessions)
+        client_seconds = (load.count("cpu") - cpu_before) / 1e9
+        (found,) = load.measure()
+        load.leave()
+    if found.anew or not (pauses := latency_of(found.pauses)):
+        raise WorkMissing(f"{found.anew:,} people have lost their seats")
+    what = "home killed: time until sessions resume"
+    return pause_row(what, pauses.p99 / 1000, pauses.p50 / 1000, client_seconds, (2.0, 1.0))
 
 
 def measure_killed_node(amount: WorkAmount) -> Iterator[Row]:
+    yield measure_resumes(amount)
     wrong = events = 0
     for failure in FAILURES:
         with ExitStack() as stack:
@@ -144,8 +184,11 @@ def measure_killed_node(amount: WorkAmount) -> Iterator[Row]:
             wrong += found.lost + found.duplicated
             events += (amount.seats - amount.seats // ROOM_SIZE) * EVENTS_PER_ROOM
         pauses = sorted(found.pauses)
-        p99, more = pauses[len(pauses) * 99 // 100], f" s (median {median(pauses):.2f} s)"
-        yield row_with_verdict(f"{failure.what}: pause of requests, p99", p99, ".2f", *failure.bars, more)
+        p99 = pauses[len(pauses) * 99 // 100]
+        row = pause_row(f"{failure.what}: pause of requests", p99, median(pauses), found.client_seconds, failure.bars)
+        yield row._replace(
+            is_published=2 not in failure.homes
+        )  # after a lost home, these clients mostly wait for themselves
     yield row_with_verdict("events lost or duplicated by the kills", wrong, "d", 0, 0, f" of {events:,}")
 
 
@@ -199,7 +242,7 @@ def compare_cost(work: Workload, amount: WorkAmount) -> Iterator[Row]:
 
 
 def cost_row(what: str, baseline: str, outcome: Outcome, bar: float, goal: float) -> Row:
-    ratio, check = format_ratio(outcome.ratio, outcome.spread), check_bars(outcome.ratio, (bar, goal))
+    ratio, check = str(outcome.ratio), check_bars(outcome.ratio.value, (bar, goal))
     return Row(what, f"{outcome.ours:,.0f} µs", baseline, ratio, check)
 
 

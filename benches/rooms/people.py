@@ -21,7 +21,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from statistics import geometric_mean, median
+from statistics import median
 from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
@@ -34,11 +34,11 @@ from benches.common.page import (
     check_bars,
     check_condition,
     describe_origin,
-    format_ratio,
     options,
     report,
 )
 from benches.common.pairs import LOAD_CORE, describe_losses
+from benches.common.ratio import Ratio
 from benches.common.server import PEERS, SERVER_CORE
 from benches.media.media_doors import NATIVE
 from benches.overload.overload_lab import wait_until_linked
@@ -169,12 +169,12 @@ def cost_rows(part: Part, ours: Sequence[Costs], earlier: Sequence[Costs]) -> It
         row = Row(what, f"{median(own):,.{digits}f} µs")
         yield row
         if other:
-            ratios = [new / old for new, old in zip(own, other, strict=True)]
+            ratio = Ratio(own, other)
             yield row._replace(
                 is_published=False,
                 baseline=f"earlier release: {median(other):,.{digits}f} µs",
-                ratio=format_ratio(geometric_mean(ratios), (min(ratios), max(ratios)) if len(ratios) > 1 else None),
-                check=check_bars(geometric_mean(ratios), part.bars if phase == "staying" else None),
+                ratio=str(ratio),
+                check=check_bars(ratio.value, part.bars if phase == "staying" else None),
             )
     if "leaving" in part.phases:
         micros = median(costs.staying + (costs.joining + costs.leaving) / CALL_SECONDS for costs in ours)

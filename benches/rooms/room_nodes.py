@@ -40,10 +40,10 @@ class LoadedCluster:
         for _ in range(size):
             self.start()
 
-    def start(self) -> LoadedNode:
+    def start(self, *flags: str) -> LoadedNode:
         seeds = ("--join", self.all[0].where["gossip"]) if self.all else ()
         log = PEERS / f"palaver-{len(self.all)}.log"
-        node = LoadedNode(self._stack, *self._flags, *seeds, log=log, tls=self.has_tls)
+        node = LoadedNode(self._stack, *self._flags, *flags, *seeds, log=log, tls=self.has_tls)
         self.all.append(node)
         return node
 

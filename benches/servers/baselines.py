@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
-from statistics import geometric_mean, median
+from statistics import median, quantiles
 from typing import Final, NamedTuple
 
 import uvloop
@@ -25,7 +25,8 @@ from benches.calls.call_setup import fill, measured_node
 from benches.common.loaded_node import print_progress
 from benches.common.page import table
 from benches.common.pairs import QUICK as QUICK_EFFORT
-from benches.common.pairs import Effort, quartiles
+from benches.common.pairs import Effort
+from benches.common.ratio import Ratio, format_ratio
 from benches.gateway.compare_gateway import FANOUT, JOIN, PLAIN, RELAY, Comparison, measure_life
 from benches.gateway.gateway_rivals import install_rivals
 from benches.gateway.scaling import AUDIENCE_SIZE_SECONDS, compare_room_sizes, compare_workers
@@ -107,27 +108,24 @@ class BaselineFigure(NamedTuple):
         return f"{cost:.0f} bytes" if self.is_size else format_figure(cost * 1e3)
 
     @property
-    def ratios(self) -> list[float]:
-        return [pair.ours / pair.baseline for pair in self.pairs]
-
-    @property
-    def ratio(self) -> float:
-        return geometric_mean(self.ratios)
+    def ratio(self) -> Ratio:
+        return Ratio(*zip(*self.pairs, strict=True))
 
     @property
     def is_certain(self) -> bool:
-        low, high = quartiles(self.ratios)
-        return len(self.pairs) >= MIN_PAIRS and high <= MAX_SPREAD * low
+        if len(self.pairs) < MIN_PAIRS:
+            return False
+        low, _, high = quantiles(self.ratio.rounds, n=4, method="inclusive")
+        return high <= MAX_SPREAD * low
 
     def cells(self) -> list[str]:
         """Return the row of the table."""
-        low, high = quartiles(self.ratios)
         return [
             self.what,
             self.format_cost(median(pair.ours for pair in self.pairs)),
             f"{self.format_cost(median(pair.baseline for pair in self.pairs))}, {self.baseline}",
-            f"{self.ratio:.2g} ×",
-            f"{low:.2g} to {high:.2g}",
+            f"{format_ratio(self.ratio.value)} ×",
+            self.ratio.range_text,
             "" if self.is_certain else "**uncertain**",
         ]
 
@@ -308,19 +306,19 @@ def measure_all(callers: Path, amount: WorkAmount, skipped: Skipped) -> Iterator
 
 
 def draw_chart(figures: list[BaselineFigure], head: str, file: Path) -> None:
-    """Draw the ratios with their quartiles on a logarithmic axis."""
+    """Draw the ratios with their ranges on a logarithmic axis."""
     chart = Chart(figsize=(10, 1.2 + 0.7 * len(figures)), layout="constrained", dpi=120)
     axes = chart.subplots()
     for place, figure in enumerate(reversed(figures)):
-        low, high = quartiles(figure.ratios)
-        axes.barh(place, figure.ratio - 1, left=1, color="#0072b2" if figure.is_certain else "#999999")
+        ratio, low, high = figure.ratio.value, min(figure.ratio.rounds), max(figure.ratio.rounds)
+        axes.barh(place, ratio - 1, left=1, color="#0072b2" if figure.is_certain else "#999999")
         axes.plot([low, high], [place, place], color="black")
-        axes.annotate(f" {figure.ratio:.2g} × ", (max(1, high), place), va="center")
+        axes.annotate(f" {format_ratio(ratio)} × ", (max(1, high), place), va="center")
     axes.set_yticks(range(len(figures)), [f"{figure.what}\n÷ {figure.baseline}" for figure in reversed(figures)])
     axes.axvline(1, color="black")
     axes.set(
         xscale="log",
-        xlabel="cost of Palaver ÷ that of the baseline (black: quartiles; grey: uncertain)",
+        xlabel="cost of Palaver ÷ that of the baseline (black: range of the rounds; grey: uncertain)",
     )
     axes.xaxis.set_major_formatter("{x:g}")
     axes.margins(x=0.15)
@@ -342,5 +340,5 @@ def describe(figures: list[BaselineFigure], skipped: Skipped) -> str:
         )
     if skipped:
         notes.append(str(skipped))
-    rows = table(["", "Palaver", "baseline", "ratio", "quartiles", ""], [figure.cells() for figure in figures])
+    rows = table(["", "Palaver", "baseline", "ratio", "range", ""], [figure.cells() for figure in figures])
     return "\n\n".join([rows, *notes])

@@ -7,7 +7,8 @@ from math import inf
 from statistics import median
 from typing import Final, NamedTuple
 
-from benches.common.page import Check, Row, check_bars, format_ratio
+from benches.common.page import Check, Row, check_bars
+from benches.common.ratio import Ratio
 from benches.servers.load_curve import BOUNDS_MS, Curve, highest_within
 
 NODE, WORKERS, CLUSTER = "one node", "four workers", "three nodes"
@@ -88,8 +89,8 @@ class Series(NamedTuple):
         own, other = self.values[ours], self.values[baseline]
         if not own or min(other, default=0) <= 0:  # a few sessions may need no additional memory
             return "", Check()
-        ratio, rounds = three_digits(own) / three_digits(other), [a / b for a, b in zip(own, other, strict=True)]
-        return format_ratio(ratio, (min(rounds), max(rounds)) if len(rounds) > 1 else None), check_bars(ratio, bars)
+        ratio = Ratio(own, other)
+        return str(ratio), check_bars(ratio.value, bars)
 
     def beside_rival(self, title: str, ours: str, rival: str, bars: Bars = None) -> Iterator[Row]:
         """Yield the row of a measured deployment, for a table with a column for its rival."""

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from statistics import geometric_mean, median
+from statistics import median
 from typing import NamedTuple
 
-from benches.common.page import Row, check_bars, format_ratio
-from benches.common.pairs import quartiles
+from benches.common.page import Row, check_bars
+from benches.common.ratio import Ratio
 
 PALAVER, EARLIER = "Palaver", "earlier release"
 """Names of the servers that are nodes."""
@@ -31,14 +31,14 @@ class Figure(NamedTuple):
     def text(self, server: str) -> str:
         return self.form.format(self.summary(self.values[server]))
 
-    def ratios(self, other: str) -> list[float]:
-        """Return Palaver's value divided by that of another server, for each round. Extreme values have only one ratio."""
+    def ratio(self, other: str) -> Ratio | None:
+        """Return the ratio to another server, if there is one. Extreme values are compared without their rounds."""
         ours, theirs = self.values[PALAVER], self.values[other]
         if self.summary is not median:
-            return [self.summary(ours) / self.summary(theirs)]
+            return Ratio([self.summary(ours)], [self.summary(theirs)])
         if min(*ours, *theirs) <= 0:  # a few sessions may need no additional memory
-            return []
-        return [own / their for own, their in zip(ours, theirs, strict=True)]
+            return None
+        return Ratio(ours, theirs)
 
     def rows(self) -> Iterator[Row]:
         """Yield a row for each other server. The manual describes only this release, so it omits the earlier one."""
@@ -48,8 +48,7 @@ class Figure(NamedTuple):
         for other in others:
             is_published = self.is_published and other != EARLIER
             row = Row(self.what, self.text(PALAVER), f"{other}: {self.text(other)}", is_published=is_published)
-            if ratios := self.ratios(other):
-                ratio, bars = geometric_mean(ratios), self.earlier_bars if other == EARLIER else self.bars
-                spread = quartiles(ratios) if len(ratios) > 1 else None
-                row = row._replace(ratio=format_ratio(ratio, spread), check=check_bars(ratio, bars))
+            if ratio := self.ratio(other):
+                bars = self.earlier_bars if other == EARLIER else self.bars
+                row = row._replace(ratio=str(ratio), check=check_bars(ratio.value, bars))
             yield row

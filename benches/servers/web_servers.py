@@ -15,14 +15,15 @@ import sysconfig
 from collections import defaultdict
 from contextlib import AsyncExitStack
 from pathlib import Path
-from statistics import geometric_mean, median
+from statistics import median
 from typing import Final, NamedTuple
 
 import uvloop
 from aiohttp import ClientSession, ClientWebSocketResponse
 
-from benches.common.page import ROOT, Row, Section, check_condition, describe_origin, format_ratio, options, report
-from benches.common.pairs import LOAD_CORE, quartiles
+from benches.common.page import ROOT, Row, Section, check_condition, describe_origin, options, report
+from benches.common.pairs import LOAD_CORE
+from benches.common.ratio import Ratio
 from benches.common.server import Server
 from benches.program import Skipped, WorkMissing
 from harness.ports import free_port
@@ -172,14 +173,14 @@ async def compare(workers: int, amount: WorkAmount) -> list[Row]:
                 step = -1 if turn % 2 else 1
                 pairs.append([await side.burst(method, amount.requests) for side in (ours, theirs)[::step]][::step])
             own, rival = zip(*pairs[1:], strict=True)  # the first pair warms up
-            ratios = [first / second for first, second in pairs[1:]]
+            ratio = Ratio(own, rival)
             rows.append(
                 Row(
                     f"{what}, {'one worker' if workers == 1 else 'four workers'}",
-                    f"{median(own):.0f} µs",
-                    f"python-socketio{' with Redis' * (workers > 1)}: {median(rival):.0f} µs",
-                    format_ratio(geometric_mean(ratios), quartiles(ratios)),
-                    check_condition(f"≤ {BAR}", geometric_mean(ratios) <= BAR),
+                    f"{median(own):,.0f} µs",
+                    f"python-socketio{' with Redis' * (workers > 1)}: {median(rival):,.0f} µs",
+                    str(ratio),
+                    check_condition(f"≤ {BAR}", ratio.value <= BAR),
                 )
             )
     return rows

@@ -53,9 +53,9 @@ def test_media_benchmark_has_no_cost_for_a_rival_that_loses_packets_and_fails_fo
     complete, lossy = ([BurstResult(cost=10, cores=1, arrived=share, p99=0)] for share in (1, 0.5))
     rows = cost_rows(500, {OURS: complete, "pion": lossy, "Janus": complete}, [5])
     assert [(row.baseline, row.ratio) for row in rows] == [
-        ("kernel floor: 5.0 µs", "2.00"),
+        ("kernel floor: 5.0 µs", "2.0"),
         ("pion: only 50% arrived", ""),
-        ("Janus: 10.0 µs", "1.00"),
+        ("Janus: 10.0 µs", "1.0"),
     ]
     with pytest.raises(WorkMissing, match="only 50%"):
         require_packets(OURS, lossy, is_strict=True)

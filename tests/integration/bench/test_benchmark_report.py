@@ -187,9 +187,9 @@ def test_machine_benchmark_compares_every_deployment_with_its_baselines_and_an_e
 @pytest.mark.parametrize(
     ("rival_delay_ms", "client_load", "cells", "note"),
     [
-        (99, 0.5, ("2,000", "500", "4.00"), ""),
+        (99, 0.5, ("2,000", "500", "4.0"), ""),
         (100, 0.5, ("2,000", "none", ""), ""),
-        (99, 0.95, ("2,000 ‡", "500", "4.00"), "‡ Possibly limited by the clients."),
+        (99, 0.95, ("2,000 ‡", "500", "4.0"), "‡ Possibly limited by the clients."),
     ],
 )
 def test_published_rate_is_the_highest_within_the_bound_and_is_marked_if_the_clients_were_busy(

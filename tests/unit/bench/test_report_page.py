@@ -11,6 +11,7 @@ import pytest
 
 from benches import all_tables, targets
 from benches.common import page
+from benches.common.ratio import Ratio, format_ratio
 from palaver.core import _native
 
 ROWS = [
@@ -155,3 +156,34 @@ def test_all_tables_are_measured_at_the_same_commit_and_machine() -> None:
     lines = re.findall(r"-->\n`make .*", manual)
     origins = [ORIGIN.search(line) for line in lines]
     assert len({origin and origin[1] for origin in origins}) == 1 and all(origins), lines
+
+
+@pytest.mark.parametrize(
+    ("ratio", "text"),
+    [
+        (0.00904, "0.0090"),
+        (0.5, "0.50"),
+        (0.996, "1.0"),
+        (1.33, "1.3"),
+        (9.97, "10"),
+        (48.04, "48"),
+        (123, "120"),
+        (0, "0"),
+    ],
+)
+def test_ratio_has_two_significant_digits(ratio: float, text: str) -> None:
+    assert format_ratio(ratio) == text
+
+
+def test_ratio_divides_the_medians_and_has_the_range_of_the_rounds() -> None:
+    assert str(Ratio([1, 6, 90], [4, 2, 10])) == "1.5 (0.25 to 9.0)"
+    assert str(Ratio([3], [2])) == "1.5"
+
+
+def test_all_ratios_in_the_manual_have_two_significant_digits() -> None:
+    manual = "".join(path.read_text("utf-8") for path in page.BENCHMARK_PAGES)
+    ratios = []
+    for head, body in re.findall(r"^(.*\| ratio \|.*)\n.*\n((?:\|.*\n)+)", manual, re.MULTILINE):
+        column = head.split("|").index(" ratio ")
+        ratios += [number for row in body.splitlines() for number in re.findall(r"[\d.]+", row.split("|")[column])]
+    assert ratios and [ratio for ratio in ratios if ratio != format_ratio(float(ratio))] == []
