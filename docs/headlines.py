@@ -49,10 +49,6 @@ SET_UP: Final = Quantity("set-ups", "servers", "CPU per person to set up", "Live
 PACKET: Final = Quantity("packets", "servers", "CPU per packet", "LiveKit", CPU)
 BROADCAST: Final = Quantity("broadcasts", "broadcasts", "CPU per delivery of 1 KiB", "Zenoh", CPU)
 QUANTITIES: Final = (
-    Quantity("peer-to-peer set-ups", "costs", "set-up", "Centrifugo", CPU),
-    Quantity("messages", "costs", "message", "Centrifugo", CPU),
-    Quantity("joins", "costs", "join", "Centrifugo", CPU),
-    Quantity("leaves", "costs", "leave", "Centrifugo", CPU),
     Quantity("messages per second", "rates", "messages", "Centrifugo", RATE),
     Quantity("joins per second", "rates", "joins", "Centrifugo", RATE),
     Quantity("messages at any delay", "machines", "at any delay", "Centrifugo", RATE),
@@ -69,9 +65,9 @@ QUANTITIES: Final = (
     Quantity("methods inside a web server", "web", "call", "python-socketio", CPU),
     Quantity("traffic among 20 idle nodes", "serf", "bytes sent", "Serf", "bytes"),
     Quantity("the work of an idle node", "serf", "CPU per node, whole", "Serf", CPU),
-    Quantity("its size", "serf", "memory", "Serf", "memory"),
+    Quantity("the size of an idle node", "serf", "memory", "Serf", "memory"),
 )
-"""Comparisons in which the README names every loss."""
+"""Comparisons in which the README names every loss, besides those in its table."""
 
 
 def text_of(section: str) -> str:
@@ -115,18 +111,15 @@ def readme_figures() -> str:
 
 
 def readme_comparisons() -> str:
-    """Return a list with the losses, the costs of calls and broadcasts, and the pauses after failures."""
-    return "\n".join(fill(f"- {item}", indent="  ") for item in (*_losses(), *_costs(), *_failures()))
+    """Return a list with the costs of calls and broadcasts, the pauses after failures, and the losses."""
+    items = [fill(f"- {item}", indent="  ") for item in (*_costs(), *_failures())]
+    losses = [f"    - {loss}" for quantity in QUANTITIES if (loss := quantity.describe_loss())]
+    heading = "- **Palaver loses** where the table's ratio is above 1" + (", and in:" if losses else ".")
+    return "\n".join([*items, heading, *losses])
 
 
 def fill(text: str, indent: str = "") -> str:
     return textwrap.fill(text, 140, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
-
-
-def _losses() -> Iterator[str]:
-    if losses := [loss for quantity in QUANTITIES if (loss := quantity.describe_loss())]:
-        *first, last = losses
-        yield f"**Palaver loses** in {', '.join(first)}{' and ' * bool(first)}{last}."
 
 
 def _costs() -> Iterator[str]:

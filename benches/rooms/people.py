@@ -178,7 +178,7 @@ def cost_rows(part: Part, ours: Sequence[Costs], earlier: Sequence[Costs]) -> It
             )
     if "leaving" in part.phases:
         micros = median(costs.staying + (costs.joining + costs.leaving) / CALL_SECONDS for costs in ours)
-        what = f"**extrapolated** to {PLANNED_PEOPLE:,} people in calls of {CALL_SECONDS // 60} minutes"
+        what = f"**estimate** for {PLANNED_PEOPLE:,} people in calls of {CALL_SECONDS // 60} minutes"
         yield Row(what, f"{micros * PLANNED_PEOPLE / 1e6:.1f} cores busy")
 
 

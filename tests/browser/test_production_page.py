@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -15,7 +16,7 @@ from playwright.async_api import Browser
 from harness.browser import Participant, chromium_path, participant
 from harness.host_network import needs_hosts
 from harness.machine import needs_machines
-from harness.manual import code_blocks
+from harness.manual import ROOT, code_blocks
 from harness.production_call import lose_machine
 from harness.production_site import NODES, PAGE, Site, prepared_site
 from harness.waiting import wait_until
@@ -43,6 +44,7 @@ async def see_and_hear(person: Participant, identity: str) -> None:
 async def test_production_page_leads_to_a_cluster_whose_calls_survive_the_loss_of_a_machine(site: Site) -> None:
     link = await site.install()
     async with site.browser() as browser:
+        await check_renewal(site)
         await check_call_stream_and_webhooks(site, browser, link)
         await check_restart(site)
         await lose_machine(site, browser, "failover", has_proxy=True)
@@ -86,4 +88,17 @@ async def check_restart(site: Site) -> None:
     await first.run(
         "test ! -e /etc/palaver/secrets/cluster.invitation; systemctl start palaver; systemctl reload palaver"
     )
+    await site.wait_for_members()
+
+
+async def check_renewal(site: Site) -> None:
+    """Renew a node's invitation. The node must store the new ticket, and return under its name."""
+    steps = (ROOT / PAGE).read_text().partition("## Renewing the invitations")[2]
+    print_key, invite, restart = re.findall(r"`([^`]+)`$", steps, re.MULTILINE)
+    machine, checksum = site.machines["c"], "cksum /var/lib/palaver/cluster/credentials"
+    before = await machine.run(checksum)
+    key = await machine.run(print_key)
+    invitation = await site.computer.run(f"{invite.replace('KEY', key.strip())} 2>/dev/null")
+    await machine.run(f"echo '{invitation}' > /etc/palaver/secrets/cluster.invitation; {restart}")
+    assert await machine.run(checksum) != before
     await site.wait_for_members()
