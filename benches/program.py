@@ -108,8 +108,8 @@ class Skipped(dict[str, str]):
 
 
 def reason_of(error: Exception) -> str:
-    """Return the last line of an error's text, which says what is wrong where a compiler printed many."""
-    return str(error).strip().splitlines()[-1].removesuffix(".")
+    """Return the last line of an error's text, which says what is wrong where a compiler printed many, or else its type."""
+    return (str(error).strip() or type(error).__name__).splitlines()[-1].removesuffix(".")
 
 
 def install(

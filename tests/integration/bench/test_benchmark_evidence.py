@@ -43,6 +43,13 @@ def test_missing_work_is_no_reason_to_skip_a_rival() -> None:
         require_arrival("packets", 90, 100)
 
 
+def test_timeout_without_a_text_is_named_as_the_reason_to_skip_a_rival() -> None:
+    skipped = Skipped()
+    with skipped.unless_possible("rival"):
+        raise TimeoutError
+    assert str(skipped) == "Skipped: rival (TimeoutError)."
+
+
 def test_quick_run_accepts_losses_but_needs_an_arrival() -> None:
     require_arrival("packets", 1, 100, is_strict=False)
     with pytest.raises(WorkMissing):
