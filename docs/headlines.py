@@ -63,6 +63,8 @@ QUANTITIES: Final = (
         for size in ("100 B", "1 KiB", "64 KiB")
     ),
     Quantity("methods inside a web server", "web", "call", "python-socketio", CPU),
+    Quantity("changes of a shared map", "shared-map", "bytes per change", "chitchat", "bytes"),
+    Quantity("declaring a crashed node dead", "serf", "dead", "Serf", "time"),
     Quantity("traffic among 20 idle nodes", "serf", "bytes sent", "Serf", "bytes"),
     Quantity("the work of an idle node", "serf", "CPU per node, whole", "Serf", CPU),
     Quantity("the size of an idle node", "serf", "memory", "Serf", "memory"),
