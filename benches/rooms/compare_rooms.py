@@ -186,9 +186,8 @@ def measure_killed_node(amount: WorkAmount) -> Iterator[Row]:
         pauses = sorted(found.pauses)
         p99 = pauses[len(pauses) * 99 // 100]
         row = pause_row(f"{failure.what}: pause of requests", p99, median(pauses), found.client_seconds, failure.bars)
-        yield row._replace(
-            is_published=2 not in failure.homes
-        )  # after a lost home, these clients mostly wait for themselves
+        # After the loss of their home, these clients mostly wait for their own TLS handshakes.
+        yield row._replace(is_published=len(nodes.all) - 1 not in failure.homes)
     yield row_with_verdict("events lost or duplicated by the kills", wrong, "d", 0, 0, f" of {events:,}")
 
 

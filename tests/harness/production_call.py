@@ -34,6 +34,7 @@ async def lose_machine(site: Site, browser: Browser, room: str, *, has_proxy: bo
     survivor = next(name for name in NODES if name != lost)
     site.prefer_proxy(lost if has_proxy else survivor)
     async with _joined(site, browser, room, "ada") as ada, _joined(site, browser, room, "ben") as ben:
+        await asyncio.gather(ada.wait_until_connected(2), ben.wait_until_connected(2))  # the scout has left
         await asyncio.gather(listen(ada, "ben"), listen(ben, "ada"))
         assert {await _proxy_address(ada), await _proxy_address(ben)} == {site.records[DOMAIN][0]}
         owner = (await _get(site, survivor, room))["node"]["name"]
