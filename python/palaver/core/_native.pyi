@@ -950,8 +950,8 @@ class ClusterDriver:
     ) -> None:
         """Replace the rules for which nodes may join, and announce a new admission ``ticket`` of this node if there is one.
 
-        Members stay until their records are signed again, within about two and a half hours. To remove a node immediately, ban
-        it. Raise ArgumentError if the rules would admit everybody and other machines can reach this node.
+        Members that the rules exclude stay for up to two and a half hours (``resign_interval``). To remove a node immediately,
+        ban it. Raise ArgumentError if the rules would admit everybody and other machines can reach this node.
         """
     def take_links(self, take: bool = True) -> None:
         """Accept TCP connections from other nodes' applications at the gossip port. They begin with ``b"PLNK"``.

@@ -1,12 +1,14 @@
-//! Admission of members: which keys may join, the reason for a refusal, and whose bans count.
+//! Admission of members: which keys may join and stay, the reason for a refusal, and whose bans count.
 
 use std::collections::HashSet;
 
+use super::Engine;
 use super::contact::VerifiedNodeRecord;
 use crate::signature::verify_with_key;
-use crate::{AdmissionTicket, ClusterTag, Error, KeyManager};
+use crate::{AdmissionTicket, ClusterTag, Error, KeyManager, NodeId};
 
 const TICKET_CONTEXT: &[u8] = b"palaver admission v1\0";
+pub(super) const NOT_ADMITTED: Error = Error::Decode("the node is not admitted");
 
 /// Policy for which node keys may join the cluster, and which keys may sign bans.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,6 +84,39 @@ impl AdmissionPolicy {
             Self::Open { administrators } | Self::Keys { administrators, .. } => administrators.contains(public_key),
             Self::Authorities(authorities) => authorities.contains(public_key),
         }
+    }
+}
+
+impl Engine {
+    /// Replace the admission rules. Members have `resign_interval` to announce a ticket that the new rules accept.
+    pub(super) fn set_admission(&mut self, admission: AdmissionPolicy) {
+        if admission == self.config.admission {
+            return;
+        }
+        self.config.admission = admission;
+        let deadline = self.clock.now.after(self.config.resign_interval);
+        for id in self.contacts.keys() {
+            self.admission_deadlines.entry(*id).or_insert(deadline);
+        }
+    }
+
+    /// Return an error if the sender of a packet is forgotten, has an expired ticket, or has missed the deadline of new rules.
+    ///
+    /// The caller drops the packet, so the failure detector removes the member. A record with a valid ticket brings the member back.
+    pub(super) fn check_still_admitted(&mut self, sender: &NodeId) -> Result<(), Error> {
+        let contact = self.contacts.get(sender).ok_or(Error::NoLink)?;
+        let unix_seconds = self.clock.unix_seconds();
+        let has_expired = contact.ticket.as_ref().is_some_and(|ticket| ticket.not_after < unix_seconds);
+        let is_due = self.admission_deadlines.get(sender).is_some_and(|deadline| *deadline <= self.clock.now);
+        if !has_expired && !is_due {
+            return Ok(()); // verifying the ticket's signature would cost more than handling the packet
+        }
+        if let Some(reason) = self.config.admission.refusal(contact, self.cluster, unix_seconds) {
+            self.report_refusal(*sender, reason);
+            return Err(NOT_ADMITTED);
+        }
+        self.admission_deadlines.remove(sender);
+        Ok(())
     }
 }
 

@@ -73,6 +73,7 @@ impl Engine {
             }
             keep
         });
+        self.admission_deadlines.retain(|id, _| self.contacts.contains_key(id));
         self.flaps.sweep(now);
         self.probes.sweep(now);
         self.sweep_suspicions();

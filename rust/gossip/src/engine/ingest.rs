@@ -102,6 +102,7 @@ impl Engine {
         self.merge_status(&id, contact.precedence);
         self.table.store_record(&id, Arc::clone(&contact.stored));
         self.tombstones.remove(&id);
+        self.admission_deadlines.remove(&id);
         let before = self.contacts.insert(id, Arc::clone(contact));
         self.status_changed(&id, current);
         self.log_and_gossip_node(contact, before.as_deref(), Priority::of(contact.precedence.status()));

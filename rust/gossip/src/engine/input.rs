@@ -118,7 +118,7 @@ pub enum Command {
         /// Region and zone of the node.
         metadata: NodeMetadata,
     },
-    /// Replace the admission rules. Members that the new rules exclude stay until they renew their record, unless they are banned.
+    /// Replace the admission rules. Members that the new rules exclude stay for up to `resign_interval`, unless they are banned.
     SetAdmission(AdmissionPolicy),
     /// Use a new admission ticket for the same key.
     SetTicket(AdmissionTicket),

@@ -65,6 +65,8 @@ pub struct Engine {
     pub(super) certificates: HashMap<NodeId, FailureCertificate, IdHashBuilder>,
     pub(super) bans: HashMap<NodeId, Ban, IdHashBuilder>,
     pub(super) tombstones: HashMap<NodeId, Tombstone, IdHashBuilder>,
+    /// Time from which each member whose record predates the admission rules must meet these rules.
+    pub(super) admission_deadlines: HashMap<NodeId, Time, IdHashBuilder>,
     pub(super) vitals: HashMap<NodeId, Vitals, IdHashBuilder>,
     /// Time at which each node was last sent a rate-limited reply, such as the answer to a handshake.
     pub(super) last_replies: HashMap<NodeId, Time, IdHashBuilder>,
@@ -153,6 +155,7 @@ impl Engine {
             certificates: HashMap::with_hasher(hasher),
             bans: HashMap::with_hasher(hasher),
             tombstones: HashMap::with_hasher(hasher),
+            admission_deadlines: HashMap::with_hasher(hasher),
             vitals: HashMap::with_hasher(hasher),
             last_replies: HashMap::with_hasher(hasher),
             last_refusal_report: None,
@@ -356,7 +359,7 @@ impl Engine {
             Command::SetMetadata { name, metadata } => {
                 self.change_own_record(|own| (own.name, own.metadata) = (name, metadata))?;
             }
-            Command::SetAdmission(admission) => self.config.admission = admission,
+            Command::SetAdmission(admission) => self.set_admission(admission),
             Command::SetTicket(ticket) => self.change_own_record(|own| own.ticket = Some(ticket))?,
             Command::Ban(ban) => self.handle_ban(ban)?,
             Command::ForceLeave(subject) => self.force_leave(subject),

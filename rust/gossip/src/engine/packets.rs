@@ -20,6 +20,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use super::admission::NOT_ADMITTED;
 use super::batch::{Batch, Lane};
 use super::budget::SignatureBudgetKey;
 use super::contact::VerifiedNodeRecord;
@@ -200,11 +201,15 @@ impl Engine {
             return Err(BANNED);
         }
         let Some((reason, error)) = self.refusal_of(contact) else { return Ok(()) };
+        self.report_refusal(contact.id, reason);
+        Err(error)
+    }
+
+    pub(super) fn report_refusal(&mut self, node: NodeId, reason: &'static str) {
         // Records from the log may be of any age.
         if !self.is_restoring && self.clock.allows(&mut self.last_refusal_report, REFUSAL_REPORT_INTERVAL) {
-            self.output.events.push(Event::Refused { node: contact.id, reason });
+            self.output.events.push(Event::Refused { node, reason });
         }
-        Err(error)
     }
 
     /// Return the reason and the error if a record is too old, not admitted or of another protocol version.
@@ -215,7 +220,7 @@ impl Engine {
         Some(if self.config.rules.refuse_old && self.is_expired(contact.issued_at) {
             (RECORD_EXPIRED, Error::Decode(RECORD_EXPIRED))
         } else if let Some(reason) = admission.refusal(contact, self.cluster, self.clock.unix_seconds()) {
-            (reason, Error::Decode("the node is not admitted"))
+            (reason, NOT_ADMITTED)
         } else if low > own_high || high < own_low {
             (VERSIONS_DIFFER, Error::Version)
         } else {
@@ -367,9 +372,7 @@ impl Engine {
 
     fn dispatch(&mut self, opened: &SharedPacket, transport: Transport, route: Route) -> Result<(), Error> {
         let sender = opened.sender;
-        if !self.contacts.contains_key(&sender) {
-            return Err(Error::NoLink); // forgotten in the meantime
-        }
+        self.check_still_admitted(&sender)?;
         let Some(message) = Message::decode(opened.header.kind, &opened.payload)? else { return Ok(()) };
         self.seeds.attempts = 0;
         let needs_evidence = !matches!(message, Message::Ping(_) | Message::Ack(_));

@@ -1,6 +1,7 @@
 //! Tests of simulated clusters. They share one executable, because linking each takes seconds.
 #![allow(clippy::unwrap_used)]
 
+mod admission;
 mod anti_entropy;
 mod attacks;
 mod bans;
