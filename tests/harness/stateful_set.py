@@ -411,6 +411,8 @@ class StatefulSet:
         for pod in self.pods.values():
             if (answer := await self.ask(pod, "/readyz")).status != 200:
                 return f"{pod.name} is not ready: {answer.text}"
+            if not pod.is_ready:
+                return f"the ingress has not noticed that {pod.name} is ready"
             if (answer := await self.ask(pod, "/metrics")).status != 200:
                 return f"{pod.name} has no metrics: {answer.text}"
             figures = parse_metrics(answer.text)
