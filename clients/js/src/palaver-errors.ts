@@ -94,7 +94,7 @@ const CAUSES: Readonly<Record<number, string>> = {
   404: "the path of the gateway is another, /v1 as a rule",
   426: "a proxy in between does not pass WebSockets on",
   502: "a proxy does not reach the node",
-  503: "the node is full or shuts down, or a proxy does not reach it",
+  503: "the node is full, shuts down or has not joined its cluster, or a proxy does not reach it",
   504: "a proxy does not reach the node",
 };
 

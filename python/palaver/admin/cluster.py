@@ -94,10 +94,10 @@ class ClusterApi:
         if not self._cluster.dismiss_voter(name):
             return await self._cluster.force_leave(self._find_member(name).node_id)
         # Gossip may have forgotten the voter, and a rebuilt machine may have taken its name.
+        missing = [member for member in self._cluster.members() if member.name == name and member.status != "alive"]
         result = ForceLeaveView("", "dead")
-        for member in self._cluster.members():
-            if member.name == name and member.status != "alive":
-                result = await self._cluster.force_leave(member.node_id)
+        for member in _without_predecessors(missing):
+            result = await self._cluster.force_leave(member.node_id)
         return ForceLeaveView(result.node_id, result.status, lost_vote=True)
 
     async def put_credentials(self, call: OperationCall) -> CredentialsUpdateResult:
@@ -121,12 +121,17 @@ class ClusterApi:
         """Return the member with this id or unique name. Raises ProtocolError not_found or invalid_params."""
         members = self._cluster.members()
         by_id = [member for member in members if member.node_id == id_or_name]
-        matches = by_id or [member for member in members if member.name == id_or_name]
+        matches = by_id or _without_predecessors([member for member in members if member.name == id_or_name])
         if len(matches) > 1:
             raise ProtocolError("invalid_params", f"{len(matches)} members have this name: use an id", path="$.node")
         if not matches:
             raise ProtocolError("not_found", "there is no such member")
         return matches[0]
+
+
+def _without_predecessors(namesakes: list[MemberView]) -> list[MemberView]:
+    """Return the members of one name that are still in the cluster, or all if none is. A rebuilt machine often keeps its name."""
+    return [member for member in namesakes if member.status not in ("dead", "left", "banned")] or namesakes
 
 
 def _decode_base64(text: str, path: str) -> bytes:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import shlex
 import time
 from collections import Counter
 from pathlib import Path
@@ -79,7 +80,8 @@ def init(
         print_json({"cluster": name, "directory": str(created.directory), "publicKey": public})
     else:
         print_text(f"{created.directory}: authority of the cluster {name}, with the public key {public}")
-        print_text("next: palaver cluster invite --name NODE --seed HOST:PORT")
+        option = f" --authority {shlex.quote(str(created.directory))}" if authority or state_dir else ""
+        print_text(f"next: palaver cluster invite{option} --name NODE --seed HOST:PORT")
 
 
 @cluster.command()
@@ -97,14 +99,14 @@ def invite(
     ] = None,
     ttl: Annotated[str, typer.Option(help="Duration of the membership: 30d, 365d.")] = "365d",
     workers: Annotated[
-        str, typer.Option(metavar="N|auto", help="Admit a machine with up to this many workers; auto: any number.")
+        str, typer.Option(metavar="N|auto", help="Admit a machine with up to this many workers; auto: 64.")
     ] = "1",
     authority: AuthorityDir = None,
     state_dir: StateDir = None,
     json: Json = False,
     verbose: Verbose = False,
 ) -> None:
-    """Print a join token, which admits one node or machine.
+    """Print a node invitation: a token that admits one node or machine.
 
     The token admits one process, unless --workers or a list of keys extends it to the workers of one machine.
 
@@ -309,8 +311,7 @@ def distribute_keys(
     Example: palaver cluster keys tell
     """
     accepted = _distribute(_open_authority(authority, state_dir).notices(), url, admin_token, state_dir)
-    if json:
-        print_json({"told": accepted})
+    print_result({"told": accepted}, "the node has the keys and tickets, and sends them to its cluster", json=json)
 
 
 def _distribute(notices: list[bytes], url: str | None, token: str | None, state_dir: Path | None) -> int:

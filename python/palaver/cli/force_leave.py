@@ -26,8 +26,9 @@ def force_leave(
     """Declare unreachable members dead.
 
     This has no effect if a member answers or most of the cluster reaches it. Then ban it instead (`palaver cluster keys
-    revoke`). At a node without a majority, name the missing voters, and the remaining machines become the voters. Do that only
-    if the missing ones have stopped: otherwise both sides grant the same leases.
+    revoke`). At a node without a majority, name the missing voters, and the remaining machines choose new ones. Do that only if
+    the missing ones have stopped: otherwise both sides grant the same leases. They may stay listed as unreachable until you
+    replace them.
 
     Example: palaver force-leave node-b node-c
     """
@@ -62,13 +63,18 @@ def _check_names(names: Sequence[str], members: Sequence[Mapping[str, Any]], mis
 
 def _force_leave(node: LocalNodeClient, members: Sequence[Mapping[str, Any]], member: str) -> _Outcome:
     targets = _find_workers(members, member)
-    if not targets or any(listed["self"] and listed["nodeId"] in targets for listed in members):
-        targets = {member: member}  # a rebuilt machine has the name of the voter that it replaces
+    is_own_name = any(
+        listed["self"] and (listed["name"] == member or listed["nodeId"] in targets) for listed in members
+    )
+    # A rebuilt machine has the name of the voter that it replaces.
+    subject = f"the former disk of {member}" if is_own_name else member
+    if is_own_name or not targets:
+        targets = {member: subject}
     results = [node.post(member_path(id, "/force-leave")) for id in targets]
     states = ("has left" if result["status"] == "left" else f"is {result['status']}" for result in results)
     lines = [f"{name} {state}" for name, state in zip(targets.values(), states, strict=True)]
     if lost_vote := any(result.get("lostVote") for result in results):
-        lines.append(f"{member} no longer counts for the majority")
+        lines.append(f"{subject} no longer counts for the majority")
     is_gone = not any(result["status"] in ("alive", "unreachable") for result in results)
     return _Outcome(results[0] if member in targets else {"workers": results}, lines, lost_vote, is_gone)
 

@@ -219,7 +219,7 @@ def check_reachability(
     """
     missed = [*reachability["unreachable"], *reachability["suspected"]]
     if is_alone(reachability) or missed or reachability["partitionSuspected"]:
-        advice = "these nodes run, and that the firewall allows cluster.port, UDP and TCP"
+        advice = "these nodes run or are replaced, and that the firewall allows cluster.port, UDP and TCP"
         if nats:
             advice = f"{nats} runs, and that all nodes run and reach it"
         nodes = ", ".join(sorted(names.get(node, node) for node in missed))

@@ -122,7 +122,10 @@ class Authority:
         path = directory / LEDGER_FILE
         data = read_private(path, MAX_LEDGER_BYTES)
         if data is None:
-            raise SettingsError(f"{directory}: there is no authority; `palaver cluster init` makes one")
+            raise SettingsError(
+                f"{directory}: there is no authority; name the directory of your cluster's authority with --authority, or "
+                "create one for a new cluster with `palaver cluster init`"
+            )
         try:
             ledger = msgspec.json.decode(data, type=AuthorityState)
             _check_ids(ledger)
@@ -150,7 +153,8 @@ class Authority:
         """Admit the node with `public_key`, or a new node whose private key is part of the invitation.
 
         A new node may run up to `workers` workers. A node with `public_key` may run a further worker for each of the public
-        `worker_keys`. A node that was already admitted gets new tickets, also for its workers.
+        `worker_keys`. A node that was already admitted gets new tickets, also for its workers. If `name` is empty, the node keeps
+        its name in the ledger.
 
         Raises SettingsError and changes nothing if the node is banned, a key, the name or the seeds are invalid, the token would
         be too long, or the ledger is full.
@@ -172,7 +176,8 @@ class Authority:
             )
         (node_id, _), *further = self._keys_to_admit(public_key, worker_keys).items()
         now, signer = int(time.time()), self._signing_keys()
-        admitted = AdmittedNode(node_id, public_key.hex(), name, now, now + ttl_seconds, self._active_key().id)
+        listed_name = name or next((node.name for node in self.ledger.nodes if node.node_id == node_id), "")
+        admitted = AdmittedNode(node_id, public_key.hex(), listed_name, now, now + ttl_seconds, self._active_key().id)
         invitation = Invitation(
             self.ledger.cluster,
             public_key,

@@ -106,7 +106,7 @@ def reloaded(old: Settings, new: Settings) -> Reload:
         if (reloadable is None or setting.name in reloadable) and stays_on:
             groups.setdefault(setting.group, {})[setting.name] = value
             changed.append(setting.path)
-        else:
+        elif value or setting.path != "cluster.invitation":  # a node has stored the credentials of a deleted invitation
             needs_restart.append(setting.path)
     parts = {group: replace(getattr(old, group), **fields) for group, fields in groups.items()}
     return Reload(replace(old, **parts), tuple(changed), tuple(needs_restart))

@@ -60,3 +60,16 @@ def test_force_leave_changes_no_voter_if_one_of_its_names_is_mistyped(tmp_path: 
         assert "cc; nothing was changed" in run("force-leave", "b", "cc", *at_a).stderr
         assert a.view()["voters"] == ["a", "b", "c"]
         assert "the voters are now a\n" in run("force-leave", "b", "c", *at_a).stderr
+
+
+def test_name_of_a_rebuilt_machine_means_the_new_node(tmp_path: Path) -> None:
+    with process_cluster(tmp_path, "abc") as cluster:
+        a, b, old = (cluster.nodes[name] for name in "abc")
+        old.running.stop()
+        new = cluster.start("c", state="rebuilt")
+        assert {(old.node_id, "left"), (new.node_id, "alive")} <= a.member_statuses()
+        assert a.get("/v1/cluster/members/c")["nodeId"] == new.node_id
+        kill_together([b.running, new.running])
+        poll_until(lambda: a.view().get("missingVoters") == ["b", "c"])
+        poll_until(lambda: (new.node_id, "unreachable") in a.member_statuses())
+        assert a.post("/v1/cluster/members/c/force-leave")["nodeId"] == new.node_id

@@ -109,6 +109,13 @@ def test_expired_cluster_invitation_is_ignored_by_a_node_with_a_renewed_admissio
     assert again.admission() == keeper.admission()
 
 
+@pytest.mark.parametrize(("name", "listed"), [("", "a"), ("b", "b")])
+def test_renewal_keeps_the_listed_name_unless_it_has_another(authority: Authority, name: str, listed: str) -> None:
+    first = authority.invite(name="a", ttl_seconds=YEAR, workers=2)
+    authority.invite(name=name, ttl_seconds=YEAR, public_key=first.public_key)
+    assert [node.name for node in authority.ledger.nodes] == [listed, listed]
+
+
 def test_cluster_invitation_is_bound_to_one_node_identity(authority: Authority, tmp_path: Path) -> None:
     token = authority.invite(name="a", ttl_seconds=YEAR).token()
     settings = ClusterSettings(invitation=token)

@@ -34,6 +34,12 @@ def test_reload_applies_reloadable_settings_and_names_those_that_need_a_restart(
     assert reload.settings == replace(OLD, gateway=GatewaySettings(origins=("*",)), limits=LimitSettings(rooms=7))
 
 
+@pytest.mark.parametrize(("invitation", "needs_restart"), [("", ()), ("file:new", ("cluster.invitation",))])
+def test_new_invitation_needs_a_restart_and_a_deleted_one_does_not(invitation, needs_restart) -> None:
+    old, new = (replace(OLD, cluster=replace(OLD.cluster, invitation=value)) for value in ("file:old", invitation))
+    assert reloaded(old, new) == (old, (), needs_restart)
+
+
 def test_reload_of_equal_settings_changes_nothing() -> None:
     assert reloaded(OLD, Settings()) == (OLD, (), ())
 
