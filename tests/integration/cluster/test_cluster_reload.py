@@ -1,4 +1,4 @@
-"""SIGHUP adds and removes cluster keys and authorities without a restart."""
+"""Changes of admission in a running cluster: SIGHUP adds and removes keys and authorities, and tickets expire."""
 
 from __future__ import annotations
 
@@ -76,3 +76,45 @@ def test_config_reload_admits_nodes_of_an_added_cluster_authority_and_refuses_th
         third = cluster.invite("c", tmp_path / "theirs", first.gossip, more=both, forms=False)
         poll_until(lambda: any(event["kind"] == "alone" for event in third.events()))
         assert alive_members(first) == {"a", "b"}
+
+
+def restart_with_invitation(cluster: ProcessCluster, name: str, *options: str, more: str = "") -> ClusterNode:
+    """Invite a node's key again with these options of `palaver cluster invite`, and restart the node."""
+    key = palaver_in_process("cluster", "id", "--workers=auto", f"--state-dir={cluster.directory / name / 'state'}")
+    cluster.nodes[name].running.stop()
+    file = cluster.directory / f"{name}.token"
+    file.write_text(palaver_in_process("cluster", "invite", "--name", name, "--key", key.strip(), *options))
+    return cluster.start(name, "--set", f"cluster.invitation=file:{file}", more=more)
+
+
+@pytest.mark.release
+def test_steps_of_the_manual_replace_the_authority_without_a_partition(tmp_path: Path) -> None:
+    old, new = tmp_path / "old", tmp_path / "new"
+    created = [palaver_in_process("cluster", "init", "--json", f"--authority={path}") for path in (old, new)]
+    both = listed("authorities", [json.loads(output)["publicKey"] for output in created])
+    with process_cluster(tmp_path) as cluster:
+        for name in "abc":
+            cluster.invite(name, old, *(node.gossip for node in cluster.alive))
+        for node in cluster.alive:
+            reload(cluster, node, both)
+        for name in "abc":
+            assert alive_members(restart_with_invitation(cluster, name, f"--authority={new}", more=both)) == {*"abc"}
+        for node in cluster.alive:
+            reload(cluster, node, "")
+        stranger = cluster.invite("d", old, cluster.nodes["a"].gossip, more=both, forms=False)
+        poll_until(lambda: refused(cluster.nodes["a"], stranger.node_id))
+        assert alive_members(cluster.nodes["a"]) == {*"abc"}
+
+
+@pytest.mark.release
+def test_running_node_loses_its_links_after_its_ticket_expires_and_returns_with_a_renewal(tmp_path: Path) -> None:
+    authority = tmp_path / "authority"
+    palaver_in_process("cluster", "init", f"--authority={authority}")
+    with process_cluster(tmp_path) as cluster:
+        a, b = (cluster.invite(name, authority, *(node.gossip for node in cluster.alive)) for name in "ab")
+        token = palaver_in_process("cluster", "invite", "--ttl=15", f"--authority={authority}").strip()
+        c = cluster.start("c", "--set", f"cluster.invitation={token}")
+        poll_until(lambda: refused(a, c.node_id))
+        poll_until(lambda: a.statuses()["c"] == b.statuses()["c"] == "dead")
+        poll_until(lambda: alive_members(c) == {"c"})
+        assert alive_members(restart_with_invitation(cluster, "c", f"--authority={authority}")) == {*"abc"}
