@@ -18,7 +18,7 @@ from harness.history_judge import Violation, judge
 from harness.history_testbed import Failed
 from harness.operation_clients import Clients
 from harness.stateful_set import RELEASE, Layout, StatefulSet, stateful_set
-from harness.waiting import wait_until
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 
 OPERATIONS: Final = (
     "add",
@@ -38,6 +38,8 @@ LAYOUTS: Final = [
     for workers, over_nats in ((1, False), (2, False), (1, True))
     for machines in (3, 2, 5)
 ]
+FLAP_HOLD_SECONDS: Final = 70
+"""Longest hold of a member that was lost twice (60 s, in rust/gossip/src/engine/flap.rs), plus time for gossip of its return."""
 FAULT_SECONDS: Final = MAX_HOLD_SECONDS + 4
 """Duration of a fault, in which an unrenewed lease expires, and a second majority would grant the lease again."""
 NIGHT_SECONDS: Final = 12 * 3_600
@@ -163,15 +165,20 @@ class Operations:
         self.clients.start_holders()
 
     async def wait_until_healthy(self) -> None:
+        """Wait for readiness, links and voters, and then for gossip, whose flap damping can hide a member for a minute."""
+        await self._wait_for_health(TIMEOUT_SECONDS, needs_formed=False)
+        await self._wait_for_health(FLAP_HOLD_SECONDS, needs_formed=True)
+        self.cluster.log(f"the cluster is healthy, and {await self.cluster.leader()} leads")
+
+    async def _wait_for_health(self, seconds: float, *, needs_formed: bool) -> None:
         problem = None
 
         async def is_healthy() -> bool:
             nonlocal problem
-            problem = await self.cluster.why_unhealthy()
+            problem = await self.cluster.why_unhealthy(needs_formed=needs_formed)
             return problem is None
 
-        await wait_until(is_healthy, lambda: f"the cluster is healthy: {problem}", pause=0.5)
-        self.cluster.log(f"the cluster is healthy, and {await self.cluster.leader()} leads")
+        await wait_until(is_healthy, lambda: f"the cluster is healthy: {problem}", seconds=seconds, pause=0.5)
 
     async def expect_recovery(self) -> None:
         """Wait for a healthy cluster in which each pod grants leases and refuses intruders. Add a lock and a ban."""

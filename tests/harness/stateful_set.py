@@ -406,8 +406,11 @@ class StatefulSet:
     async def leader(self) -> str:
         return (await self.get(next(iter(self.pods.values())), "/v1/cluster"))["leader"]
 
-    async def why_unhealthy(self) -> str | None:
-        """Return None if all pods are ready, have all links, and agree on the cluster's id, leader and voters."""
+    async def why_unhealthy(self, *, needs_formed: bool = True) -> str | None:
+        """Return None if all pods are ready, have all links, and agree on the cluster's id, leader and voters.
+
+        With `needs_formed`, they must also report the cluster as formed, for which gossip has to show all members as alive.
+        """
         for pod in self.pods.values():
             if (answer := await self.ask(pod, "/readyz")).status != 200:
                 return f"{pod.name} is not ready: {answer.text}"
@@ -417,7 +420,7 @@ class StatefulSet:
                 return f"{pod.name} has no metrics: {answer.text}"
             figures = parse_metrics(answer.text)
             links = figures.get("palaver_links_open", 0)
-            if links != len(self.pods) * self.layout.workers - 1 or figures.get(FORMED) == 0:
+            if links != len(self.pods) * self.layout.workers - 1 or (needs_formed and figures.get(FORMED) == 0):
                 return f"{pod.name} has {links:.0f} links, and {FORMED} is {figures.get(FORMED)}"
         return await self._why_voters_differ()
 
