@@ -166,7 +166,8 @@ def build_options(tmp_path: Path) -> dict[str, object]:
 @pytest.mark.timeout(BUILD_SECONDS)
 def test_the_commands_of_the_readme_install_a_small_package_from_the_clone(tmp_path: Path, build_options) -> None:
     (commands,) = code_blocks("README.md", "sh", "Import the native core")
-    output = run("bash", "-ec", commands.replace("~/", f"{tmp_path}/"), folder=ROOT, **build_options)
+    with machine_network():
+        output = run("bash", "-ec", commands.replace("~/", f"{tmp_path}/"), folder=ROOT, **build_options)
     assert output.endswith("b'hello'\n")
     files = tmp_path.glob("*/lib/python*/site-packages/palaver_core*/**/*")
     assert 0 < sum(file.stat().st_size for file in files) < MAX_INSTALLED_BYTES
