@@ -26,7 +26,7 @@ MAX_QUERY_PARAMETERS: Final = 100
 """Maximum number of parameters in the URL of a WebSocket, which is parsed before the token is checked."""
 CLOSE_SECONDS: Final = 1.0
 """Time that pending requests may take when the node closes, in seconds."""
-_TOKEN: Final = re.compile(rb"(?:[?&]access_token=|\n(?i:authorization: *+(?:bearer ++)?))([\w-]++\.[\w-]++\.[\w-]++)")
+_TOKEN: Final = re.compile(rb"(?:[?&]access_token=|\n(?i:authorization: *(?:bearer +)?))([\w-]+\.[\w-]+\.[\w-]+)")
 """Pattern of the JWT in a request, without the resume state that may follow."""
 
 

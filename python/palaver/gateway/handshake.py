@@ -33,12 +33,12 @@ _UPGRADE_HEADERS = (("Upgrade", "websocket"), ("Connection", "Upgrade"))
 _ACCEPT_GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 
 _HEALTH_PROBE = re.compile(rb"(GET|HEAD) / HTTP/1\.[01](?:\r\n|\Z)")
-_ROOM_HINT = re.compile(rb"GET ([^ ?]*+)\?(?:(?!room=)[^ &]*+&)*+room=([^ &]++)[ &]")
+_ROOM_HINT = re.compile(rb"GET ([^ ?]*)\?(?:(?!room=)[^ &]*&)*room=([^ &]+)[ &]")
 _WEBSOCKET = re.compile(rb"\r\n(?:upgrade:(?![ \t]*h2c?\b)|sec-websocket-[a-z]+:)", re.IGNORECASE)
 
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 _TARGET = re.compile(r"/[!-\"$-~]*")
-_FIELD = re.compile(r"\r\n([!#$%&'*+\-.^_`|~0-9A-Za-z]+):([\t -~\x80-\xff]*+)(?=\r\n|\Z)")
+_FIELD = re.compile(r"\r\n([!#$%&'*+\-.^_`|~0-9A-Za-z]+):([\t -~\x80-\xff]*)(?=\r\n|\Z)")
 """Pattern of an HTTP header line. Values may contain non-ASCII bytes (RFC 9110 § 5.5), as cookies and geolocation headers do."""
 _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._~!$&'()*+,;=%-]+)(:[0-9]*)?")
 
