@@ -81,7 +81,7 @@ services:
             [ -s $$node/invitation ] || [ -e $$node/cluster/credentials ] || palaver cluster invite --name $$node --ttl 36500d \
                 --seed node-1:7882 --seed node-2:7882 --seed node-3:7882 > $$node/invitation
         done
-        chown -R 10001:10001 .
+        chown -R 10001:10001 -- *
     volumes: ["authority:/var/lib/palaver", "node-1:/nodes/node-1", "node-2:/nodes/node-2", "node-3:/nodes/node-3"]
     read_only: true
 
