@@ -27,6 +27,7 @@ import aiohttp
 import trustme
 
 from harness import chart
+from harness.clock_ahead import clock_environment
 from harness.formation import FORMED
 from harness.history import Partition
 from harness.host_network import HostNetwork
@@ -341,10 +342,7 @@ class StatefulSet:
         """Let time pass while no pod runs."""
         assert not self.pods
         self.clock_shift_seconds += seconds
-        source, library = Path(__file__).with_name("shifted_clock.c"), self.directory / "shifted_clock.so"
-        flags = ("-shared", "-fPIC", "-Wall", "-Werror", f"-DSHIFT_SECONDS={self.clock_shift_seconds}")
-        subprocess.run(["cc", *flags, "-o", library, source, "-ldl"], check=True)
-        self.variables["LD_PRELOAD"] = str(library)
+        self.variables |= clock_environment(self.directory, self.clock_shift_seconds)
         self.log(f"{seconds} s pass")
 
     # --- network ---
