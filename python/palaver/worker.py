@@ -29,6 +29,7 @@ from typing import Any, Final, Literal
 from palaver.client import Client, ClientError, Event
 from palaver.client.credentials import Token
 from palaver.server import make_token
+from palaver.timeouts import timeout_after
 
 __all__ = ["Job", "Worker", "run"]
 
@@ -281,7 +282,7 @@ class Worker:
                 await _send_report(client, jobs=jobs, free=max(0, self._max_jobs - jobs), offers=offers)
             await asyncio.sleep(MIN_REPORT_SECONDS)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(REPORT_SECONDS - MIN_REPORT_SECONDS):
+                async with timeout_after(REPORT_SECONDS - MIN_REPORT_SECONDS):
                     await self._report_due.wait()
 
     async def _execute(self, job: Job) -> None:

@@ -18,6 +18,7 @@ from palaver.admin.operation import Operation
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_request, error_response, failure_response
 from palaver.protocol.compression import ENCODING_RULE, ENCODINGS, decompress
 from palaver.protocol.errors import ExceededLimit, ProtocolError
+from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -49,7 +50,7 @@ class EventStreams:
         headers = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}  # prevents buffering in nginx
         response = web.StreamResponse(headers=headers)
         try:
-            async with asyncio.timeout(None) as timeout:
+            async with timeout_after(None) as timeout:
                 self._timeouts.add(timeout)
                 try:
                     await response.prepare(request)
@@ -72,7 +73,7 @@ class EventStreams:
                 if request.transport is None or request.transport.is_closing():
                     return
                 try:
-                    async with asyncio.timeout(WRITE_TIMEOUT_SECONDS):
+                    async with timeout_after(WRITE_TIMEOUT_SECONDS):
                         if chunk:
                             await response.write(chunk)
                 except TimeoutError:
@@ -184,7 +185,7 @@ async def _read_body(request: web.Request) -> bytes:
         raise ProtocolError("codec_unsupported", ENCODING_RULE)
     data = bytearray()
     try:
-        async with asyncio.timeout(BODY_TIMEOUT_SECONDS):
+        async with timeout_after(BODY_TIMEOUT_SECONDS):
             async for chunk in request.content.iter_chunked(16 * 1024):
                 data += chunk
                 if len(data) > MAX_BODY_BYTES:

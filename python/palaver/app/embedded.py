@@ -20,6 +20,7 @@ from palaver.app.login import log_in
 from palaver.app.running_node import RunningNode
 from palaver.errors import StartError
 from palaver.settings.embedded import EmbeddedSettings, GivenSettings
+from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from palaver.node import SignalingNode
@@ -88,7 +89,7 @@ def create_node(
     async def close() -> None:
         await asyncio.gather(join_calls.close(), event_calls.close(), login_calls.close())
         try:
-            async with asyncio.timeout(LIFESPAN_END_SECONDS):
+            async with timeout_after(LIFESPAN_END_SECONDS):
                 await lifespan.aclose()
         except (Exception, SystemExit, asyncio.CancelledError):  # the node must still write and release its files
             log.exception("the end of the application's lifespan has failed")

@@ -19,6 +19,7 @@ from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.server import AsyncAdmin
 from palaver.signaling.app_types import encode_result
 from palaver.tasks import TaskSet, cancel_and_wait
+from palaver.timeouts import timeout_after
 
 T = TypeVar("T")
 CLIENT: Final = "application"
@@ -115,7 +116,8 @@ class LocalAdmin(AsyncAdmin):
 
 async def _wait_for_start(node: SignalingNode) -> None:
     try:
-        await asyncio.wait_for(node.started.wait(), TIMEOUT_SECONDS)
+        async with timeout_after(TIMEOUT_SECONDS):
+            await node.started.wait()
     except TimeoutError:
         raise ProtocolError("unavailable", "the node starts after its lifespan's `yield`: use a task") from None
 

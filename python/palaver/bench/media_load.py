@@ -38,6 +38,7 @@ from palaver.bench.plan_builder import NodeUnderTest, TokenMaker
 from palaver.bench.scenario import MediaStage, Scenario
 from palaver.client import Client, ClientError, RequestRefused
 from palaver.tasks import cancel_and_wait
+from palaver.timeouts import timeout_after
 
 FRAMES_PER_SECOND: Final = 30
 RTP_CLOCK_HZ: Final = 90_000
@@ -191,12 +192,13 @@ class MediaLoad:
             tracks = []
             async with slots:
                 for producer in producers:
-                    async with asyncio.timeout(FIRST_FRAME_SECONDS):
+                    async with timeout_after(FIRST_FRAME_SECONDS):
                         while producer not in client.room.producers:  # noqa: ASYNC110 - its event is in flight
                             await asyncio.sleep(POLL_SECONDS)
                     tracks.append((await client.subscribe(producer)).track)
             for producer, track in zip(producers, tracks, strict=True):
-                await asyncio.wait_for(track.recv(), FIRST_FRAME_SECONDS)
+                async with timeout_after(FIRST_FRAME_SECONDS):
+                    await track.recv()
                 self._receivers[self._videos[producer]] += 1
                 self._readers.append(asyncio.create_task(self._read(track, self._videos[producer])))
         except (ClientError, TimeoutError, MediaStreamError) as error:

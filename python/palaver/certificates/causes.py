@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import socket
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
@@ -14,6 +13,7 @@ from palaver.net.outgoing import is_loopback
 from palaver.settings import Settings
 from palaver.settings.addresses import LOOPBACK
 from palaver.tasks import run_in_daemon_thread
+from palaver.timeouts import timeout_after
 
 CHALLENGE_PORT: Final = 443
 """Port to which the authority connects (RFC 8737 § 3)."""
@@ -75,7 +75,7 @@ async def resolve_records(domain: str) -> tuple[str, ...] | None:
     if is_loopback(domain):
         return (LOOPBACK,)  # RFC 6761 § 6.3
     try:
-        async with asyncio.timeout(RESOLVE_SECONDS):
+        async with timeout_after(RESOLVE_SECONDS):
             found = await run_in_daemon_thread(socket.getaddrinfo, domain, None, type=socket.SOCK_STREAM)
     except socket.gaierror as error:
         return () if error.errno in (socket.EAI_NONAME, socket.EAI_NODATA) else None

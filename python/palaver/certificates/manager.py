@@ -33,6 +33,7 @@ from palaver.net.outgoing import RequestFailed
 from palaver.settings import Settings, Worker
 from palaver.storage.private_file import write_private
 from palaver.tasks import cancel_and_wait, run_in_daemon_thread
+from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from palaver.certificates.authority import AuthoritySession, Send
@@ -331,7 +332,7 @@ class CertificateManager:
             return asyncio.run_coroutine_threadsafe(request(url, headers, body), loop).result(2 * REQUEST_SECONDS)
 
         try:
-            async with asyncio.timeout(ORDER_SECONDS):
+            async with timeout_after(ORDER_SECONDS):
                 yield await run_in_daemon_thread(self._create_session, send)
         except TimeoutError:
             raise AuthorityError(f"no result within {ORDER_SECONDS:g} s") from None

@@ -36,6 +36,7 @@ from palaver.node.state_lock import StateLock
 from palaver.settings import Settings, Worker
 from palaver.settings.rules import listen_addresses
 from palaver.settings.workers import GOSSIP_HOST, MAX_PORT, gossip_port, rulings_file, side_port, worker_port
+from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -211,7 +212,7 @@ class WorkerWatchdog:
         loop, missed = asyncio.get_running_loop(), 0
         while missed < MAX_MISSED_MESSAGES:
             try:
-                async with asyncio.timeout(self._tick):
+                async with timeout_after(self._tick):
                     await loop.sock_recv(self._socket, 4096)
                 missed = 0
             except TimeoutError:
@@ -325,7 +326,7 @@ class _Supervisor:
             else:
                 log.error("a worker has ended; the other workers continue its rooms that have a replica", extra=fields)
             try:
-                async with asyncio.timeout(backoff):
+                async with timeout_after(backoff):
                     await self._stopping.wait()
                 return
             except TimeoutError:

@@ -10,6 +10,7 @@ from typing import Final, Literal
 from palaver.client.errors import ClientError
 from palaver.client.room import Room
 from palaver.client.session import Session
+from palaver.timeouts import timeout_after
 
 SUSPENDED_SECONDS: Final = 35.0
 """Time for which a program must stand still for an absence, in seconds. By then, the other side has dropped the media."""
@@ -31,7 +32,8 @@ async def wait_for_absence(session: Session, room: Room) -> Literal["away", "str
             wall, monotonic = time.time(), time.monotonic()
             changed.clear()
             with suppress(TimeoutError):
-                await asyncio.wait_for(changed.wait(), CHECK_SECONDS)
+                async with timeout_after(CHECK_SECONDS):
+                    await changed.wait()
             elapsed, is_joined = time.monotonic() - monotonic, session.state == "joined"
             if elapsed > SUSPENDED_SECONDS or (is_joined and offline_seconds > OFFLINE_SECONDS):
                 return "away"

@@ -27,6 +27,7 @@ from palaver.client.recording import Kind, Recorder
 from palaver.errors import PalaverError
 from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.tasks import TaskSet
+from palaver.timeouts import timeout_after
 
 Mode = Literal["media", "p2p"]
 CALL_KINDS: Final[dict[Mode, Literal["node", "p2p"]]] = {"media": "node", "p2p": "p2p"}
@@ -108,7 +109,7 @@ class Bot:
             else:
                 await self._start_media_call()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(seconds):
+                async with timeout_after(seconds):
                     await self._stopped.wait()
             if event_task.done():
                 event_task.result()

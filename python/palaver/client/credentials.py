@@ -17,6 +17,7 @@ from typing import Any
 
 from palaver.client.errors import RequestRefused, TokenUnavailable
 from palaver.client.lease_keeper import now_ms
+from palaver.timeouts import timeout_after
 
 Token = str | Callable[[], str | Awaitable[str]]
 """Token, or a function that returns a fresh one, with or without `async`. The function must not block the event loop."""
@@ -108,15 +109,16 @@ class Credentials:
 
 async def _call_token_function(source: Callable[[], object]) -> str:
     """Return the token from the application's function. Raise TokenUnavailable."""
+    task = asyncio.current_task()
+    earlier_cancellations = 0 if task is None else task.cancelling()
     try:
-        async with asyncio.timeout(TOKEN_SECONDS) as timeout:
+        async with timeout_after(TOKEN_SECONDS) as timeout:
             result = source()  # not in a thread, because the function may use the event loop or an SQLite connection
             if inspect.isawaitable(result):
                 result = await result
     except (Exception, asyncio.CancelledError) as error:
         # A function that awaits a cancelled task raises CancelledError, although nobody has cancelled the client's task.
-        task = asyncio.current_task()
-        if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
+        if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling() > earlier_cancellations:
             raise
         cause = f"no result in {TOKEN_SECONDS:g} s" if timeout.expired() else repr(error)
         raise TokenUnavailable(f"the token function failed: {cause}") from error

@@ -18,6 +18,7 @@ from palaver.client.transport import is_alive, new_connection
 from palaver.rtc import CODECS, FanOut, SenderTrack, add_candidates, apply_description, close_connection
 from palaver.rtc.timeline import Media
 from palaver.sdp import Description, NegotiatedSections, Offer, complete_answer, reject_all
+from palaver.timeouts import timeout_after
 
 _SOURCES_BY_SECTION = {"audio": ("microphone", "screenAudio"), "video": ("camera", "screen")}
 """Track sources assumed for a peer's first and second media section of each kind (audio, video)."""
@@ -96,7 +97,7 @@ class PeerCall:
     async def connected(self, seconds: float = 30.0) -> None:
         """Wait until media can flow. Raise MediaEnded."""
         try:
-            async with asyncio.timeout(seconds):
+            async with timeout_after(seconds):
                 while self.state != "connected":
                     if self.state in ("failed", "closed"):
                         raise MediaEnded(f"the call with {self.peer} is {self.state}")

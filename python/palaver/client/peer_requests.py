@@ -19,6 +19,7 @@ from palaver.client.errors import ClientError, PeerRefused, RequestRefused, Requ
 from palaver.client.events import Event
 from palaver.client.room import Peer, Room
 from palaver.tasks import TaskSet
+from palaver.timeouts import timeout_after
 
 REQUEST_TOPIC: Final = "palaver.ask"
 ANSWER_TOPIC: Final = "palaver.answer"
@@ -57,7 +58,7 @@ class PeerRequests:
         id = new_id()
         request = self._pending[id] = _PendingPeerRequest(peer, method, asyncio.get_running_loop().create_future())
         try:
-            async with asyncio.timeout(seconds):
+            async with timeout_after(seconds):
                 await self._send(peer, REQUEST_TOPIC, {"id": id, "method": method, "params": params}, seconds)
                 return await request.answer
         except TimeoutError:

@@ -8,6 +8,7 @@ from typing import Any
 
 from palaver.client.codec import Codec, Message
 from palaver.client.errors import ClientError, RequestRefused, RequestTimeout
+from palaver.timeouts import timeout_after
 
 SOCKET_BOUND_METHODS = frozenset({"auth", "join", "heartbeat", "leave"})
 """Methods whose pending requests fail with their socket instead of being sent again after a resume."""
@@ -53,7 +54,7 @@ class PendingRequests:
 
     async def wait(self, call: PendingRequest, seconds: float) -> dict[str, Any]:
         try:
-            async with asyncio.timeout(seconds):
+            async with timeout_after(seconds):
                 return await call.reply
         except TimeoutError:
             raise RequestTimeout(f"{call.method}: no answer in {seconds:.3g} s") from None

@@ -31,6 +31,7 @@ from palaver.client.room import Room
 from palaver.client.websocket import SessionSocket
 from palaver.protocol.close_codes import CLOSING_METHOD, KEEPALIVE_METHOD, RESET_METHOD, CloseCode
 from palaver.protocol.methods.session import KEEP_WAITING_SECONDS
+from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from aiortc import RTCDataChannel, RTCPeerConnection
@@ -238,7 +239,8 @@ class Session:
     async def _sleep(self, seconds: float) -> None:
         """Wait for `seconds`, or until the session ends."""
         with suppress(TimeoutError):
-            await asyncio.wait_for(self._ended.wait(), seconds)
+            async with timeout_after(seconds):
+                await self._ended.wait()
 
     async def attempt(self, *, keep_waiting: bool = False) -> None:
         """Make one attempt to connect and join, resuming the previous session if possible.
@@ -751,7 +753,7 @@ class Session:
         """Wait before a refused join is repeated. Stop early if the node goes away, because the delay is for that node only."""
         connection = self._socket
         with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
+            async with timeout_after(seconds):
                 if connection is not None:
                     await connection.closed.wait()
                     if connection.close_error is not None and connection.close_error.code not in UNAUTHENTICATED:

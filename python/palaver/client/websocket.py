@@ -27,6 +27,7 @@ from palaver.client.node_selector import with_room_hint
 from palaver.net.outgoing import explain_failure, proxy_for, through
 from palaver.protocol.close_codes import RESET_SUBPROTOCOL, CloseCode
 from palaver.settings.addresses import can_bind, is_address
+from palaver.timeouts import timeout_after
 
 MAX_MESSAGE_BYTES = 64 * 1024 * 1024
 """Maximum size of a received message, in bytes. Fits the snapshot of a thousand participants with maximal attributes."""
@@ -127,7 +128,7 @@ class WebSocket(WSListener):
         try:
             proxy = proxy_for(url)
             resolves_name = not proxy and not is_address(urlsplit(url).hostname or "")
-            async with asyncio.timeout(seconds):
+            async with timeout_after(seconds):
                 _, opened = await ws_connect(
                     lambda: websocket,
                     with_room_hint(url, room, spreads=spreads),

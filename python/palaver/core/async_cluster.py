@@ -42,6 +42,7 @@ from palaver.core.types import EngineSetting
 from palaver.errors import SettingsError
 from palaver.storage.private_file import lock_directory
 from palaver.tasks import TaskSet
+from palaver.timeouts import timeout_after, timeout_at
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -206,7 +207,7 @@ class AsyncCluster:
             self._send_heartbeats(self._driver, min(3.0, *self._stall_limits) / 10)
         try:
             with suppress(TimeoutError):
-                async with asyncio.timeout(self._join_timeout):
+                async with timeout_after(self._join_timeout):
                     while not (self._is_subscribed or self._stop_reason):
                         await self._wait_for_news()
         except BaseException:
@@ -360,7 +361,7 @@ class AsyncCluster:
             self._map = SharedMap(MapReplica(self._driver))
         shared = self._map
         try:
-            async with asyncio.timeout(timeout):
+            async with timeout_after(timeout):
                 while not shared._replica.is_loaded:
                     await self._wait_for_news()
                     self._check_running()
@@ -400,7 +401,7 @@ class AsyncCluster:
         Raise TimeoutError, or RequestError if the member is lost, restarts, or refuses the request. The member may then have
         received the request, but never gets it twice.
         """
-        async with asyncio.timeout(timeout):
+        async with timeout_after(timeout):
             if is_own := node_id == self._node_id:
                 self._check_running()
                 id, payload = next(self._own_request_ids), _own_payload(payload)
@@ -595,7 +596,7 @@ class AsyncCluster:
         return None
 
     async def _run_handler(self, handler: RequestHandler, request: RequestReceived) -> None:
-        reply, expiry = None, asyncio.timeout_at(request.deadline)
+        reply, expiry = None, timeout_at(request.deadline)
         try:
             async with expiry:
                 reply = await handler(request.origin, request.payload)

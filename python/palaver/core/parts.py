@@ -10,6 +10,7 @@ from weakref import WeakValueDictionary, ref
 
 from palaver.core._native import GossipMessage, KeyManager, MembershipTable, ProductionNode, State
 from palaver.core.errors import StoppedError
+from palaver.timeouts import timeout_after
 
 MAX_LOG_ENTRIES: Final = 4_096
 """Maximum number of entries in a table's log between two snapshots, which bounds the time of a replay."""
@@ -57,7 +58,7 @@ class NodeParts:
         """Pass a peer's payloads to the node. Return if the peer is removed, or does not answer a greeting within a second."""
         await self._send(peer, "hello", node.gossip_message().encode())
         try:
-            async with asyncio.timeout(1) as greeting:
+            async with timeout_after(1) as greeting:
                 while True:
                     payload = await self.transport.receive(peer)
                     try:

@@ -30,6 +30,7 @@ from palaver.doctor import (
 )
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding
+from palaver.timeouts import timeout_after
 
 Check = Callable[[CheckTarget], Awaitable[Iterable[Finding]]]
 
@@ -107,7 +108,7 @@ def worst_first(findings: Iterable[Finding]) -> list[Finding]:
 async def _run_check(name: str, check: Check, target: CheckTarget) -> list[Finding]:
     seconds = None if name in LOCAL_CHECKS else MAX_SEQUENTIAL_REQUESTS * target.timeout
     try:
-        async with asyncio.timeout(seconds):
+        async with timeout_after(seconds):
             return [*await check(target)]
     except TimeoutError:
         reason = f"there was no answer within {seconds:g} s"

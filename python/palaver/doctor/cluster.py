@@ -24,6 +24,7 @@ from palaver.settings.addresses import host_addresses, url_host
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.remarks import explain_loopback_advertised, is_loopback_advertised
 from palaver.tasks import run_in_daemon_thread
+from palaver.timeouts import timeout_after
 
 
 async def check(target: CheckTarget) -> list[Finding]:
@@ -172,7 +173,7 @@ async def reachable_seeds(seeds: Sequence[Address], seconds: float) -> list[Addr
 async def accepts_connection(host: str, port: int, seconds: float) -> bool:
     """Return whether an IP address accepts a TCP connection."""
     try:
-        async with asyncio.timeout(seconds):
+        async with timeout_after(seconds):
             _, writer = await asyncio.open_connection(host, port)
     except OSError:  # includes TimeoutError
         return False

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import socket
 import ssl
 from collections.abc import Iterable, Iterator
@@ -18,6 +17,7 @@ from palaver.gateway.handshake_advice import FORWARD_UPGRADE_HEADERS
 from palaver.net.outgoing import open_tunnel, port_of, proxy_for, through
 from palaver.settings.tls import CERTIFICATE_FILE as SELF_SIGNED_FILE
 from palaver.tasks import resolve_host, run_in_daemon_thread
+from palaver.timeouts import timeout_after
 
 MAX_BODY_BYTES: Final = 64 * 1024
 """Size of the start of a response that is read, in bytes."""
@@ -46,7 +46,7 @@ async def check(target: CheckTarget) -> Iterable[Finding]:
     proxy, address = None, ""
     try:
         proxy = proxy_for(url)
-        async with asyncio.timeout(target.timeout):
+        async with timeout_after(target.timeout):
             # Behind a proxy, this machine may be unable to resolve outside names.
             address = "" if proxy else (await resolve_host(parts.hostname or "", 0))[0]
             running = target.running

@@ -13,6 +13,7 @@ from palaver.net.outgoing import proxy_for
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 from palaver.tasks import resolve_host
+from palaver.timeouts import timeout_after
 
 
 async def check(target: CheckTarget) -> list[Finding]:
@@ -40,7 +41,7 @@ async def _key_set_error(auth: AuthSettings, seconds: float) -> str:
     url = urlsplit(auth.jwks[0])
     sets = KeySets(auth, lambda keys: None)
     try:
-        async with asyncio.timeout(seconds):
+        async with timeout_after(seconds):
             if url.hostname and proxy_for(auth.jwks[0]) is None:
                 # Checked first, because KeySets would wait for a slow name server.
                 await resolve_host(url.hostname, 443)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, cast
 from urllib.parse import urlsplit
@@ -18,6 +17,7 @@ from palaver.settings import MediaSettings
 from palaver.settings.addresses import is_private
 from palaver.signaling.ports import MediaEventListener
 from palaver.tasks import resolve_host, run_in_daemon_thread
+from palaver.timeouts import timeout_after
 
 NO_EVENT_HANDLER: Final = cast("MediaEventListener", None)
 """Event handler for the trial media node, which never has a transport and so reports no events."""
@@ -76,7 +76,7 @@ async def _check_addresses(target: CheckTarget, media: MediaSettings) -> Iterabl
     if not url:
         return []
     try:
-        async with asyncio.timeout(target.timeout):
+        async with timeout_after(target.timeout):
             address, _ = await resolve_host(urlsplit(url).hostname or "", 443)
     except (OSError, ValueError):  # reported by the check of gateway.url
         return []

@@ -14,6 +14,7 @@ from palaver.links.port import NodeIncarnation
 from palaver.settings import ClusterSettings
 from palaver.settings.nats import NatsConnectionSettings, NatsServer, parse_servers
 from palaver.tasks import cancel_and_wait
+from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
@@ -51,7 +52,7 @@ async def check_servers(
 
     connecting = asyncio.create_task(stay_connected(access, "palaver doctor", run_check, record_failure), name=group)
     try:
-        async with asyncio.timeout(seconds):
+        async with timeout_after(seconds):
             return await findings
     except TimeoutError:
         if is_connected:

@@ -22,6 +22,7 @@ from palaver.protocol.types import IceServer
 from palaver.settings import Settings
 from palaver.signaling.media import ice_servers
 from palaver.tasks import resolve_host, run_in_daemon_thread
+from palaver.timeouts import timeout_after
 
 REFUSAL_SECONDS: Final = 0.3
 """Time to wait for an ICMP "port unreachable" in reply to a STUN request to a TURN server, in seconds.
@@ -91,7 +92,7 @@ async def _check_server(
 
     address = ("", server.port)
     try:
-        async with asyncio.timeout(seconds):
+        async with timeout_after(seconds):
             address = await resolve_host(server.host, server.port)
             if not server.is_turn:
                 await run_in_daemon_thread(request_binding, address, seconds)

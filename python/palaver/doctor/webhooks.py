@@ -12,6 +12,7 @@ from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding
 from palaver.net.outgoing import open_tunnel, port_of, proxy_for, through
 from palaver.tasks import run_in_daemon_thread
+from palaver.timeouts import timeout_after
 
 
 async def check(target: CheckTarget) -> list[Finding]:
@@ -68,7 +69,7 @@ async def _connection_problem(target: CheckTarget, url: str) -> str:
             connect = partial(open_tunnel, proxy, host, port, seconds)
         else:  # the proxy only connects to the server for a real request, or with the node's credentials
             connect = partial(socket.create_connection, (proxy.host, proxy.port), seconds)
-        async with asyncio.timeout(seconds):  # needed because name resolution has no timeout of its own
+        async with timeout_after(seconds):  # needed because name resolution has no timeout of its own
             await run_in_daemon_thread(lambda: connect().close())
     except OSError as error:  # includes TimeoutError
         reason = error.strerror or str(error) or f"no answer within {seconds:g} s"

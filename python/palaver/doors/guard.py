@@ -28,6 +28,7 @@ from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rights import Claims
 from palaver.signaling.admission import RequestBudget
 from palaver.signaling.plane import SignalingPlane
+from palaver.timeouts import timeout_after
 
 SMALL_BODY_BYTES: Final = 16 * 1024
 """Size of a request body that counts against no byte rate limit, in bytes: the SDP offer of a browser. Requests without a token
@@ -278,7 +279,7 @@ class AdmittedHttpRequest(AdmittedRequest):
             raise _too_large(max_bytes)
         seconds = self._guard.gateway.settings.handshake_seconds
         try:
-            async with asyncio.timeout(seconds):
+            async with timeout_after(seconds):
                 body = await self._read_raw_body(max_bytes)
         except TimeoutError:
             raise HttpError(HTTPStatus.REQUEST_TIMEOUT, f"the body did not arrive within {seconds:g} s") from None

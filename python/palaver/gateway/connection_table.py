@@ -23,6 +23,7 @@ from palaver.settings import GatewaySettings
 from palaver.settings.addresses import limit_key
 from palaver.signaling.message import RateLimiter
 from palaver.signaling.ports import Connection
+from palaver.timeouts import timeout_after
 
 log = logging.getLogger("palaver.gateway")
 
@@ -394,7 +395,7 @@ class ConnectionTable:
     async def wait_until_empty(self, seconds: float) -> bool:
         """Wait at most `seconds` until all sockets are closed, and return whether they are."""
         try:
-            async with asyncio.timeout(seconds):
+            async with timeout_after(seconds):
                 while self.sockets or self.half_open:
                     self._empty.clear()
                     await self._empty.wait()

@@ -17,6 +17,7 @@ from typing import Any, Final, Protocol, Self
 from palaver.core import CoreError, GossipMessage
 from palaver.core.payloads import MARKER, decode_payload, encode_payload
 from palaver.errors import PalaverError
+from palaver.timeouts import timeout_after
 
 MAX_PAYLOAD_BYTES: Final = 1_200
 """Maximum size of a datagram, in bytes: the minimum MTU of IPv6, 1,280, minus headers (RFC 8200 § 5)."""
@@ -191,7 +192,7 @@ class DatagramTransport:
                     header = _HEADER.pack(_LAST if offset == window[-1] else _FRAGMENT, transfer, len(data), offset)
                     self._send_datagram(to_node_id, header + data[offset : offset + step])
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(RETRY_SECONDS):
+                    async with timeout_after(RETRY_SECONDS):
                         await peer.answered.wait()
                 failures = 0 if peer.acknowledged[transfer] > start else failures + 1
 

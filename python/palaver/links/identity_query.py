@@ -29,6 +29,7 @@ from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.links.admission import Greeting, MemberAdmission
 from palaver.links.handshake import QUERY_PREFIX, configure_socket, exchange_query
 from palaver.links.port import NodeIncarnation
+from palaver.timeouts import timeout_after
 
 ANSWER_PREFIX: Final = b"palaver identity answer v1\0"
 REFUSAL_PREFIX: Final = b"palaver identity refusal v1\0"
@@ -101,10 +102,10 @@ class IdentityQueries:
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
         with suppress(OSError, CoreError), socket.socket(family) as connection:  # TimeoutError is an OSError
             configure_socket(connection)
-            async with asyncio.timeout(CONNECT_SECONDS):
+            async with timeout_after(CONNECT_SECONDS):
                 await asyncio.get_running_loop().sock_connect(connection, address)
             query, nonce = self.new_query()
-            async with asyncio.timeout(ANSWER_SECONDS):
+            async with timeout_after(ANSWER_SECONDS):
                 data = await exchange_query(connection, query)
             refusal = re.fullmatch(REFUSAL_PREFIX + rb"([ -~]{1,100})", data)
             return self.read_answer(data, nonce), refusal[1].decode() if refusal else ""

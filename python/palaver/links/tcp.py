@@ -38,6 +38,7 @@ from palaver.links.port import (
     check_size,
 )
 from palaver.native import EncryptedLinkPipe
+from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -266,7 +267,7 @@ class ClusterLinks(OpenLinks[Link]):
         link_connection = None
         try:
             configure_socket(connection)
-            async with asyncio.timeout(HANDSHAKE_SECONDS):
+            async with timeout_after(HANDSHAKE_SECONDS):
                 link_connection = await self.handshaker.accept(connection, self._admit)
         except (OSError, CoreError) as error:  # TimeoutError is an OSError
             log.debug("the handshake of a link failed: %s", error)
@@ -401,7 +402,7 @@ class Dialler:
         while True:
             self._retry_now.clear()
             try:
-                async with asyncio.timeout(HANDSHAKE_SECONDS):
+                async with timeout_after(HANDSHAKE_SECONDS):
                     link = await self._dial()
             except (OSError, CoreError) as error:  # TimeoutError is an OSError
                 log.debug("no link to a member yet: %s", error, extra={"member": self._node})
@@ -414,7 +415,7 @@ class Dialler:
                 if loop.time() - opened_at > MAX_RETRY_SECONDS:
                     backoff = MIN_RETRY_SECONDS
             with suppress(TimeoutError):
-                async with asyncio.timeout(backoff * random.uniform(0.5, 1.0)):
+                async with timeout_after(backoff * random.uniform(0.5, 1.0)):
                     await self._retry_now.wait()
                 backoff = MIN_RETRY_SECONDS
             backoff = min(2 * backoff, MAX_RETRY_SECONDS)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import socket
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from palaver.forks import parent_only
 from palaver.net.outgoing import Proxy, RequestFailed, explain_failure, proxy_for, split_credentials, through
+from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     import aiohttp
@@ -62,7 +62,7 @@ class HttpClient:
             # The proxy's credentials belong to the CONNECT request if there is one. Inside the tunnel, the server would get them.
             is_tunnel, proxy_headers = url.startswith("https:"), proxy.headers if proxy else {}
             async with (
-                asyncio.timeout(seconds),
+                timeout_after(seconds),
                 self._session.request(
                     "GET" if body is None else "POST",
                     url,

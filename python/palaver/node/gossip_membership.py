@@ -29,6 +29,7 @@ from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.workers import Worker
 from palaver.storage.private_file import read_private, write_private
 from palaver.tasks import cancel_and_wait
+from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -230,7 +231,8 @@ class GossipMembership(ClusterMember):
             found = await asyncio.gather(*map(self._call_seed, missing))
             self._calls = Counter({process: calls for process, calls in self._calls.items() if process in found})
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._looked_up.wait(), due - time.monotonic())
+                async with timeout_after(due - time.monotonic()):
+                    await self._looked_up.wait()
 
     async def _call_seed(self, seed: Address) -> NodeIncarnation | None:
         """Join again if a node runs at the seed that is not a living member, and return that node's process."""

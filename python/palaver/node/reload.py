@@ -19,6 +19,7 @@ from palaver.observe.logs import configure as configure_logs
 from palaver.settings import Settings, Source, reloaded, remarks
 from palaver.settings.load import CREDENTIALS_VARIABLE, credentials
 from palaver.settings.workers import Worker, machine_directory
+from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from palaver.certificates.manager import CertificateManager
@@ -85,7 +86,7 @@ class SettingsReloader:
         """Reload inside `reload_in()` whenever `requested` is set or `needs_reload` returns True."""
         while True:
             try:
-                async with asyncio.timeout(None if self._source is None else CHECK_SECONDS):
+                async with timeout_after(None if self._source is None else CHECK_SECONDS):
                     await requested.wait()
             except TimeoutError:
                 if not await self.needs_reload():

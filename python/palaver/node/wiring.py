@@ -64,6 +64,7 @@ from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEventListener, MediaNode
 from palaver.signaling.tokens import mint_for_room
 from palaver.tasks import TaskSet
+from palaver.timeouts import timeout_after
 from palaver.version import VERSION
 from palaver.webhooks.callbacks import ApplicationCallbacks
 from palaver.webhooks.join_authorizer import JoinAuthorizer
@@ -228,7 +229,7 @@ class NodeComponents(NodeParts):
             return self._create_first_engine(engine, events) if hosts_media else None
 
         async def wait_for_media_node(answer: Awaitable[T]) -> T:
-            async with asyncio.timeout(live.media.answer_seconds):
+            async with timeout_after(live.media.answer_seconds):
                 return await answer
 
         rooms: RoomRouterDriver | None = None

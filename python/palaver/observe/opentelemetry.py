@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from palaver.errors import StartError
 from palaver.observe.metric import Metric, counters
 from palaver.settings import TracingSettings
+from palaver.timeouts import timeout_after
 from palaver.version import VERSION
 
 if TYPE_CHECKING:
@@ -123,7 +124,7 @@ class BackgroundSpanExporter:
         # A separate daemon thread, because the process waits for the threads of asyncio's pool before it exits.
         threading.Thread(target=shut_down, name=SHUTDOWN_THREAD, daemon=True).start()
         try:
-            async with asyncio.timeout(CLOSE_SECONDS):
+            async with timeout_after(CLOSE_SECONDS):
                 await done.wait()
         except TimeoutError:
             self._exporter.shutdown()  # otherwise, the library would retry until EXPORT_SECONDS have passed

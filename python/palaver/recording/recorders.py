@@ -49,6 +49,7 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings, RecordingSettings
 from palaver.signaling.tokens import mint_for_room
 from palaver.tasks import cancel_and_wait, run_independently
+from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -405,7 +406,8 @@ class RecorderManager:
         if processes:
             exits = asyncio.gather(*(process.wait() for process in processes))
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(exits, CLOSE_SECONDS)
+                async with timeout_after(CLOSE_SECONDS):
+                    await exits
 
 
 def _find_interrupted(folder: Path) -> list[Path]:

@@ -35,6 +35,7 @@ from palaver.recording.recording_folder import LiveStream, RecordingFolder
 from palaver.recording.stream_recorder import StreamRecorder, packet_seconds
 from palaver.rtc.audio_reorder_buffer import AudioReorderBuffer, reorder_buffer_of
 from palaver.tasks import TaskSet, cancel_and_wait
+from palaver.timeouts import timeout_after
 
 Report = Callable[[str, Mapping[str, Any]], None]
 """Function called with the name and details of each reported event; see `RoomRecorder`."""
@@ -191,7 +192,7 @@ class RoomRecorder:
             self._update_scene()
             self._update_empty_timer()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(seconds):
+                async with timeout_after(seconds):
                     await asyncio.shield(self._end_reason)
             reason = self._end_reason.result() if self._end_reason.done() else "stopped"
         except RecordingError as error:

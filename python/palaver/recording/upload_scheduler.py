@@ -19,6 +19,7 @@ from msgspec import Struct, field
 from palaver.protocol.object_store import S3Store, configured_store, store_problem
 from palaver.recording.upload import UploadJob, UploadResult
 from palaver.settings import LiveSettings
+from palaver.timeouts import timeout_after
 
 MAX_UPLOADERS: Final = 4
 MAX_PROBES: Final = 2
@@ -198,7 +199,7 @@ class UploadScheduler:
         backoff.waiters[waiter] = None
         try:
             with suppress(TimeoutError):
-                async with asyncio.timeout(remaining + 0.01 if 0 < remaining < SETTINGS_SECONDS else SETTINGS_SECONDS):
+                async with timeout_after(remaining + 0.01 if 0 < remaining < SETTINGS_SECONDS else SETTINGS_SECONDS):
                     await backoff.changed.wait()
         finally:
             del backoff.waiters[waiter]

@@ -32,6 +32,7 @@ from palaver.rtc.encoded import keep_encoded, with_encoded_only_codecs
 from palaver.sdp.codecs import Codec
 from palaver.sdp.description import Description
 from palaver.settings.addresses import can_bind
+from palaver.timeouts import timeout_after
 
 MAX_CANDIDATE_BYTES = 1024
 """Maximum length of a candidate, in bytes. RFC 8839 § 5.1 has no limit; actual candidates are below 300 bytes."""
@@ -219,7 +220,7 @@ async def reaches_peer(pc: RTCPeerConnection, seconds: float) -> bool:
     if pair.local_candidate.type == "host" and not can_bind(pair.local_candidate.host):
         return False
     check = ice.build_request(pair, nominate=False)
-    timeout = asyncio.timeout(seconds)
+    timeout = timeout_after(seconds)
 
     def end_if_closed() -> None:  # aioice would retransmit the check on the closed socket
         if pc.signalingState == "closed" and not timeout.expired():

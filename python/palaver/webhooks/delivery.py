@@ -15,6 +15,7 @@ from palaver.errors import PalaverError
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import WebhookSettings
 from palaver.tasks import TaskSet, cancel_and_wait
+from palaver.timeouts import timeout_after
 from palaver.webhooks.schedule import DeliveryQueue
 
 log = logging.getLogger(__name__)
@@ -113,7 +114,7 @@ class EventSender(ABC):
         due = self._paused_until if now < self._paused_until else self.queue.next_due()
         seconds = None if due is None or len(self._tasks) >= MAX_CONCURRENT_REQUESTS else max(0.0, due - now)
         with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
+            async with timeout_after(seconds):
                 await self._wake.wait()
 
     async def _deliver(self, number: int) -> None:

@@ -25,6 +25,7 @@ from palaver.settings import EventSettings, WebhookSettings
 from palaver.settings.groups import receiver_names
 from palaver.tasks import cancel_and_wait
 from palaver.text.shared_secrets import secret_variants
+from palaver.timeouts import timeout_after
 from palaver.webhooks.callbacks import EVENT_CALLBACK, Callback, CallbackEventSender
 from palaver.webhooks.delivery import DISCARDED_HELP, EventSender
 from palaver.webhooks.event_encoder import EventEncoder, JournalRecord
@@ -413,7 +414,7 @@ class WebhookService:
 
     async def _wait_for_writes(self) -> None:
         with suppress(TimeoutError):  # a failing disk must not prevent reading
-            async with asyncio.timeout(MAX_WRITE_WAIT_SECONDS):
+            async with timeout_after(MAX_WRITE_WAIT_SECONDS):
                 await self.wait_beyond(self._encoder.last - 1)
 
     async def _read(self, read: Callable[[Journal], T]) -> T:

@@ -64,6 +64,7 @@ from palaver.rooms.jobs import (
 from palaver.rooms.rights import WorkerClaim
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import GOING_AWAY
+from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -344,7 +345,7 @@ class AgentWorker(ClientEventListener):
         answer = self._answers[id] = asyncio.get_running_loop().create_future()
         try:
             self._send(availability=agent.AvailabilityRequest(job=job, resuming=offer.attempt > 1))
-            async with asyncio.timeout(ANSWER_SECONDS):
+            async with timeout_after(ANSWER_SECONDS):
                 response = await answer
         except TimeoutError:
             log.info("an agent worker does not answer", extra=self._log_fields | {"job": offer.job})

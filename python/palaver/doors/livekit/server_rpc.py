@@ -29,6 +29,7 @@ from palaver.rooms.rights import Claims
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR
 from palaver.signaling.plane import SignalingPlane
+from palaver.timeouts import timeout_after
 
 MAX_PAYLOAD_BYTES: Final = 15 * 1024
 """Maximum size of a request's payload, in bytes, as at LiveKit's server."""
@@ -155,7 +156,7 @@ class ServerRpc:
         if call is None:
             raise ProtocolError("unavailable", "the room has moved to another node during the call")
         with suppress(TimeoutError):
-            async with asyncio.timeout(min(POLL_SECONDS, call.deadline - self._sessions.now())):
+            async with timeout_after(min(POLL_SECONDS, call.deadline - self._sessions.now())):
                 await call.answered.wait()
         if not call.answered.is_set():
             room = self._sessions.rooms.get(call.room)

@@ -17,6 +17,7 @@ from palaver.doors.livekit.parsing import parse_protobuf
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.signaling.media import SHARED_TRANSPORT_FACTOR
+from palaver.timeouts import timeout_after
 
 M = TypeVar("M", bound=Message)
 
@@ -117,7 +118,7 @@ class SignalSocket:
     async def wait_for(self, kind: str, seconds: float) -> None:
         """Wait up to `seconds` for a request of a kind. `receive` still returns every request, in order. Call this only once."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
+            async with timeout_after(seconds):
                 for _ in range(MAX_READ_AHEAD):
                     reading = asyncio.create_task(receive_message(self._request, SignalRequest), name="LiveKit request")
                     self._read_ahead.append(reading)

@@ -19,6 +19,7 @@ from palaver.errors import PalaverError, StartError
 from palaver.forks import parent_only
 from palaver.settings.nats import NatsConnectionSettings, NatsServer, is_credentials, parse_servers
 from palaver.settings.tls import read_pem, readable_pem
+from palaver.timeouts import timeout_after
 
 if TYPE_CHECKING:
     from nats.aio.client import Client
@@ -166,7 +167,7 @@ async def _close(client: Client) -> None:
     from nats import errors
 
     try:
-        async with asyncio.timeout(CLOSE_SECONDS):
+        async with timeout_after(CLOSE_SECONDS):
             await client.close()
     except (OSError, errors.Error) as error:  # includes TimeoutError
         log.debug("a connection to NATS was not closed properly: %s", error)

@@ -22,6 +22,7 @@ from palaver.links.port import is_timed_out
 from palaver.settings.groups import ClusterSettings
 from palaver.settings.nats import NatsServer
 from palaver.tasks import cancel_and_wait
+from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
@@ -93,7 +94,7 @@ class NatsConnection:
         if self.is_connected and self.confirmed < self.published:
             self.request_confirmation()
             with suppress(TimeoutError):
-                async with asyncio.timeout(CLOSE_SECONDS):
+                async with timeout_after(CLOSE_SECONDS):
                     await self._all_confirmed.wait()
         await cancel_and_wait(self._connection_task)
 

@@ -16,6 +16,7 @@ from palaver.links.nats.client import ConnectionEnd, stay_connected
 from palaver.links.nats.discovery import NatsSubjects
 from palaver.settings.groups import ClusterSettings
 from palaver.tasks import cancel_and_wait
+from palaver.timeouts import timeout_after
 
 SEARCH_SECONDS: Final = 2.0
 """Timeout for a search including its connection, in seconds."""
@@ -46,7 +47,8 @@ class NatsTwinSearch:
         task = asyncio.create_task(connecting, name="twin search")
         try:
             with suppress(TimeoutError):
-                await asyncio.wait_for(ended.wait(), SEARCH_SECONDS)
+                async with timeout_after(SEARCH_SECONDS):
+                    await ended.wait()
         finally:
             await cancel_and_wait(task)
 
