@@ -1817,6 +1817,10 @@ class TlsStream:
     def get_buffer(self, sizehint: int, /) -> memoryview: ...
     def buffer_updated(self, nbytes: int, /) -> None: ...
     @property
+    def session_reused(self) -> bool | None:
+        """Whether the handshake has resumed an earlier session. None if the stream has come from another process, or has left."""
+
+    @property
     def _is_handshaking(self) -> bool: ...
     @property
     def _has_unread(self) -> bool:

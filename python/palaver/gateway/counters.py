@@ -37,6 +37,12 @@ class GatewayCounters(InputCounters):
         self.slow_readers = 0
         """Number of times that a client's send queue grew above outbox_shed_bytes."""
         self.handler_errors = 0
+        self.sockets_steered = 0
+        """Sockets passed to the worker of their room before their request was answered."""
+        self.sockets_moved_late = 0
+        """WebSockets passed to the worker of their room when they joined or resumed."""
+        self.tls_handshakes = {"full": 0, "resumed": 0}
+        """TLS handshakes by kind, counted when the client's first data arrive."""
 
     @property
     def bytes_out(self) -> int:
@@ -46,6 +52,11 @@ class GatewayCounters(InputCounters):
     @property
     def messages_out(self) -> int:
         return self._outboxes.messages_out
+
+    def count_handshake(self, is_resumed: bool | None) -> None:
+        """Count a TLS handshake. None stands for a handshake that another process has made and counted."""
+        if is_resumed is not None:
+            self.tls_handshakes["resumed" if is_resumed else "full"] += 1
 
     def count_close(self, code: int) -> None:
         self.closes[int(code) if code in _NAMED_CODES else OTHER_CODE] += 1

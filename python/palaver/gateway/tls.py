@@ -90,6 +90,12 @@ class GatewayTls:
         return TlsTransport(origin, self._ciphertext, self.context, table, client.fileno())
 
 
+def is_session_resumed(transport: asyncio.BaseTransport | TlsTransport) -> bool | None:
+    """Return whether a client has resumed a TLS session, or None if this process has made no handshake with that client."""
+    tls = transport if isinstance(transport, TlsTransport) else transport.get_extra_info("ssl_object")
+    return None if tls is None else tls.session_reused
+
+
 def _tls_error(reason: str) -> ssl.SSLError:
     error = ssl.SSLError(ssl.SSL_ERROR_SSL, reason)
     error.reason = reason

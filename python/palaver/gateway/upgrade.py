@@ -35,7 +35,7 @@ from palaver.gateway.handshake import (
 from palaver.gateway.page_transfer import PIECE_BYTES, PageTransfer, encode_head, limit_buffers, parse_page_request
 from palaver.gateway.policy import HandshakePolicy, normal_address
 from palaver.gateway.refusal import ONE_PROXY_ADDRESS, HttpRefusal
-from palaver.gateway.tls import GatewayTls, TlsState, TlsTransport
+from palaver.gateway.tls import GatewayTls, TlsState, TlsTransport, is_session_resumed
 from palaver.net.acceptor import RESERVED_DESCRIPTORS, lowest_reserved_descriptor, open_transport
 
 _NO_RESPONSE: Final = 0
@@ -148,8 +148,9 @@ class PendingUpgrade(asyncio.BufferedProtocol):
             return
         if start is None:
             return
-        client, room = self._take_silent_socket(), self._room_hint(start)
+        client, room, is_resumed = self._take_silent_socket(), self._room_hint(start), layer.session_reused
         if room is not None and layer.move(partial(steer, room, client, self._peer)):
+            self._table.counters.count_handshake(is_resumed)
             self.clean_up()
         else:
             self._opening = layer.open(client, self, self._opening_failed)
@@ -248,6 +249,8 @@ class PendingUpgrade(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         if self._is_answered:
             return
+        if not (self._head or self._has_served_page):
+            self._table.counters.count_handshake(is_session_resumed(self._open_transport()))
         searched = max(0, len(self._head) - 3)
         self._head += self._table.scratch[:nbytes]
         if cannot_be_http(self._head):

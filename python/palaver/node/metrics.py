@@ -25,6 +25,7 @@ from palaver.settings import Settings
 from palaver.signaling.join_queue import JoinKind
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.record_kinds import KINDS
+from palaver.signaling.router import NATIVE_METHODS
 from palaver.version import VERSION, build
 
 if TYPE_CHECKING:
@@ -124,12 +125,21 @@ def gateway_metrics(gateway: ClientGateway) -> list[Metric]:
             counts.handler_errors,
             "Internal errors while handling a message. The client is disconnected with 1011.",
         ),
+        "steered_sockets": (
+            counts.sockets_steered,
+            "Sockets passed to the worker of their room before their request was answered.",
+        ),
+        "late_moved_sockets": (
+            counts.sockets_moved_late,
+            "WebSockets passed to the worker of their room only when they joined, which costs more CPU.",
+        ),
     }
     return [
         *gauges("gateway", levels),
         *counters("gateway", totals),
         _labelled_counter("gateway_closes", "Closed connections by close code.", counts.closes, "code"),
         _labelled_counter("gateway_refused_handshakes", "Refused upgrades by HTTP status.", counts.refused, "status"),
+        _labelled_counter("gateway_tls_handshakes", "TLS handshakes, full or resumed.", counts.tls_handshakes, "kind"),
     ]
 
 
@@ -180,6 +190,7 @@ def signaling_metrics(plane: SignalingPlane) -> list[Metric]:
     return [
         *gauges("signaling", levels),
         _labelled_counter("signaling_requests", "Requests by method.", plane.router.calls, "method"),
+        _requests_by_path(plane.router.calls, plane.router.slow_calls),
         _labelled_counter("signaling_errors", "Error replies by reason.", errors, "reason"),
         _labelled_counter("signaling_resumes", "Resumed sessions.", sessions.resumes, "missed"),
         _labelled_counter("signaling_calls", "Participants' ended calls by rating.", sessions.rated_calls, "quality"),
@@ -208,6 +219,14 @@ def signaling_metrics(plane: SignalingPlane) -> list[Metric]:
         ),
         _labelled_counter("faults_injected", "Faults injected for tests.", sessions.faults.injected, "fault"),
     ]
+
+
+def _requests_by_path(calls: Mapping[str, int], slow_calls: Mapping[str, int]) -> Metric:
+    samples: dict[tuple[str, ...], float] = {}
+    for method in NATIVE_METHODS:
+        samples[method, "fast"], samples[method, "slow"] = calls[method] - slow_calls[method], slow_calls[method]
+    help = "Requests of the methods that have a native fast path, by the path that has handled them."
+    return Metric("signaling_path_requests", "counter", help, samples, ("method", "path"))
 
 
 def agent_metrics(agents: AgentDispatcher) -> list[Metric]:

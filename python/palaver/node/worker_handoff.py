@@ -227,6 +227,7 @@ class WorkerHandoff:
             return len(client) <= MAX_CLIENT_BYTES and self._send(worker.number, client, [descriptor])
 
         if connection.hand_over(transfer, with_tls=worker.tls_format == TLS_STATE_FORMAT):
+            self._gateway.counters.sockets_moved_late += 1
             return True
         if connection.is_secure and self._settings.worker_url:
             connection.close(CloseCode.SHUTDOWN, f"go to {worker_url(self._settings, self._worker, worker.number)}")
@@ -278,6 +279,7 @@ class WorkerHandoff:
             self._send_batch(number, batch[: len(batch) // 2])
             self._send_batch(number, batch[len(batch) // 2 :])
         elif fits and self._send(number, message, [client.fileno() for client in clients]):
+            self._gateway.counters.sockets_steered += len(rooms) - rooms.count("")  # diverted sockets name no room
             for client in clients:
                 client.close()
         else:

@@ -32,6 +32,8 @@ AcceptedMessage = tuple[str, str, str, int, list[SignalingSession]]
 """Chat message that the fast path may send: the sender's peer id and identity, the message's id and time, and the recipients."""
 MessageAcceptor = Callable[[SignalingSession, str, str | None], AcceptedMessage | None]
 LevelAcceptor = Callable[[SignalingSession, float, float], bool]
+NATIVE_METHODS: Final = ("sdpOffer", "sdpAnswer", "iceCandidate", "heartbeat", "audioLevel", "sendMessage")
+"""Methods whose ordinary requests the fast path handles."""
 
 
 class Handler(Protocol):
@@ -66,6 +68,9 @@ class SignalingRouter:
         self.methods = dict(METHODS)
         """Built-in methods and those of the application, by name."""
         self.calls = dict.fromkeys(METHODS, 0)
+        """Number of requests by method, to which the fast path adds its own."""
+        self.slow_calls = dict.fromkeys(METHODS, 0)
+        """Number of requests by method that Python has handled."""
         self.seconds = {method: Histogram(REQUEST_SECONDS) for method in METHODS}
         """Histograms of request durations by method, from decoding to reply, including the wait for media nodes."""
 
@@ -81,7 +86,8 @@ class SignalingRouter:
         if name in self.methods:
             raise ValueError(f"{name} is declared twice")
         self._handlers[name] = partial(method.handle, self._run_app)
-        self.methods[name], self.calls[name], self.seconds[name] = _APP_METHOD, 0, Histogram(REQUEST_SECONDS)
+        self.methods[name], self.seconds[name] = _APP_METHOD, Histogram(REQUEST_SECONDS)
+        self.calls[name] = self.slow_calls[name] = 0
 
     def route(self, message: MessageOrDict) -> Outcome:
         """Admit a request, decode its params and call its handler. Raise ProtocolError, with nothing changed.
@@ -98,6 +104,7 @@ class SignalingRouter:
             raise ProtocolError("method_not_found", f"there is no method {method!r}")
         if not message.is_admitted:
             self.calls[method] += 1
+            self.slow_calls[method] += 1
             self._admission.validate(message)
         if message.params is None and method in METHODS:  # AppMethod decodes its own params
             try:

@@ -17,7 +17,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedStatus, WriteTraffic};
-use rustls::{AlertDescription, Error, InvalidMessage, KeyLog, PeerIncompatible, ServerConfig};
+use rustls::{AlertDescription, Error, HandshakeKind, InvalidMessage, KeyLog, PeerIncompatible, ServerConfig};
 use zeroize::Zeroizing;
 
 use crate::tls::shared_ticketer::SharedTicketer;
@@ -102,6 +102,8 @@ pub(crate) struct Session {
     outgoing: Vec<u8>,
     has_received: bool,
     has_peer_closed: bool,
+    /// Kind of the handshake, from the ClientHello on. An imported session has had its handshake in another process.
+    handshake: Option<HandshakeKind>,
 }
 
 impl Session {
@@ -112,6 +114,7 @@ impl Session {
             outgoing: Vec::new(),
             has_received: false,
             has_peer_closed: false,
+            handshake: None,
         })
     }
 
@@ -124,6 +127,7 @@ impl Session {
             incoming: state.to_vec(),
             outgoing: outgoing.to_vec(),
             has_received: true,
+            handshake: None,
         })
     }
 
@@ -143,6 +147,11 @@ impl Session {
             Layer::Movable(_) => false,
             Layer::Ended { is_handshaking } => *is_handshaking,
         }
+    }
+
+    /// Return whether the handshake has resumed an earlier session, or None if this process has seen no handshake.
+    pub(crate) fn is_resumed(&self) -> Option<bool> {
+        self.handshake.map(|kind| kind == HandshakeKind::Resumed)
     }
 
     /// Return whether the peer has sent `close_notify`.
@@ -209,6 +218,7 @@ impl Session {
     fn process(&mut self, plaintext: &mut Vec<u8>) -> Result<(), Error> {
         let mut consumed = 0;
         while let Layer::Rustls(connection, secrets) = &mut self.layer {
+            self.handshake = connection.handshake_kind();
             // rustls stops to send its tickets right after the client's Finished, so it has not read a KeyUpdate yet.
             if secrets.is_some() && !connection.is_handshaking() && !connection.wants_write() {
                 self.leave_rustls()?;

@@ -255,6 +255,11 @@ impl TlsStream {
         self.session.as_ref().is_some_and(Session::is_handshaking)
     }
 
+    #[getter]
+    fn session_reused(&self) -> Option<bool> {
+        self.session.as_ref().and_then(Session::is_resumed)
+    }
+
     #[pyo3(name = "_encrypt", signature = (plaintext, /))]
     fn encrypt<'py>(&mut self, py: Python<'py>, plaintext: &[u8]) -> Bound<'py, PyBytes> {
         self.output(py, |session, output| session.encrypt(plaintext, output))

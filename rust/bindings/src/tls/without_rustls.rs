@@ -35,6 +35,10 @@ impl Session {
         match self.0 {}
     }
 
+    pub(crate) fn is_resumed(&self) -> Option<bool> {
+        match self.0 {}
+    }
+
     pub(crate) fn has_peer_closed(&self) -> bool {
         match self.0 {}
     }
