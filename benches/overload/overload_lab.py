@@ -9,12 +9,10 @@ import signal
 import socket
 import subprocess
 import sys
-import tarfile
 import time
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from io import BytesIO
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -29,7 +27,7 @@ from benches.common.loaded_node import print_progress
 from benches.common.page import ROOT, Check
 from benches.common.server import PEERS
 from harness.command import clean_environ
-from harness.earlier_release import RELEASE_0_4
+from harness.earlier_release import RELEASE_0_4, extract
 from harness.npm import installed
 from harness.operator import metrics
 from harness.process import NodeProcess
@@ -105,9 +103,7 @@ def install_client(folder: Path, installation: Installation, variants: Collectio
             raise OSError("npm is not installed")
         return "livekit", installed("livekit-client/dist/livekit-client.esm.mjs", ROOT / "tests/harness/livekit")
     if "old-client" in variants:
-        packed = subprocess.check_output(["git", "archive", f"{RELEASE_0_4}:python/palaver/http/static"], cwd=ROOT)
-        with tarfile.open(fileobj=BytesIO(packed)) as archive:
-            archive.extractall(folder, filter="data")
+        extract(f"{RELEASE_0_4}:python/palaver/http/static", folder)
     else:
         for module in installation.client.glob("palaver*.js"):
             shutil.copy(module, folder)

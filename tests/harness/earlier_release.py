@@ -7,16 +7,15 @@ import os
 import shutil
 import subprocess
 import sys
-import tarfile
-from io import BytesIO
 from pathlib import Path
 
 from harness.namespaces import machine_network
 
 ROOT = Path(__file__).parents[2]
 BUILDS = ROOT / "target/earlier"
-RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_6 = "f638f1e6", "94be713f", "6966b8de", "b02dfdc9"
-LAST_RELEASE = RELEASE_0_6
+RELEASE_0_2, RELEASE_0_3, RELEASE_0_4 = "f638f1e6", "94be713f", "6966b8de"
+RELEASE_0_6, RELEASE_0_7 = "b02dfdc9", "ee884b5a"
+LAST_RELEASE = RELEASE_0_7
 BUILD_LIBRARIES = """
 import sys
 from pathlib import Path
@@ -70,8 +69,7 @@ def earlier_python(release: str, *, is_optimized: bool = False) -> Path:
         fcntl.flock(lock, fcntl.LOCK_EX)  # tests run in several processes
         if not (folder / "built").exists():
             print(f"building {release} in {folder}: some minutes", file=sys.stderr, flush=True)
-            with tarfile.open(fileobj=BytesIO(_git("archive", commit))) as archive:
-                archive.extractall(folder, filter="data")
+            extract(commit, folder)
             install = _install_optimized if is_optimized else _install_debug
             with machine_network():
                 install(folder)
@@ -108,6 +106,11 @@ def _copy_third_party_crates(source: Path, destination: Path) -> None:
         fcntl.flock(lock, fcntl.LOCK_SH)  # waits for a running build
         for name in ("deps", "build", ".fingerprint"):
             shutil.copytree(source / name, destination / name, ignore=workspace, dirs_exist_ok=True)
+
+
+def extract(tree: str, folder: Path) -> None:
+    """Write the files of a commit, or of one of its folders (`commit:path`), into an existing folder."""
+    subprocess.run(("tar", "-x", "-f", "-", "-C", folder), input=_git("archive", tree), check=True)
 
 
 def file_of(release: str, path: str) -> bytes:
