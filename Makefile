@@ -76,8 +76,10 @@ $(VENV)/.dist: $(PACKAGE_LISTS) | $(VENV)/.tools
 dist: $(VENV)/.dist ## build the files of a release in dist/: sdist, wheels, SBOMs, checksums (MACHINES="x86_64 aarch64")
 	$(BIN)/python tools/dist.py dist $(or $(MACHINES),x86_64 aarch64)
 
-release-check: $(VENV)/.tools $(VENV)/.dist $(VENV)/.npm ## check the wheel, upgrades, all benchmarks, the release tests and coverage (ARGS=upgrade runs one step)
-	$(BIN)/python tools/release_check.py $(ARGS)
+# The report of missing results needs only git and the standard library, so a new clone builds nothing for it.
+ONLY_REPORTS = $(filter --missing,$(ARGS))
+release-check: $(if $(ONLY_REPORTS),,$(VENV)/.tools $(VENV)/.dist $(VENV)/.npm) ## check the wheel, deployments, upgrades, benchmarks and release tests, where results are missing (ARGS=--missing lists those; ARGS=upgrade runs one step)
+	$(if $(ONLY_REPORTS),$(PYTHON),$(BIN)/python) -m tools.release_check $(ARGS)
 
 container: wheel ## build a container image from Debian packages, without a base image (needs root, buildah, mmdebstrap)
 	sh deploy/container/build.sh dist $(ARGS)
@@ -313,7 +315,7 @@ soak-recordings: $(VENV)/.tools ## record calls into SeaweedFS under systemd, th
 test-pipecat: $(VENV)/.tools ## test the Pipecat agent of docs/agents.md with the real package (installs 750 MB)
 	$(BIN)/pytest tests/soak/pipecat_agent.py $(ARGS)
 
-upgrade-test: $(VENV)/.tools ## upgrade a cluster from an earlier release during calls (FROM=b02dfdc9)
+upgrade-test: $(VENV)/.tools ## upgrade a cluster from an earlier release during calls (FROM=ee884b5a)
 	FROM=$(FROM) $(BIN)/pytest tests/integration/cluster/test_rolling_upgrade.py tests/soak/upgrade_core.py tests/soak/upgrade_recordings.py tests/soak/upgrade_rooms.py $(ARGS)
 
 autobahn: $(VENV)/.tools ## run the Autobahn fuzzing client against the gateway (skips without Python 2.7)

@@ -1,16 +1,18 @@
 """Checks before a release: the wheels that users install, upgrades from the last release, benchmarks, long tests and coverage.
 
-    make release-check                                # all steps
-    make release-check ARGS="wheel newest-python"     # these steps
+    make release-check                                # all cases that lack a result for this commit
+    make release-check ARGS="wheel newest-python"     # those of these steps
     make release-check ARGS=bench-rooms               # one program of the step `benchmarks`
+    make release-check ARGS=--missing                 # only the report
 
-A failed step does not end the check. A table at the end has the result and the duration of each step. Builds are kept in target/.
+A failed case does not end the check. Results are kept in tests/release-results.jsonl, and builds in target/.
 The check needs the network, root, and the programs that .ci/run installs.
 """
 
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import platform
 import re
@@ -18,20 +20,19 @@ import runpy
 import shutil
 import subprocess
 import sys
-import time
 import tomllib
-from collections.abc import Callable, Mapping
-from functools import partial
+from collections.abc import Sequence
+from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final, NamedTuple
+from typing import Final
+
+from tools.release_check_inputs import Commit, changed_files
+from tools.release_check_runner import Part, Program, PytestRun, ReleaseCheck, StepFailed, Tests, step_of
 
 ROOT: Final = Path(__file__).resolve().parent.parent
 BIN: Final = Path(sys.executable).parent
 OUTPUT: Final = ROOT / "target/release-check"
-PACKAGES: Final = OUTPUT / "dist"
-LAST_RELEASE: Final = "b02dfdc9"
-"""Commit of release 0.6.0, from which the upgrade tests start."""
 
 BENCHMARKS: Final = {
     **{
@@ -50,34 +51,42 @@ BENCHMARK_SECONDS: Final = 900
 INCOMPLETE: Final = re.compile(r"^Skipped: .*|.*\bnot measured\b.*", re.MULTILINE)
 """Line by which a benchmark reports a part that failed or could not run, although its exit status is 0."""
 
-MAKE_VARIABLES: Final = ("ARGS", "MAKEFLAGS", "MFLAGS", "MAKELEVEL")
-"""Variables through which the arguments of `make release-check` would reach the targets that the steps make."""
+WITHHELD_VARIABLES: Final = (
+    *("ARGS", "MAKEFLAGS", "MFLAGS", "MAKELEVEL"),
+    *("FROM", "PALAVER_CORE_WHEEL", "PALAVER_PYTHON", "PALAVER_WHEEL", "PYTEST_ADDOPTS"),
+)
+"""Variables that would pass the arguments of `make release-check` on, or change what a stored result stands for."""
 
-
-class StepFailed(Exception):
-    """Failure of a step. The message is a short reason for the table."""
-
-
-class StepResult(NamedTuple):
-    name: str
-    has_passed: bool
-    minutes: float
-    note: str
-
-
-Step = Callable[[], str]
-"""Function that returns a note for the table, or raises StepFailed."""
+TWO_PROCESSES: Final = ("--numprocesses", "2", "--dist", "loadfile")
+QUICK_SUITE: Final = ("--suite", "quick", *TWO_PROCESSES, "-p", "no:benchmark")
+INSTALLATION_TESTS: Final = (
+    "tests/test_installation.py",
+    "tests/integration/deployment/test_one_server.py::test_commands_of_the_page_operate_the_service",
+)
+UPGRADE_TESTS: Final = (
+    "tests/integration/cluster/test_rolling_upgrade.py",
+    *(f"tests/soak/upgrade_{subject}.py" for subject in ("core", "recordings", "rooms")),
+)
+UPGRADE_SKIPS: Final = (
+    "nodes of that release are accepted",
+    "later releases have direct messages and large broadcasts",
+)
+"""Reasons of the tests that apply only to upgrades from release 0.2."""
 
 
 def run(*command: str | Path, **variables: str) -> str:
     """Run a command in the source tree, and show and return its output. Raise StepFailed if the command fails."""
     print("$", *(f"{name}={value}" for name, value in variables.items()), *command, flush=True)
-    environment = {name: value for name, value in os.environ.items() if name not in MAKE_VARIABLES} | variables
+    environment = {name: value for name, value in os.environ.items() if name not in WITHHELD_VARIABLES} | variables
     lines = []
     with subprocess.Popen(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE, text=True) as process:
-        for line in process.stdout or ():
-            print(line, end="", flush=True)
-            lines.append(line)
+        try:
+            for line in process.stdout or ():
+                print(line, end="", flush=True)
+                lines.append(line)
+        except KeyboardInterrupt:  # Ctrl-C has reached the command, too, which needs time to stop its nodes
+            print(process.communicate()[0], end="")
+            raise
     if process.returncode:
         raise StepFailed(f"a command ended with status {process.returncode}")
     return "".join(lines)
@@ -91,9 +100,9 @@ def supported_pythons() -> list[str]:
 
 
 def find_python(version: str) -> Path:
-    """Return an interpreter of this version from PATH, or else from conda-forge."""
+    """Return an interpreter of this version: the distribution's own, which servers run, or one from PATH or conda-forge."""
     name = f"python{version}"
-    found = shutil.which(name)
+    found = shutil.which(name, path="/usr/bin") or shutil.which(name)
     # Version managers put programs on PATH that fail unless their version is selected.
     if found and subprocess.run([found, "--version"], capture_output=True).returncode == 0:
         return Path(found)
@@ -106,43 +115,78 @@ def find_python(version: str) -> Path:
     return prefix / "bin" / name
 
 
-def build_wheel() -> str:
-    shutil.rmtree(PACKAGES, ignore_errors=True)  # later steps must not test the wheel of an earlier check
-    run(BIN / "python", "tools/dist.py", PACKAGES, platform.machine())
-    return built_wheel().name
+class Wheels:
+    """Wheels of the working tree in `folder`. They are built again unless a stamp shows that they have the commit's inputs."""
 
+    SOURCES: Final = ("tools/dist.py",)
 
-def built_wheel(name: str = "palaver_rtc") -> Path:
-    if wheel := next(PACKAGES.glob(f"{name}-*.whl"), None):
+    def __init__(self, commit: Commit, folder: Path) -> None:
+        self._commit, self._folder = commit, folder
+        self._stamp = folder / "inputs.txt"
+        self._is_built = False
+        self._has_failed = False
+
+    def build(self) -> str:
+        shutil.rmtree(self._folder, ignore_errors=True)
+        was_clean, self._has_failed = self._is_clean(), True
+        run(BIN / "python", *self.SOURCES, self._folder, platform.machine())
+        self._is_built, self._has_failed = True, False
+        if was_clean and self._is_clean():
+            self._stamp.write_text(self._description())
+        return self.current().name
+
+    def current(self, name: str = "palaver_rtc") -> Path:
+        """Return the wheel of a project, and build it first if necessary."""
+        if self._has_failed:
+            raise StepFailed("needs the wheels, whose build has failed")
+        is_stamped = self._stamp.exists() and self._stamp.read_text() == self._description()
+        if not (self._is_built or (is_stamped and self._is_clean())):
+            self.build()
+        (wheel,) = self._folder.glob(f"{name}-*.whl")
         return wheel
-    raise StepFailed("needs the step `wheel`")
+
+    def _description(self) -> str:
+        """Return the digest of the inputs, with the size and time of each wheel, which a build by hand would change."""
+        files = {path.name: (path.stat().st_size, path.stat().st_mtime) for path in self._folder.glob("*.whl")}
+        return json.dumps({"inputs": self._commit.digest(*self.SOURCES), **files}, sort_keys=True)
+
+    def _is_clean(self) -> bool:
+        return not changed_files(self._commit.root, self._commit.id)
 
 
-def check_installation(version: str, resolution: str) -> str:
-    """Install both wheels outside the source tree, and run their tests. `resolution` is uv's rule for choosing versions."""
-    wheel, base = built_wheel(), find_python(version)
+def run_tests(tests: PytestRun) -> str:
+    run(BIN / "pytest", *tests.arguments())
+    return ""
+
+
+def check_installation(wheels: Wheels, version: str, resolution: str, tests: PytestRun) -> str:
+    """Install the wheel outside the source tree, and test both wheels. `resolution` is uv's rule for choosing versions."""
+    wheel, base = wheels.current(), find_python(version)
     with TemporaryDirectory(prefix="palaver-wheel-") as folder:
         python = Path(folder, "bin/python")
         run(BIN / "uv", "venv", "--quiet", "--python", base, folder)
         # uv lowers only direct requirements, which the dependencies of a wheel are not.
         direct = ("--requirements", "pyproject.toml", "--extra", "nats", "--extra", "otel", "--extra", "s3")
         run(BIN / "uv", "pip", "install", "--python", python, "--resolution", resolution, *direct, wheel)
-        run(BIN / "pytest", "tests/test_wheel.py", PALAVER_PYTHON=str(python))
-        core = {"PALAVER_PYTHON": str(python), "PALAVER_CORE_WHEEL": str(built_wheel("palaver_core"))}
-        run(BIN / "pytest", "tests/test_core_package.py", "-m", "not release", **core)
+        core_wheel = str(wheels.current("palaver_core"))
+        run(BIN / "pytest", *tests.arguments(), PALAVER_PYTHON=str(python), PALAVER_CORE_WHEEL=core_wheel)
         return f"{run(python, '--version').strip()}, dependencies: {resolution}"
 
 
-def check_service() -> str:
-    """Install the wheel as a systemd service, with each of the shipped units, and test it. A skipped test fails the step."""
-    one_server = "tests/integration/deployment/test_one_server.py::test_commands_of_the_page_operate_the_service"
-    run(BIN / "pytest", "--strict-skips", "tests/test_installation.py", one_server, PALAVER_WHEEL=str(built_wheel()))
-    return "the wheel under systemd, dependencies: highest"
+def check_deployment(wheels: Wheels, tests: PytestRun) -> str:
+    """Run tests that deploy the wheel themselves, as a systemd service or in an image."""
+    wheel = wheels.current()
+    run(BIN / "pytest", *tests.arguments(), PALAVER_WHEEL=str(wheel))
+    return wheel.name
 
 
-def check_upgrade() -> str:
-    run("make", "upgrade-test", f"FROM={LAST_RELEASE}")
-    return f"from {LAST_RELEASE}"
+def check_source_tree(version: str, tests: PytestRun) -> str:
+    """Run tests on another Python, with the locked tools. The native libraries use the stable ABI, and need no new build."""
+    venv = OUTPUT / f"venv{version}"
+    OUTPUT.mkdir(parents=True, exist_ok=True)
+    run(find_python(version), "tools/install.py", venv, "--packages", "tools")
+    run(venv / "bin/pytest", *tests.arguments(), PYTHONHASHSEED="0")  # simulated histories depend on the order of sets
+    return run(venv / "bin/python", "--version").strip()
 
 
 def run_benchmark(name: str) -> str:
@@ -152,85 +196,91 @@ def run_benchmark(name: str) -> str:
     return " ".join(re.findall(r"^Left out: .*", output, re.MULTILINE))
 
 
-def run_release_tests() -> str:
-    run("make", "test-release")
-    return ""
+def benchmark_part(name: str) -> Part:
+    _, module, *arguments = BENCHMARKS[name]
+    if module == "pytest":
+        return Tests(name, (arguments[0],), run_tests, tuple(arguments[1:]))
+    return Program(name, (module.replace(".", "/") + ".py",), partial(run_benchmark, name))
 
 
-def report_coverage() -> str:
-    """Run the Python tests of the quick suite with coverage.py, and report their coverage.
+@cache
+def prepare_release_tests() -> None:
+    run("make", "--no-print-directory", "--keep-going", ".test-packages", ".test-programs")
 
-    Tracing slows Python down, which tests in real time may not bear. Tests that fail must therefore pass without tracing.
+
+def run_release_tests(tests: PytestRun) -> str:
+    prepare_release_tests()
+    return run_tests(tests)
+
+
+def report_coverage(tests: PytestRun) -> str:
+    """Run tests with coverage.py, and report their coverage if they were the whole suite.
+
+    Tracing slows Python down, which tests in real time may not bear. Tests that fail get a second try without tracing.
     """
     folder, coverage = OUTPUT / "coverage", BIN / "coverage"
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
-    suite = ("--suite", "quick", "-p", "no:benchmark", "-o", f"cache_dir={folder / 'pytest'}")
-    remark = ""
     try:
-        run(coverage, "run", "-m", "pytest", *suite, "--numprocesses", "2", "--dist", "loadfile")
+        run(coverage, "run", "-m", "pytest", *tests.arguments())
     except StepFailed:
-        run(BIN / "pytest", *suite, "--last-failed")
-        remark = "; some tests passed only without tracing"
-    finally:
-        run(coverage, "combine", "--quiet")
-        run(coverage, "html", "--quiet", "--directory", folder / "html")
-        percent = run(coverage, "report", "--format=total").strip()
-        print(
-            f"The quick suite and the processes that it starts run {percent} % of the statements in python/palaver. Slow, browser"
-            f" and release tests are not counted, nor are killed processes. The lines are in {folder / 'html/index.html'}."
-        )
-    return f"{percent} % of the Python statements, by the quick suite alone{remark}"
-
-
-def all_steps() -> dict[str, Step]:
-    oldest, *_, newest = supported_pythons()
-    return {
-        "wheel": build_wheel,
-        "oldest-python": partial(check_installation, oldest, "lowest-direct"),
-        "newest-python": partial(check_installation, newest, "highest"),
-        "installation": check_service,
-        "upgrade": check_upgrade,
-        **{name: partial(run_benchmark, name) for name in BENCHMARKS},
-        "tests": run_release_tests,
-        "coverage": report_coverage,
-    }
-
-
-def run_step(name: str, step: Step) -> StepResult:
-    print(f"\n=== {name} ===", flush=True)
-    began = time.monotonic()
-    try:
-        has_passed, note = True, step()
-    except (StepFailed, OSError) as error:
-        has_passed, note = False, str(error)
-    return StepResult(name, has_passed, (time.monotonic() - began) / 60, note)
-
-
-def run_steps(steps: Mapping[str, Step]) -> int:
-    """Run all these steps, print the table of their results, and return the exit status."""
-    results = [run_step(name, step) for name, step in steps.items()]
-    total = StepResult(
-        "total", all(result.has_passed for result in results), sum(result.minutes for result in results), ""
+        run(BIN / "pytest", *tests.arguments(), "--numprocesses", "0")
+    if tests.is_continued:
+        return "no figure, because only the missing tests ran; `--afresh coverage` measures it"
+    run(coverage, "combine", "--quiet")
+    run(coverage, "html", "--quiet", "--directory", folder / "html")
+    percent = run(coverage, "report", "--format=total").strip()
+    print(
+        f"The quick suite and the processes that it starts run {percent} % of the statements in python/palaver. Slow, browser"
+        f" and release tests are not counted, nor are killed processes. The lines are in {folder / 'html/index.html'}."
     )
-    print(f"\n{'step':<18}{'result':<8}minutes")
-    for name, has_passed, minutes, note in (*results, total):
-        print(f"{name:<18}{'passed' if has_passed else 'FAILED':<8}{minutes:7.1f}  {note}".rstrip())
-    return 0 if total.has_passed else 1
+    return f"{percent} % of the Python statements, by the quick suite alone"
 
 
-def main() -> int:
-    steps = all_steps()
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def all_parts(commit: Commit) -> list[Part]:
+    oldest, *_, newest = supported_pythons()
+    wheels = Wheels(commit, OUTPUT / "dist")
+    both_wheels, everything = ("tests/test_wheel.py", "tests/test_core_package.py"), ("tests", "benches")
+    on_oldest = partial(check_installation, wheels, oldest, "lowest-direct")
+    on_newest = partial(check_installation, wheels, newest, "highest")
+    # xdist would start the files with one test last, although some of those tests take longest.
+    parallel = ("--suite", "release", *TWO_PROCESSES, "--no-loadscope-reorder", "--benchmark-disable")
+    properties = (*QUICK_SUITE, "-m", "hypothesis", "--hypothesis-profile=seeded")
+    return [
+        Program("wheel", wheels.SOURCES, wheels.build),
+        Tests("oldest-python", both_wheels, on_oldest, ("-m", "not release")),
+        Tests("newest-python", both_wheels, on_newest, ("-m", "not release")),
+        Tests("newest-python-suite", ("tests",), partial(check_source_tree, newest), QUICK_SUITE),
+        Tests("installation", INSTALLATION_TESTS, partial(check_deployment, wheels), ("--strict-skips",)),
+        Tests("containers", ("tests/test_containers.py",), partial(check_deployment, wheels), ("--strict-skips",)),
+        Tests("upgrade", UPGRADE_TESTS, run_tests, expected_skips=UPGRADE_SKIPS),
+        *map(benchmark_part, BENCHMARKS),
+        Tests("tests/alone", everything, run_release_tests, ("--suite", "release-alone", "--benchmark-disable")),
+        Tests("tests/parallel", everything, run_release_tests, parallel),
+        Tests("tests/properties", ("tests",), run_tests, properties),
+        Tests("coverage", ("tests",), report_coverage, QUICK_SUITE),
+    ]
+
+
+def main(commit: Commit, parts: Sequence[Part]) -> int:
+    steps = dict.fromkeys(step_of(part.name) for part in parts)
     names = ", ".join(steps)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("steps", nargs="*", metavar="STEP", help=f"{names}; `benchmarks` selects all benchmarks")
-    chosen = set(parser.parse_args().steps or steps)
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--missing", action="store_true", help="run nothing, and fail unless the steps are complete")
+    mode.add_argument("--afresh", action="store_true", help="first delete the stored results of the steps")
+    options = parser.parse_intermixed_args()
+    chosen = set(options.steps or steps)
     if unknown := chosen - {*steps, "benchmarks"}:
         parser.error(f"unknown step {', '.join(sorted(unknown))}; the steps are benchmarks, {names}")
     if "benchmarks" in chosen:
         chosen |= BENCHMARKS.keys()
-    return run_steps({name: step for name, step in steps.items() if name in chosen})
+    with TemporaryDirectory(prefix="palaver-release-check-") as scratch:
+        check = ReleaseCheck(commit, parts, Path(scratch))
+        return check.report(chosen) if options.missing else check.run(chosen, afresh=options.afresh)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    head = Commit(ROOT)
+    sys.exit(main(head, all_parts(head)))
