@@ -109,7 +109,7 @@ def run_node(
             # The certificate of node.domain is only valid for the public URL.
             gateway = (settings.node.domain and settings.gateway.url) or gateway_url(settings, node.gateway_address)
             token, certificate = settings.http.admin_token, node.side_port.certificate
-            details = partial(_domain_details, node, source)
+            details = partial(_signing_details, node, source)
             info = store_connection_info(settings.node.state_dir, http, token, certificate, gateway, details)
             files = ExitStack()
             async with AsyncExitStack() as stack:
@@ -154,11 +154,16 @@ def run_node(
             process_stop.exit_process()
 
 
-def _domain_details(node: SignalingNode, source: object) -> dict[str, object]:
-    """Return what local commands need to know of a node with node.domain, because no settings file has it. Empty for others."""
-    signing = {name: getattr(node.settings.auth, name) for name in ("keys", "audience", "max_ttl_seconds")}
-    files = [*map(os.path.realpath, getattr(source, "files", ()))]
-    return {"signing": signing, "domain": domain, "files": files} if (domain := node.settings.node.domain) else {}
+def _signing_details(node: SignalingNode, source: object) -> dict[str, object]:
+    """Return what local commands need to sign tokens for a node.
+
+    Only a node with node.domain includes its secrets, which are in the state directory anyway.
+    """
+    auth, files = node.settings.auth, [*map(os.path.realpath, getattr(source, "files", ()))]
+    rules = {"audience": auth.audience, "max_ttl_seconds": auth.max_ttl_seconds}
+    if domain := node.settings.node.domain:
+        return {"signing": {"keys": auth.keys, **rules}, "domain": domain, "files": files}
+    return {"keyIds": [*auth.keys], "tokenRules": rules, "config": next(iter(files), None)}
 
 
 def _load_app(reference: str) -> Callable[..., SignalingNode]:

@@ -51,12 +51,20 @@ def find_gateway(url: str | None, state_dir: Path | None) -> str:
 
 
 def development_token(room: str, identity: str, state_dir: Path | None, **grants: bool) -> str:
-    """Return a token for the local node: a `palaver dev`, or a running node with node.domain."""
+    """Return a token for the node that runs with the state directory, or else for `palaver dev`."""
     from palaver.signaling.tokens import mint
 
-    _, key_id, secret = signing_settings(None, None, state_dir)
-    identity = protocol_name("--identity", identity)
-    return mint(key_id, secret, identity=identity, room=room, ttl_seconds=86_400, grants=grants, now=time.time())
+    auth, key_id, secret = signing_settings(None, None, state_dir)
+    return mint(
+        key_id,
+        secret,
+        identity=protocol_name("--identity", identity),
+        room=room,
+        ttl_seconds=int(min(86_400, auth.max_ttl_seconds)),
+        grants=grants,
+        audience=auth.audience or None,
+        now=time.time(),
+    )
 
 
 def run_participant(work: Coroutine[Any, Any, None], url: str, is_dev_token: bool) -> None:

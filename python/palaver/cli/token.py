@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
-from palaver.cli.local_node import find_connection_info, find_node_directory, missing_node_error
+from palaver.cli.local_node import NodeError, find_connection_info, find_node_directory, missing_node_error
 from palaver.cli.options import Config, Json, StateDir, Verbose, find_state_dir, option_seconds, protocol_name
 from palaver.cli.output import print_error, print_result
 
 if TYPE_CHECKING:
-    from palaver.settings import AuthSettings
+    from palaver.settings import AuthSettings, Settings
 
 RoleName = Literal["owner", "moderator", "presenter", "participant", "observer"]
 """Copy of palaver.protocol.types.Role, which is slow to import."""
@@ -42,8 +42,8 @@ def token(
 ) -> None:
     """Create a token for a participant of a room.
 
-    Without --config, the token is for the running `palaver serve --domain` of this machine, or else for `palaver dev`, whose key
-    is created if there is none.
+    Without --config, the token is for the node that runs on this machine or in this container, or else for `palaver dev`, whose
+    key is created if there is none.
 
     \b
     Examples:
@@ -87,27 +87,40 @@ def signing_settings(
 ) -> tuple[AuthSettings, str, str]:
     """Return the token settings, and the id and the secret of the signing key.
 
-    Without `config`, this is the key of a running node with node.domain, or else the development key of the state directory.
+    Without `config`, this is a key of the running node. If no node runs, this is the development key of the state directory,
+    which is only created if the environment has no key that can sign.
     """
     from msgspec.structs import replace
 
-    from palaver import settings as sources
-    from palaver.settings.domain import read_existing_secret
+    from palaver.settings import DEV_KEY_ID, dev_keys
+    from palaver.settings.keys import is_pem
 
-    if config is None and (auth := _find_auth_of_domain_node(state_dir)) is not None:
+    if config is None and (auth := _find_auth_of_production_node(state_dir)) is not None:
         return auth, *signing_key(auth, key, option)
-    settings = sources.load(
-        config, environ=os.environ, dev=config is None, files=False, state=state_dir, read_secret=read_existing_secret
-    )
+    settings = _load_settings(config, state_dir)
     auth = settings.auth
     if config is None and not settings.node.domain:
-        dev_key, secret = sources.dev_keys(find_state_dir(state_dir, settings))
-        auth, key = replace(auth, keys={dev_key: secret, **auth.keys}), key or dev_key
+        directory = find_state_dir(state_dir, settings)
+        if key == DEV_KEY_ID or os.path.exists(directory / DEV_KEY_ID) or all(map(is_pem, auth.keys.values())):
+            dev_key, secret = dev_keys(directory)
+            auth, key = replace(auth, keys={dev_key: secret, **auth.keys}), key or dev_key
     return auth, *signing_key(auth, key, option)
 
 
-def _find_auth_of_domain_node(state_dir: Path | None) -> AuthSettings | None:
-    """Return the token settings of a local node with node.domain, or None. Raises NodeError if such a node is stopped."""
+def _load_settings(config: str | Path | None, state_dir: Path | None) -> Settings:
+    from palaver.settings import load
+    from palaver.settings.domain import read_existing_secret
+
+    return load(
+        config, environ=os.environ, dev=config is None, files=False, state=state_dir, read_secret=read_existing_secret
+    )
+
+
+def _find_auth_of_production_node(state_dir: Path | None) -> AuthSettings | None:
+    """Return the token settings of a local node that rejects the development key, or None if there is no such node.
+
+    Raise NodeError if this command cannot read the node's keys, or if a node with node.domain is stopped.
+    """
     from palaver.settings import DEV_KEY_ID, AuthSettings
     from palaver.settings.domain import SECRETS_FOLDER
 
@@ -115,7 +128,17 @@ def _find_auth_of_domain_node(state_dir: Path | None) -> AuthSettings | None:
     info = find_connection_info(directory)
     if not info and os.path.isdir(directory / SECRETS_FOLDER) and not os.path.exists(directory / DEV_KEY_ID):
         raise missing_node_error(directory, "start the node, whose key signs the token, or add --config")
-    return AuthSettings(**info["signing"]) if info.get("signing") else None
+    if info.get("signing"):
+        return AuthSettings(**info["signing"])
+    if "keyIds" not in info or DEV_KEY_ID in info["keyIds"]:  # nodes before 0.8 publish no ids
+        return None
+    readable = _load_settings(info["config"], directory).auth.keys
+    if not (keys := {key_id: secret for key_id, secret in readable.items() if key_id in info["keyIds"]}):
+        raise NodeError(
+            f"the node with the state directory {directory} accepts only its own auth.keys, and this command has none of "
+            "them: run it with the node's PALAVER_AUTH__KEYS__… variables or CREDENTIALS_DIRECTORY"
+        )
+    return AuthSettings(keys=keys, **info["tokenRules"])
 
 
 def signing_key(auth: AuthSettings, requested_id: str | None, option: str = "--key") -> tuple[str, str]:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 import subprocess
+import sys
 import time
 from pathlib import Path
 
 import jwt
 import pytest
 
-from harness.command import run
+from harness.command import clean_environ, run
+from harness.process import TOLERATES_STALLS, NodeProcess
 from palaver.settings import dev_keys
 
 pytestmark = pytest.mark.untimed
@@ -58,6 +60,26 @@ def test_token_command_sets_the_configured_audience_claim(tmp_path: Path) -> Non
     done = token("--config", str(config))
     assert (done.returncode, done.stderr) == (0, "")
     assert jwt.decode(done.stdout.strip(), SECRET, algorithms=["HS256"], audience="calls")["aud"] == "calls"
+
+
+def test_token_command_signs_for_the_running_node_or_names_the_missing_keys(tmp_path: Path) -> None:
+    (config := tmp_path / "palaver.toml").write_text("gateway.port = 0\nhttp.port = 0\nmedia.embedded = false\n")
+    state, key = tmp_path / "state", {"PALAVER_AUTH__KEYS__prod": SECRET}
+    command = [sys.executable, "-m", "palaver", "serve", "--json", "--config", config, "--state-dir", state]
+    with NodeProcess([*command, "--set=auth.audience=calls"], environment=clean_environ(**TOLERATES_STALLS, **key)):
+        signed = token(PALAVER_STATE_DIR=str(state), PALAVER_AUTH__KEYS__unknown=SECRET[::-1], **key)
+        refused = token(PALAVER_STATE_DIR=str(state))
+        assert SECRET not in (state / "running.json").read_text()
+    assert jwt.decode(signed.stdout.strip(), SECRET, algorithms=["HS256"], audience="calls")["iss"] == "prod"
+    assert (refused.returncode, refused.stdout) == (1, "")
+    assert "CREDENTIALS_DIRECTORY" in refused.stderr
+    assert not (state / "devkey").exists()
+
+
+def test_token_command_creates_no_development_key_if_the_environment_has_a_key(tmp_path: Path) -> None:
+    done = token(PALAVER_STATE_DIR=str(tmp_path), PALAVER_AUTH__KEYS__prod=SECRET)
+    assert jwt.decode(done.stdout.strip(), SECRET, algorithms=["HS256"])["iss"] == "prod"
+    assert not (tmp_path / "devkey").exists()
 
 
 def test_token_command_normalizes_display_names_to_unicode_nfc(tmp_path: Path) -> None:
