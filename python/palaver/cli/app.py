@@ -109,7 +109,7 @@ def _missing_module_message(error: ImportError) -> str:
         return f"the native core {reason}; run `make setup`"
     if name in ("aiortc", "aioice", "av"):
         return (
-            f"{name} is not installed, but the embedded media node needs it: set media.embedded to false, or "
+            f'{name} is not installed, but bots, recordings and media.engine = "aiortc" need it: '
             "install palaver with all its dependencies (an image has them with --build-arg WITHOUT=)"
         )
     return f"{name} cannot be imported ({error}); run `make setup`"

@@ -66,6 +66,8 @@ def media_node(
         is_port_missing = is_port_explicit and settings.port and isinstance(error.__cause__, OSError)
         if needs_native or is_port_missing or settings.port not in (0, DEFAULT_PORT):
             raise
+        if find_spec("aiortc") is None:  # as in the container image, where an ImportError would hide the cause
+            raise
         sfu = _aiortc_node(settings, node, events)
         _add_limitation(sfu, "media use aiortc, which only supports a handful of participants", str(error))
         return sfu

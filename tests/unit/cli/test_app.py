@@ -127,7 +127,7 @@ def failing(error: Exception) -> Callable[[], typer.Typer]:
         (
             ModuleNotFoundError("No module named 'aiortc'", name="aiortc"),
             1,
-            "palaver: aiortc is not installed, but the embedded media node needs it: set media.embedded to false, or install "
+            'palaver: aiortc is not installed, but bots, recordings and media.engine = "aiortc" need it: install '
             "palaver with all its dependencies (an image has them with --build-arg WITHOUT=)\n",
         ),
     ],

@@ -77,6 +77,12 @@ def test_node_fails_to_start_if_an_explicitly_configured_media_port_is_in_use(en
         media_node(settings(engine, port=taken), "n1", RecordedMediaEvents())
 
 
+def test_node_without_aiortc_reports_why_the_native_engine_cannot_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "aiortc", None)
+    with pytest.raises(StartError, match=r"media cannot use 192\.0\.2\.1"):
+        media_node(MediaSettings(addresses=("192.0.2.1",), port=0), "n1", RecordedMediaEvents())
+
+
 async def test_missing_native_media_engine_falls_back_to_aiortc_unless_required(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
