@@ -10,19 +10,21 @@ from palaver.settings.tls import load_chain
 
 CERTIFICATE_EXPIRED: Final = 10
 """OpenSSL's verification error code X509_V_ERR_CERT_HAS_EXPIRED."""
-# Explanation and advice for each X509_V_ERR_… code in OpenSSL's x509_vfy.h.
-_CHAIN: Final = (
-    "clients with the same certificate authorities as this machine do not trust it: intermediate certificates are "
-    "missing",
-    "store the whole chain in {file} (certbot: fullchain.pem); if the authority is your own, install its "
-    "certificate on clients and this machine",
+_TRUST_AUTHORITY: Final = "install its root certificate on clients, and on this machine or in SSL_CERT_FILE"
+_UNKNOWN_ISSUER: Final = (
+    "this machine does not know its issuer: either the authority is private, as Caddy's is for localhost and .local, or "
+    "intermediate certificates are missing",
+    f"for a private authority, {_TRUST_AUTHORITY}; for a public one, store the whole chain in {{file}} (certbot: "
+    "fullchain.pem)",
 )
+"""Explanation of a chain that ends before a known root. Servers omit the root, so a whole chain gives the same error codes."""
+# Explanation and advice for each X509_V_ERR_… code in OpenSSL's x509_vfy.h.
 _EXPLANATIONS: Final[dict[int, tuple[str, str]]] = {
-    2: _CHAIN,
+    2: _UNKNOWN_ISSUER,
     18: ("it is self-signed, so no browser trusts it", "get one from an authority, such as Let's Encrypt"),
-    19: _CHAIN,
-    20: _CHAIN,
-    21: _CHAIN,
+    19: ("its chain is whole, but this machine does not trust the authority", _TRUST_AUTHORITY),
+    20: _UNKNOWN_ISSUER,
+    21: _UNKNOWN_ISSUER,
     9: ("it is not valid yet", "check the clock of this machine, or wait"),
     CERTIFICATE_EXPIRED: (
         "it has expired",
