@@ -779,6 +779,14 @@ class Participant(Struct, eq=False):
         )
 
     @property
+    def live_transports(self) -> list[WebRtcTransport]:
+        """Transports that have been negotiated with a media node, and have not failed."""
+        transports = self.transports.values()
+        return [
+            transport for transport in transports if transport.generation is not None and transport.state != "failed"
+        ]
+
+    @property
     def media_loss(self) -> MediaLoss | None:
         """Reason why the participant has lost its media, or None if no transport has failed or another one is connected."""
         loss = None

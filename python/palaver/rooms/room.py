@@ -970,7 +970,7 @@ class Room:
         `by` is named in the `peerLeft` event, `cause` in the webhook event.
         """
         peer, is_listed = participant.peer, participant.is_listed
-        media_loss = participant.media_loss if participant.transports else None
+        media_loss = self.media.loss_of(participant) if participant.transports else None
         if self.recorders:
             self.recording.on_leave(participant, reason)
         self._close_all_of(participant, reason)

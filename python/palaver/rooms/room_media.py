@@ -9,7 +9,7 @@ from msgspec import convert
 
 from palaver.protocol import events
 from palaver.protocol.errors import ExceededLimit, ProtocolError
-from palaver.protocol.types import Encoding, Source
+from palaver.protocol.types import Encoding, MediaLoss, Source
 from palaver.rooms.media_router import RoomMediaRouter, RoutedSfu
 from palaver.rooms.participant import (
     BACKUP_SUFFIX,
@@ -39,6 +39,8 @@ class RoomMedia:
         self.router: RoomMediaRouter | None = None
         """Router to the media nodes, or None while this node does not control the room's media."""
         self._participants_at: dict[str, int] = {}
+        self.lost_node = ""
+        """Id of a lost media node whose participants have not been notified yet, or an empty string."""
         self._data_channels: dict[str, dict[str, SfuTransportId]] = {}
         """Transports with an open data channel, by label and peer id."""
         self._spare_channels: dict[str, dict[str, SfuTransportId]] = {}
@@ -86,6 +88,8 @@ class RoomMedia:
             self._participants_at[previous] -= 1
             if not self._participants_at[previous]:
                 del self._participants_at[previous]
+                if previous == self.lost_node:
+                    self.lost_node = ""
                 if self.router is not None:
                     self.router.remove_node(previous)
         self._room.mark_changed(participant.peer)
@@ -97,6 +101,12 @@ class RoomMedia:
         participant.media_at = node
         if node:
             self._participants_at[node] = self._participants_at.get(node, 0) + 1
+
+    def loss_of(self, participant: Participant) -> MediaLoss | None:
+        """Return why a participant has lost its media, even if the participant has not been notified yet, or None."""
+        if self.lost_node and participant.media_at == self.lost_node and participant.live_transports:
+            return "node"
+        return participant.media_loss
 
     # --- data channels ---
 

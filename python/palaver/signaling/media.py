@@ -140,8 +140,15 @@ class StreamRouter:
     def _awaits_media(self) -> bool:
         return self.expects_media or self.sessions.now() < self._expected_until
 
-    def on_last_node_lost(self) -> None:
+    def on_last_node_lost(self, node: str = "") -> None:
+        """Expect a restart, and record the loss in the rooms of the node with this id, whose clients are notified later.
+
+        A client that notices the closed port by itself, as an encoder does, leaves before that notification.
+        """
         self._expected_until = self.sessions.now() + MEDIA_RESTART_SECONDS
+        for room in self.sessions.rooms.values():
+            if node in room.media.nodes():
+                room.media.lost_node = node
 
     def on_first_node_added(self) -> None:
         """Choose the kind of call again for the empty rooms that were opened in advance, when only "p2p" was possible."""
@@ -926,12 +933,7 @@ class MediaEventHandler:
 
 def mark_transports_failed(participants: Iterable[Participant]) -> list[tuple[Participant, WebRtcTransport]]:
     """Mark the participants' transports to the media node as failed. Return the transports whose state has changed."""
-    lost = [
-        (participant, transport)
-        for participant in participants
-        for transport in participant.transports.values()
-        if transport.generation is not None and transport.state != "failed"
-    ]
+    lost = [(participant, transport) for participant in participants for transport in participant.live_transports]
     for _, transport in lost:
         transport.state, transport.loss, transport.awaits_answer = "failed", "node", False
     return lost

@@ -11,6 +11,7 @@ from harness.nodes import MediaCluster
 from harness.simulated_calls import SimulatedMeeting
 from harness.webhook_cluster import WebhookCluster
 from palaver.doors.livekit.webhooks import livekit_events
+from palaver.sharing.media.media_nodes import RESTART_GRACE_SECONDS
 from palaver.signaling.administration import OPERATOR
 
 
@@ -74,6 +75,32 @@ def test_livekit_disconnect_reason_names_a_loss_of_media(fault: str, after_rejoi
     reasons = [DisconnectReason.Name(webhook.participant.disconnect_reason) for webhook in left]
     assert reasons == [after_leave, after_rejoin]
     assert [webhook.room.num_participants for webhook in left] == [1, 1], "a rejoin does not empty the room"
+
+
+@pytest.mark.parametrize("returns", [False, True])
+def test_livekit_disconnect_reason_names_the_loss_of_the_last_media_node_before_clients_are_notified(
+    returns: bool,
+) -> None:
+    """An encoder notices the closed port of the media node by itself, and leaves while the cluster waits for a restart."""
+    names = ("a", "b", "media")
+    cluster = type("Uniform", (LiveKitCluster,), {"livekit_nodes": names})(*names)
+    meeting = SimulatedMeeting(cluster)
+    meeting.join("alice", "a")
+    bob = meeting.join("bob", "b")
+    listener = cluster.enter_at("b", "carol")
+    meeting.run(0.5)
+    cluster.kill("media")
+    cluster.advance(RESTART_GRACE_SECONDS / 2)
+    if returns:
+        cluster.start("media")
+        meeting.run(2 * RESTART_GRACE_SECONDS)
+    bob.client.call("leave")
+    cluster.enter_at("b", "alice")
+    listener.call("leave")
+    left = cluster.webhooks_at(cluster.owner(), "participant_left")
+    reasons = [DisconnectReason.Name(webhook.participant.disconnect_reason) for webhook in left]
+    with_media = ["CLIENT_INITIATED", "DUPLICATE_IDENTITY"] if returns else ["MEDIA_FAILURE", "MIGRATION"]
+    assert reasons == [*with_media, "CLIENT_INITIATED"]
 
 
 def test_livekit_webhook_tells_a_deleted_room_from_an_idle_one() -> None:

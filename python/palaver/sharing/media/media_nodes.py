@@ -181,7 +181,7 @@ class MediaNodes:
         if self.by_node:
             self._report_loss(member.node)
         else:
-            self.plane.streams.on_last_node_lost()
+            self.plane.streams.on_last_node_lost(member.node)
             self.later(RESTART_GRACE_SECONDS, lambda: self._report_loss(member.node))
 
     def _report_loss(self, node: str) -> None:
