@@ -6,7 +6,7 @@ import os
 import secrets
 import ssl
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from benches.common.gateway_tls import issue_certificate
 from benches.common.page import ROOT
 from benches.common.server import PEERS, SERVER_CORE, STOP_SECONDS
+from benches.common.tuned_paths import read_totals, require_tuned_paths
 from benches.program import WorkMissing
 from harness.process import NodeProcess
 from palaver.bench.load_test import LoadTestRun, RunMeasurement
@@ -67,7 +68,13 @@ class LoadedNode:
         self.url = node.url
         self.pid = node.process.pid
         self.token = token_maker(CONFIG, None, None)
+        self.side_ports = node.side_ports if program == PROGRAM else []
+        """Side port of each process. Empty for another checkout, whose nodes may lack the counters of tuned paths."""
         self._runs = 0
+
+    def require_tuned_paths(self, *methods: str) -> None:
+        """Raise WorkMissing unless workers have steered their sockets, and these methods have taken the fast path."""
+        check_tuned_paths(self.side_ports, methods, has_workers="workers" in self.where)
 
     def plan(self, scenario: Scenario, timing: PhaseDurations | None = None, join_tokens: int = JOIN_TOKENS) -> Plan:
         """Return the plan of a scenario for this node, with identities and rooms that no earlier plan has used."""
@@ -101,6 +108,12 @@ def require_delivery(results: LoadTestResults, *, is_strict: bool = True) -> Loa
     if losses:
         raise WorkMissing(f"{results.scenario}: {'; '.join(losses)}")
     return results
+
+
+def check_tuned_paths(side_ports: Sequence[str], methods: Sequence[str], *, has_workers: bool) -> None:
+    """Print the shares of the tuned paths at these processes, if there are any. Raise WorkMissing if a share is too low."""
+    if side_ports and (shares := require_tuned_paths(read_totals(side_ports), methods, has_workers=has_workers)):
+        print_progress(f"  {shares}")
 
 
 def print_progress(text: str) -> None:

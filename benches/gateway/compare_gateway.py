@@ -91,6 +91,8 @@ JOIN = Workload("joins", 32, "clients", "CPU per join")
 FANOUT = Workload("fanout", 1000, "room_size", "CPU per receiver of a fan-out to 1,000", seconds=0.35)
 """A burst has about fifty complete fan-outs."""
 SMALL_FANOUT = Workload("fanout", 100, "room_size", "CPU per receiver of a fan-out to 100")
+FAST_METHODS = {"relay": "sdpOffer", "trickle": "iceCandidate"}
+"""Method that must take the native fast path, by preset."""
 
 
 class Comparison(NamedTuple):
@@ -159,10 +161,8 @@ def measure_life(
     """
     found: dict[Comparison, list[Pair]] = {}
     with ExitStack() as stack:
-        servers: dict[str, Connector] = {
-            name: partial(node_side, LoadedNode(stack, tls=name == SECURE), effort)
-            for name in {PLAIN, *(row.node for row in rows)}
-        }
+        nodes = {name: LoadedNode(stack, tls=name == SECURE) for name in {PLAIN, *(row.node for row in rows)}}
+        servers: dict[str, Connector] = {name: partial(node_side, node, effort) for name, node in nodes.items()}
         if earlier is not None:
             servers[EARLIER] = partial(node_side, LoadedNode(stack, program=earlier.with_name("palaver")), effort)
         for name in dict.fromkeys(row.rival for row in rows if row.rival in RIVALS):
@@ -178,6 +178,9 @@ def measure_life(
                     found.setdefault(row, []).append(pair)
             except NoMessages as error:  # may succeed after the next start
                 print_progress(f"{work.preset}: {error}")
+        for name, node in nodes.items():
+            presets = {row.work.preset for row in found if name in (row.node, row.rival)}
+            node.require_tuned_paths(*(method for preset, method in FAST_METHODS.items() if preset in presets))
     return found
 
 

@@ -47,6 +47,8 @@ def compare_workers(workers: int, seconds: float, effort: Effort, *flags: str) -
                     _fill_logs(baseline, CLIENTS_PER_PROCESS, timing)
                 pairs = measure(ours, baseline, effort)
             yield name, pairs
+        for server in node, single:
+            server.require_tuned_paths("sdpOffer")
 
 
 def _fill_logs(server: MeasuredServer, rooms: int, timing: PhaseDurations) -> None:

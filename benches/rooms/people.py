@@ -151,6 +151,7 @@ def measure_costs(workload: Workload, warm_up: float, seconds: float) -> Costs:
         staying, elapsed = server.lap()
         load.leave()
         leaving, _ = server.lap()
+        server.node.require_tuned_paths()
     if losses := losses_of(reports):
         raise WorkMissing(losses)
     people = workload.calls.sessions
@@ -242,6 +243,7 @@ def hold(chosen: argparse.Namespace) -> Iterator[Row]:
         server = CallNode(stack, workload, os.sched_getaffinity(0))
         load = CallLoad(stack, server.node, workload.calls, round_seconds)
         joining = fill(server, load, people)
+        server.node.require_tuned_paths()
         check = check_condition(f"{people:,}", load.people == people)
         yield Row(f"people in calls at {workers} workers", f"{load.people:,}", check=check)
         yield Row("time to join and negotiate", f"{joining:.0f} s")

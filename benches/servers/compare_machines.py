@@ -152,6 +152,9 @@ class MachineRun:
             # Calls come last, because Centrifugo keeps their SDP for a minute, which changes the pace of its garbage collector.
             compared = {name: deployments[name] for name in deployments if name not in SCALING_ONLY}
             (measured[CALL],) = self._take_turns(compared, [set_up_calls])
+            for name, deployment in deployments.items():
+                methods = ("sendMessage", "iceCandidate") if name in compared else ("sendMessage",)
+                run_named(name, deployment.servers.require_tuned_paths, *methods)
         self.results.memory |= memory
         for operation, steps_by_name in measured.items():
             for name, steps in steps_by_name.items():
@@ -177,6 +180,8 @@ class MachineRun:
             for name, deployment in deployments.items():
                 run_named(name, warm_up, deployment, rooms)
             measured = self._take_turns(deployments, [partial(run, *command) for command in schedule])
+            for name, deployment in deployments.items():
+                run_named(name, deployment.servers.require_tuned_paths, "sendMessage")
         for operation, wanted in ("messages", "talk"), ("joins", "join"):
             loads = [steps for (command, _), steps in zip(schedule, measured, strict=True) if command == wanted]
             for name in deployments:
@@ -204,6 +209,8 @@ class MachineRun:
                 run_named(name, turn, deployment, SERVER_CORES, 2)
             idle = idle_loads(deployments, effort.idle_seconds)
             (joins,) = self._take_turns(deployments, [turn])
+            for name, deployment in deployments.items():
+                run_named(name, deployment.servers.require_tuned_paths)
         for name, steps in joins.items():
             self.results.set_ups[name] = [1 / max(loop_seconds(step, idle[name])) for step in steps]
             self.results.set_up_millis[name] = [step.cpu / step.units * 1e3 for step in steps]

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
 from benches.common.gateway_tls import HOST
-from benches.common.loaded_node import ADMIN_TOKEN, LoadedNode
+from benches.common.loaded_node import ADMIN_TOKEN, LoadedNode, check_tuned_paths
 from benches.common.server import PEERS, Server
 from benches.overload.overload_lab import wait_until_linked
 from benches.rooms.room_nodes import IN_A_CLUSTER
@@ -66,6 +66,12 @@ class Servers(NamedTuple):
     pids: Sequence[int]
     room_numbers: Iterator[int]
     """Source of the numbers in the names of new rooms."""
+    side_ports: Sequence[str] = ()
+    """Side port of each process that counts its tuned paths."""
+
+    def require_tuned_paths(self, *methods: str) -> None:
+        """Raise WorkMissing unless workers have steered their sockets, and these methods have taken the fast path."""
+        check_tuned_paths(self.side_ports, methods, has_workers=len(self.side_ports) > len(self.urls))
 
 
 def evenly_spread_rooms(side_port: str) -> Iterator[int]:
@@ -116,7 +122,7 @@ class Launcher:
                 with suppress(ProcessLookupError):  # the thread has ended
                     os.sched_setaffinity(int(thread), {cpu})
         pids = [node.pid, *(worker["pid"] for worker in workers)]
-        return Servers("palaver", [node.url], pids, evenly_spread_rooms(node.where["http"]))
+        return Servers("palaver", [node.url], pids, evenly_spread_rooms(node.where["http"]), node.side_ports)
 
     def centrifugo(self, program: Path, cores: int) -> Servers:
         pid, url = start_centrifugo(self._stack, program, self._machine.server_cpus[:cores])
@@ -144,4 +150,5 @@ class Launcher:
 
     @staticmethod
     def _servers_of(nodes: Sequence[LoadedNode]) -> Servers:
-        return Servers("palaver", [node.url for node in nodes], [node.pid for node in nodes], count())
+        side_ports = [side_port for node in nodes for side_port in node.side_ports]
+        return Servers("palaver", [node.url for node in nodes], [node.pid for node in nodes], count(), side_ports)

@@ -11,7 +11,7 @@
 
 The clients need Go. Without Go, the program measures the costs beside plain baselines. Rates on several cores need a machine with
 eight, and Centrifugo's cluster needs `redis-server`. The program names what it leaves out, and exits with 1 if a server refuses a
-request, or if a message, event or track does not arrive.
+request, if a message, event or track does not arrive, or if Palaver has not steered its sockets or not taken its fast path.
 """
 
 from __future__ import annotations

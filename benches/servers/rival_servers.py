@@ -189,6 +189,7 @@ def isolated_network() -> Iterator[str | None]:
 
 def node_with_rooms(palaver: Path, clients: Path, stack: ExitStack) -> Side:
     node = LoadedNode(stack, tls=True, program=palaver)
+    stack.push(lambda error_type, *_: None if error_type else node.require_tuned_paths("sendMessage"))
     return Side(stack, node.pid, clients, "palaver", node.url)
 
 

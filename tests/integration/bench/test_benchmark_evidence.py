@@ -1,7 +1,8 @@
-"""A benchmark fails instead of publishing a cost if its work was refused or lost."""
+"""A benchmark fails instead of publishing a cost if its work was refused or lost, or has missed the tuned path."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -12,10 +13,12 @@ from benches.calls import call_setup
 from benches.common.loaded_node import LoadedNode
 from benches.common.pairs import FULL, TIMING, MeasuredServer, measure_rounds
 from benches.media.compare_media import OURS, BurstResult, cost_rows, require_packets
+from benches.overload.overload_lab import wait_until_linked
 from benches.program import Skipped, WorkMissing, require_arrival
 from palaver.bench.load_test import LoadTestRun
 from palaver.bench.scenario import RelayStage, Scenario
 from palaver.bench.server_process import ServerProcess
+from palaver.client import connect
 
 LOW_LIMITS = ("--set=limits.requests_per_second=5", "--set=limits.request_burst=5")
 RELAYS = Scenario([RelayStage(pairs=1, window=20, replies=True)], warm_up=0, seconds=0.2)
@@ -36,6 +39,30 @@ def test_signaling_benchmarks_fail_if_a_node_refuses_a_part_of_the_messages(stac
     server = stack.enter_context(closing(MeasuredServer(runner, node.pid)))
     with pytest.raises(WorkMissing, match=r"^limited: [\d,]+ × rate_limited"):
         list(measure_rounds({"limited": server}, FULL))
+
+
+def test_benchmark_fails_if_its_requests_take_the_slow_path_or_its_sockets_move_late(
+    stack: ExitStack, tmp_path: Path
+) -> None:
+    node = LoadedNode(stack, "--workers=2", "--set=cluster.link_timeout_seconds=60", log=tmp_path / "log")
+    wait_until_linked(node.side_ports)
+    urls = [worker["ownGateway"] for worker in node.where["workers"]]
+
+    async def chat_at_each_worker(query: str, **options: object) -> None:
+        for url in urls:
+            async with connect(url + query, node.token("ada", "room", "participant")) as client:
+                await client.join("room")
+                await client.call("sendMessage", topic="chat", data="hello", **options)
+
+    with pytest.raises(WorkMissing, match="only 0 of 0 moved sockets were steered"):
+        node.require_tuned_paths()
+    asyncio.run(chat_at_each_worker(""))
+    node.require_tuned_paths("sendMessage")
+    asyncio.run(chat_at_each_worker("?room=", keep=True))
+    with pytest.raises(WorkMissing, match="only 2 of 4 sendMessage requests took the fast path"):
+        node.require_tuned_paths("sendMessage")
+    with pytest.raises(WorkMissing, match="only 1 of 2 moved sockets were steered"):
+        node.require_tuned_paths()
 
 
 def test_missing_work_is_no_reason_to_skip_a_rival() -> None:
