@@ -158,6 +158,7 @@ async def test_client_resumes_its_tls_session_and_may_offer_http_2(
         session, *first = await asyncio.to_thread(probe, gateway.address, trust)
         _, *second = await asyncio.to_thread(probe, gateway.address, trust, session)
     assert (first, second) == ([False, None], [True, None])
+    assert gateway.counters.tls_handshakes == {"full": 1, "resumed": 1}
 
 
 @pytest.mark.skipif(not IS_LINUX, reason="workers need Linux")

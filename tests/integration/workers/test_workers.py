@@ -49,6 +49,8 @@ pytestmark = [pytest.mark.timeout(180)]
 ROOMS = [f"room-{number}" for number in range(20)]
 """As many that each of two workers has one, but for one time in half a million."""
 UPGRADES = "palaver_gateway_connections_accepted_total"
+STEERED, MOVED_LATE = "palaver_gateway_steered_sockets_total", "palaver_gateway_late_moved_sockets_total"
+FULL_HANDSHAKES = 'palaver_gateway_tls_handshakes_total{kind="full"}'
 AGAIN = "a worker has been replaced and accepts clients"
 
 
@@ -127,11 +129,13 @@ async def test_sockets_with_tls_1_3_move_to_the_worker_of_their_room_and_others_
                 assert all(len(client.room.peers) == len(clients) - 1 for client in clients)
 
             await join_at_both("?room=", current)  # a socket that moves after its handshake has two upgrades
-            await assert_metrics(node.side_ports, {UPGRADES: 3, "palaver_rooms_visitors": 0})
+            await assert_metrics(node.side_ports, {UPGRADES: 3, STEERED: 0, MOVED_LATE: 1, "palaver_rooms_visitors": 0})
             await join_at_both("?room=room", current)
-            await assert_metrics(node.side_ports, {UPGRADES: 5, "palaver_rooms_visitors": 0})
+            await assert_metrics(node.side_ports, {UPGRADES: 5, STEERED: 1, MOVED_LATE: 1, "palaver_rooms_visitors": 0})
             await join_at_both("?room=room", old)
-            await assert_metrics(node.side_ports, {UPGRADES: 7, "palaver_rooms_visitors": 1})
+            await assert_metrics(
+                node.side_ports, {UPGRADES: 7, STEERED: 1, FULL_HANDSHAKES: 6, "palaver_rooms_visitors": 1}
+            )
 
             http = await stack.enter_async_context(ClientSession())
             for number, (url, in_header) in enumerate(product(urls, (False, True))):
