@@ -12,7 +12,7 @@ import pytest
 import trustme
 
 from harness.clock import Clock
-from harness.tls import certificate, trusting, trusting_anybody
+from harness.tls import certificate, probe, trusting, trusting_anybody
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.gateway import ClientGateway
 from unit.gateway.raw_websocket import TEXT, RawWebSocket, Recorder, ask, frame, request, serving
@@ -112,6 +112,14 @@ async def test_failed_tls_handshake_leaves_no_pending_socket_or_timer_in_the_gat
         assert len(gateway.table.wheel) == 0
     (told,) = [each.message for each in caplog.records if each.levelno > logging.INFO]
     assert "a client uses ws://, but this port requires TLS" in told
+
+
+async def test_gateway_counts_full_and_resumed_tls_handshakes(tls: dict[str, str]) -> None:
+    trust = trusting_anybody()
+    async with serving(Recorder(), **tls) as gateway:
+        session, *_ = await asyncio.to_thread(probe, gateway.address, trust)
+        await asyncio.to_thread(probe, gateway.address, trust, session)
+    assert gateway.counters.tls_handshakes == {"full": 1, "resumed": 1}
 
 
 async def test_a_closing_node_does_not_wait_for_tls_handshakes(tls: dict[str, str]) -> None:
