@@ -71,6 +71,7 @@ spec:
         {{- end }}
       initContainers:
         # Admits the node and any number of workers, with a new invitation at each start. Only this container can read the authority.
+        # The invitation does not expire, because a pod may run for years, and a restart of its node does not repeat this container.
         - name: admission
           {{- include "palaver.image" . | nindent 10 }}
           command:
@@ -79,7 +80,7 @@ spec:
             - |
               install -m 600 /authority/* /scratch
               keys=$(palaver cluster id --workers auto)
-              palaver cluster invite --authority /scratch --name "$HOSTNAME" --key "$keys" > "$PALAVER_STATE_DIR/invitation"
+              palaver cluster invite --authority /scratch --name "$HOSTNAME" --key "$keys" --ttl 36500d > "$PALAVER_STATE_DIR/invitation"
           volumeMounts:
             - {name: state, mountPath: /var/lib/palaver}
             - {name: authority, mountPath: /authority, readOnly: true}
