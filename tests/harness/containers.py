@@ -1,12 +1,12 @@
 """Containers without an engine: commands in namespaces of their own, with a host name, DNS records and the image's variables.
 
-Folders of the test replace the paths of volumes, and a hosts file replaces the name server. Commands run as root.
+A container's root has this machine's /usr, the Python of the tests and this source tree in place of the image. Volumes are
+folders of the test, and a hosts file replaces the name server. tests/test_containers.py runs the real image.
 """
 
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
@@ -25,7 +25,9 @@ DEPLOY = Path(__file__).parents[2] / "deploy"
 STATE = "/var/lib/palaver"
 IMAGE_COMMAND = ("palaver", "serve", "--config", "/etc/palaver/palaver.toml")
 IMAGE_VARIABLES = {"PALAVER_STATE_DIR": STATE, "CREDENTIALS_DIRECTORY": "/run/secrets"}
-ENTER = 'mount --bind "$0" /etc/hosts; mount --bind /dev/null /etc/resolv.conf; hostname "$HOSTNAME"; exec "$@"'
+IMAGE_USER = "10001:10001"
+ENTER_SCRIPT = Path(__file__).with_name("container_enter.sh")
+SYSTEM_FOLDERS = sorted({"/usr", "/etc/ssl", sys.base_prefix, sys.prefix, str(DEPLOY.parent / "python")})
 
 
 class Container:
@@ -33,24 +35,36 @@ class Container:
         self.name, self.host, self.address = name, host, platform.network.address(host)
         self._platform = platform
         self.state = platform.directory / name
-        self.state.mkdir()
-        self.mounts = {STATE: self.state, "/etc/palaver": DEPLOY / "container", "/run/secrets": platform.secrets}
-        """Folder of the test by path in the container."""
+        self.create_state()
+        self.user = IMAGE_USER
+        """User of the commands, as UID:GID."""
+        self.has_read_only_root = False
+        self.mounts = {STATE: self.state}
+        """Writable folder of the test by path in the container."""
+        self.read_only_mounts = {"/etc/palaver": DEPLOY / "container", "/run/secrets": platform.secrets}
         self.variables: dict[str, str] = {}
         self.headers = OPERATOR
         self.log = platform.directory / f"{name}.log"
         self.process: subprocess.Popen[bytes] | None = None
 
-    def _prepare(self, command: Sequence[str]) -> dict[str, Any]:
-        def localize(text: str) -> str:
-            return re.sub(rf"(?<![\w/])({'|'.join(self.mounts)})\b", lambda path: str(self.mounts[path[0]]), text)
+    def create_state(self) -> None:
+        """Create an empty volume for the state directory, with the owner and the mode that the image gives it."""
+        self.state.mkdir(0o700)
+        os.chown(self.state, *map(int, IMAGE_USER.split(":")))
 
+    def _prepare(self, command: Sequence[str]) -> dict[str, Any]:
         directory = self._platform.directory
-        variables = {name: localize(value) for name, value in (IMAGE_VARIABLES | self.variables).items()}
-        system = clean_environ(PATH=f"{directory}/bin:{os.environ['PATH']}", HOSTNAME=self.name, RESOLV_MULTI="on")
-        enter = ("unshare", "--mount", "--uts", "sh", "-ec", ENTER, directory / "hosts")
-        arguments = [*self._platform.network.command(self.host), *enter, *map(localize, command)]
-        return {"args": arguments, "env": system | TOLERATES_STALLS | variables}
+        read_only = {folder: Path(folder) for folder in SYSTEM_FOLDERS} | self.read_only_mounts
+        read_only |= {"/etc/hosts": directory / "hosts", "/opt/bin": directory / "bin"}
+        mounts = [f"{source}:{target}:ro" for target, source in read_only.items()]
+        mounts += [f"{source}:{target}:rw" for target, source in self.mounts.items()]
+        root = (directory / "root", "ro" if self.has_read_only_root else "rw", self.user)
+        enter = ("unshare", "--mount", "--uts", "bash", ENTER_SCRIPT, *root, *mounts, "--")
+        system = clean_environ(PATH=f"/opt/bin:{os.environ['PATH']}", HOME="/", HOSTNAME=self.name, RESOLV_MULTI="on")
+        return {
+            "args": [*self._platform.network.command(self.host), *enter, *command],
+            "env": system | TOLERATES_STALLS | IMAGE_VARIABLES | self.variables,
+        }
 
     def run(self, *command: str, code: int = 0) -> str:
         """Run a command, check its exit code, and return its output."""
@@ -86,6 +100,7 @@ class Platform:
         self.containers: list[Container] = []
         self.secrets = directory / "secrets"
         self.secrets.mkdir()
+        (directory / "root").mkdir()
         program = directory / "bin/palaver"
         program.parent.mkdir()
         program.write_text(f'#!/bin/sh\nexec {sys.executable} -m palaver.cli "$@"\n')

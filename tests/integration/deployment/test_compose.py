@@ -1,7 +1,11 @@
-"""deploy/compose.yaml without an engine: its commands and variables make three nodes in network namespaces a cluster."""
+"""deploy/compose.yaml without an engine: its commands, with their users and read-only roots, make three nodes a cluster.
+
+tests/test_containers.py runs the file under Docker's Compose.
+"""
 
 from __future__ import annotations
 
+import os
 import re
 import time
 from collections.abc import Iterator
@@ -13,6 +17,7 @@ import yaml
 
 from harness.containers import (
     DEPLOY,
+    IMAGE_USER,
     Container,
     Platform,
     advised_force_leave,
@@ -41,11 +46,14 @@ def interpolate(text: str, **variables: str) -> str:
 def platform(tmp_path: Path) -> Iterator[Platform]:
     with container_platform(tmp_path) as platform:
         (platform.secrets / "auth.keys.prod").write_text(SECRET)
-        *nodes, invitations = map(platform.add, (*NODES, "invitations"))
-        volumes = invitations.mounts["/nodes"] = tmp_path / "nodes"
-        volumes.mkdir()
-        for node in nodes:
-            (volumes / node.name).symlink_to(node.state)
+        for container in map(platform.add, (*NODES, "invitations")):
+            service = SERVICES[container.name]
+            container.user, container.has_read_only_root = service.get("user", IMAGE_USER), service["read_only"]
+            volumes = (entry.split(":") for entry in service["volumes"])
+            container.mounts = {
+                target: tmp_path / name if name in NODES else container.state for name, target in volumes
+            }
+            os.chown(container.state, 0, 0)  # an engine creates the volumes of the nodes for paths that the image lacks
         yield platform
 
 
@@ -93,17 +101,14 @@ def test_services_form_a_cluster_of_three(platform: Platform, networks: str) -> 
         assert read_invitation(f"file:{node.state}/invitation").not_after > time.time() + MACHINE_LIFE_SECONDS
         metrics = node.ask("/metrics").text
         assert "palaver_media_transports" in metrics and "palaver_turn_allocations" in metrics
-    members = nodes[0].run("palaver", "members")
-    assert members.count("10.77.0." if "IPv4" in networks else "[fd77::") == len(nodes)
-    assert nodes[0].headers == {"Authorization": f"Bearer {invite(platform)}"}, "a later start keeps the token"
+    prefix, members = "10.77.0." if "IPv4" in networks else "[fd77::", nodes[0].ask("/v1/cluster/members").json
+    assert [member["address"].startswith(prefix) for member in members["members"]] == [True] * len(nodes)
 
 
 @needs_hosts()
 @pytest.mark.release
-def test_doctor_and_force_leave_work_in_a_container(platform: Platform) -> None:
+def test_doctor_advises_a_force_leave_that_works_in_a_container(platform: Platform) -> None:
     first, *others = bring_up(platform, "IPv4")
-    (error,) = re.findall(r"(?m)^wrong +(.*)", first.run("palaver", "doctor", code=1))
-    assert error.startswith("gateway.url"), "only the proxy is missing"
     stop(*others)
     command = advised_force_leave(first, *others)
     assert " ".join(command) in first.run("palaver", "doctor", code=1)

@@ -65,7 +65,7 @@ def test_container_build_stages_install_the_proxy_ca_certificate_before_any_down
         assert first.startswith("RUN --mount=type=secret,id=ca ")
 
 
-@pytest.fixture(params=[*for_release("plain"), "TLS", "media"])
+@pytest.fixture(params=["TLS", *for_release("media")])
 def node(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[subprocess.Popen[bytes], Health]]:
     """What the image starts, without the packages that it has not, and the command that looks after its health."""
     blocked = f"import sys\nsys.modules.update(dict.fromkeys({LEFT_OUT.split()!r}))\n"

@@ -1,7 +1,11 @@
-"""Pods of the Helm chart without Kubernetes: the rendered commands, variables, probes and policy, with real nodes."""
+"""Pods of the Helm chart without Kubernetes: the rendered commands, users, volumes, probes and policy, with real nodes.
+
+tests/test_containers.py runs the chart's containers from the real image.
+"""
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -9,45 +13,35 @@ from typing import Any
 
 import pytest
 
-from harness.chart import Objects, needs_go, render
+from harness.chart import needs_go
 from harness.containers import Container, Platform, advised_force_leave, container_platform, poll_until_cluster, stop
 from harness.host_network import needs_hosts
-from harness.operator import ADMIN_TOKEN
-from harness.settings import SECRET
+from harness.pod_template import SERVICE, PodTemplate, Spec, variables_of
 from harness.waiting import poll_until
-from palaver.gossip.authority import Authority
+from palaver.gossip.invitation import read_invitation
 from palaver.settings.workers import auto_workers
 
 pytestmark = [needs_hosts(), needs_go]
+YEAR = 365 * 86_400
 
 
 class Release:
     """Three pods and their volumes. `upgrade` changes the values with which pods start from then on."""
 
     def __init__(self, platform: Platform) -> None:
-        self._platform, directory = platform, platform.directory
-        Authority.create(directory / "authority", "palaver")
-        (platform.secrets / "auth.keys.prod").write_text(SECRET)
-        (platform.secrets / "http.admin_token").write_text(ADMIN_TOKEN)
+        self._platform, self._template = platform, PodTemplate(platform.directory)
         self.pods = [platform.add(f"calls-{number}") for number in range(3)]
-        for pod in self.pods:
-            (scratch := directory / f"scratch-{pod.name}").mkdir()
-            pod.mounts |= {"/authority": directory / "authority", "/scratch": scratch}
-            pod.mounts |= {"/etc/palaver": directory, "/run/credentials": platform.secrets}
-        self.upgrade()
+        self._enforce_policy()
 
     def upgrade(self, **values: Any) -> None:
-        objects = render({"host": "call.example.org", **values})
-        self._spec = objects["StatefulSet", "calls"]["spec"]["template"]["spec"]
-        (self._container,) = self._spec["containers"]
-        (self._platform.directory / "palaver.toml").write_text(objects["ConfigMap", "calls"]["data"]["palaver.toml"])
-        self._enforce_policy(objects)
+        self._template.upgrade(**values)
+        self._enforce_policy()
 
-    def _enforce_policy(self, objects: Objects) -> None:
-        numbers = {port["name"]: port["containerPort"] for port in self._container["ports"]}
+    def _enforce_policy(self) -> None:
+        numbers = {port["name"]: port["containerPort"] for port in self._template.container["ports"]}
         rules = [
             f"{port.get('protocol', 'TCP').lower()} dport {numbers.get(port['port'], port['port'])} accept"
-            for rule in objects["NetworkPolicy", "calls"]["spec"]["ingress"]
+            for rule in self._template.objects["NetworkPolicy", "calls"]["spec"]["ingress"]
             for port in rule["ports"]
         ]
         chain = "table inet pod { chain ingress { type filter hook input priority 0; policy drop;"
@@ -58,21 +52,29 @@ class Release:
     def start(self, pods: Sequence[Container]) -> None:
         """Start pods in parallel. The headless service then has the addresses of all running pods."""
         running = [pod for pod in self.pods if pod in pods or (pod.process and pod.process.poll() is None)]
-        self._platform.publish({"calls-nodes.talk.svc": [pod.address for pod in running]})
+        self._platform.publish({SERVICE: [pod.address for pod in running]})
         with ThreadPoolExecutor() as pool:
             list(pool.map(self._start_pod, pods))
 
     def _start_pod(self, pod: Container) -> None:
-        pod.variables = {}
-        pod.run(*self._spec["initContainers"][0]["command"])
-        for variable in self._container["env"]:
-            is_address = variable.get("valueFrom") == {"fieldRef": {"fieldPath": "status.podIP"}}
-            pod.variables[variable["name"]] = variable.get("value", pod.address if is_address else "")
-        pod.start(["palaver", *self._container["args"]])
+        self._template.prepare_volumes(pod.name)
+        for container in self._template.pod["initContainers"]:
+            self._configure(pod, container)
+            pod.run(*container["command"])
+        self._configure(pod, self._template.container)
+        pod.start(["palaver", *self._template.container["args"]])
         poll_until(lambda: self.probe(pod, "startup") == 200)
 
+    def _configure(self, pod: Container, container: Spec) -> None:
+        """Give the next commands of a pod the user, the root, the volumes and the variables of one of its containers."""
+        mounts = self._template.mounts_of(pod.name, container)
+        pod.mounts = {mount.target: mount.folder for mount in mounts if not mount.is_read_only}
+        pod.read_only_mounts = {mount.target: mount.folder for mount in mounts if mount.is_read_only}
+        pod.user, pod.variables = self._template.user_of(container), variables_of(container, pod.address)
+        pod.has_read_only_root = container["securityContext"]["readOnlyRootFilesystem"]
+
     def probe(self, pod: Container, kind: str) -> int:
-        return pod.ask(self._container[f"{kind}Probe"]["httpGet"]["path"]).status
+        return pod.ask(self._template.container[f"{kind}Probe"]["httpGet"]["path"]).status
 
 
 @pytest.fixture
@@ -81,15 +83,15 @@ def release(tmp_path: Path) -> Iterator[Release]:
         yield Release(platform)
 
 
-def test_pods_with_workers_are_live_but_unready_until_three_have_met(release: Release) -> None:
-    release.upgrade(settings="gateway.workers = 2")
-    *early, last = release.pods
-    release.start(early)
-    for pod in early:
-        poll_until(lambda pod=pod: "palaver_links_open 3" in pod.ask("/metrics").text)
-        assert (release.probe(pod, "liveness"), release.probe(pod, "readiness")) == (200, 503)
-    release.start([last])
-    poll_until_cluster(release.pods, 6)
+def test_single_pod_is_admitted_and_ready_with_the_user_and_the_read_only_root_of_the_chart(release: Release) -> None:
+    release.upgrade(replicas=1)
+    pod = release.pods[0]
+    release.start([pod])
+    poll_until(lambda: release.probe(pod, "readiness") == 200)
+    assert release.probe(pod, "liveness") == 200
+    assert pod.run("id", "-u") == "10001\n"
+    assert "Read-only file system" in pod.run("touch", "/tmp/file", code=1)
+    assert read_invitation(pod.run("cat", "/var/lib/palaver/invitation").strip()).not_after > time.time() + 10 * YEAR
 
 
 @pytest.mark.release

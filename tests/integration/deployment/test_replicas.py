@@ -109,6 +109,7 @@ def test_replica_with_workers_and_an_empty_disk_joins_only_with_the_right_secret
     poll_until_cluster(replicas, 6)
     stop(first)
     shutil.rmtree(first.state)
+    first.create_state()
     platform.publish({"palaver.internal": [replica.address for replica in others]})
 
     first.variables = shared | {SECRET_VARIABLE: secrets.token_hex(32)}

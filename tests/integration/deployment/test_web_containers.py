@@ -97,6 +97,7 @@ class Service:
         self._unused = [platform.add(f"web{number}") for number in range(MAX_CONTAINERS)]
         servers = "".join(f"    server {container.name} {container.address}:8000\n" for container in self._unused)
         (self.balancer.state / "haproxy.cfg").write_text(BALANCER + servers)
+        self.balancer.user = "0:0"  # for port 80
         self.balancer.start(["haproxy", "-f", f"{STATE}/haproxy.cfg"])
         self.url = f"ws://{self.balancer.address}/rtc/v1"
 
@@ -104,7 +105,8 @@ class Service:
         self.running.append(container := self._unused.pop(0))
         self._publish()
         (disk := self._platform.directory / f"{container.name}-disk").mkdir()
-        (disk / "web.py").write_text(SITE.format(recipe=self._recipe.replace(STATE, str(container.state))))
+        (disk / "web.py").write_text(SITE.format(recipe=self._recipe))
+        container.user, container.mounts[str(disk)] = "0:0", disk
         container.variables = {"CLUSTER_SECRET": self._secret, "PALAVER_ADMIN_TOKEN": ADMIN_TOKEN}
         container.variables |= {"TMPDIR": str(disk), "PYTHONPATH": str(disk), "PALAVER_STATE_DIR": str(disk / "unused")}
         container.start([sys.executable, "-m", *self._command.split()])
