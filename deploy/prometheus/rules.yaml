@@ -37,7 +37,10 @@ groups:
           runbook: "Clients that check an expired certificate cannot connect. Renew the certificate: the node loads new files by itself. A new ticket (cluster.invitation) comes from `palaver cluster invite`."
 
       - alert: PalaverCertificateEnds
-        expr: palaver_certificate_end_timestamp_seconds - time() < 14 * 86400 and on (job, instance) palaver_node_attention{kind="certificate"} == 1
+        expr: >-
+          (palaver_certificate_end_timestamp_seconds - time() < 14 * 86400
+          or palaver_certificate_end_timestamp_seconds{setting="cluster.invitation"} - time() < 31 * 86400)
+          and on (job, instance) palaver_node_attention{kind="certificate"} == 1
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.setting }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"

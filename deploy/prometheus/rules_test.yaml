@@ -68,6 +68,8 @@ tests:
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="connectivity"}', values: "1x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="gateway.tls_certificate"}', values: "604800x90"}
       - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="http.tls_certificate"}', values: "3600x90"}
+      - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="cluster.invitation"}', values: "2592000x90"}
+      - {series: 'palaver_certificate_end_timestamp_seconds{job="palaver", instance="ill", setting="events.nats_ca"}', values: "2592000x90"}
       - {series: 'palaver_node_attention{job="palaver", instance="ill", kind="certificate"}', values: "1x90"}
       - {series: 'palaver_node_overload{job="palaver", instance="ill", cause="offers"}', values: "1x90"}
       - {series: 'palaver_node_loop_lag_seconds{job="palaver", instance="ill"}', values: "0.3x90"}
@@ -108,7 +110,7 @@ tests:
           - {labels: '{alertname="PalaverWorkerDown"}', value: 1}
           - {labels: '{alertname="PalaverNotReady"}', value: 1}
           - {labels: '{alertname="PalaverCertificateEnded"}', value: 1}
-          - {labels: '{alertname="PalaverCertificateEnds"}', value: 2}
+          - {labels: '{alertname="PalaverCertificateEnds"}', value: 3}
           - {labels: '{alertname="PalaverStateLost"}', value: 1}
           - {labels: '{alertname="PalaverRecordsEvicted"}', value: 1}
           - {labels: '{alertname="PalaverSettingsBroken"}', value: 1}

@@ -18,7 +18,7 @@ from palaver.gossip.identity import IDENTITY_FILE, Credentials, IdentityStore, c
 from palaver.gossip.manager import format_address
 from palaver.gossip.seed_filter import other_nodes
 from palaver.net.outgoing import is_loopback
-from palaver.node.expiry import WARNING_SECONDS
+from palaver.node.expiry import TICKET_WARNING_SECONDS
 from palaver.settings import ClusterSettings
 from palaver.settings.addresses import host_addresses, url_host
 from palaver.settings.cluster_rules import parse_advertised
@@ -109,12 +109,14 @@ def _check_invitation(text: str, directory: Path) -> Iterator[Finding]:
 
 
 def check_ticket(end: float | None, now: float) -> Iterator[Finding]:
-    """Warn if the node's admission ticket expires soon. `end` is the expiry as Unix time, or None without a ticket."""
-    if end is not None and end - now < WARNING_SECONDS:
-        yield warning(
-            f"the ticket of this node for its cluster expires in {max(0.0, end - now) / 86_400:.0f} days: renew it "
-            "with `palaver cluster invite`"
-        )
+    """Report a ticket that has expired or expires soon. `end` is the expiry as Unix time, or None without a ticket."""
+    if end is None:
+        return
+    subject, advice = "the ticket of this node for its cluster", "renew it with `palaver cluster invite`"
+    if end < now:
+        yield Finding(f"{subject} has expired: {advice}")
+    elif end - now < TICKET_WARNING_SECONDS:
+        yield warning(f"{subject} expires in {(end - now) / 86_400:.0f} days: {advice}")
 
 
 def check_own_key(listed: Sequence[str], own: str) -> Iterator[Finding]:

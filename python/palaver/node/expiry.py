@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 WARNING_SECONDS: Final = 14 * 86_400
 """Time before an expiry at which the operator is warned, in seconds. Let's Encrypt clients renew 30 days before the expiry, so
 at this point the renewal has probably failed."""
+TICKET_WARNING_SECONDS: Final = 31 * 86_400
+"""Time before the expiry of a node ticket at which the operator is warned, in seconds. Nothing renews a ticket automatically,
+and the tickets of a cluster often expire on the same day."""
 RENEWAL_ADVICE: Final = "renew it; the node reloads the file automatically"
 
 
@@ -49,7 +52,7 @@ def find_expiries(node: NodeParts) -> Iterator[tuple[str, CredentialExpiry]]:
             yield setting, CredentialExpiry(timestamp, warning_seconds=warning_seconds_for(certificate.encode()))
     if node.cluster is not None and (ticket := node.cluster.keeper.credentials) is not None:
         advice = "give the node a new ticket (palaver cluster invite)"
-        yield "cluster.invitation", CredentialExpiry(ticket.not_after, advice)
+        yield "cluster.invitation", CredentialExpiry(ticket.not_after, advice, TICKET_WARNING_SECONDS)
     for group, access in (("cluster", settings.cluster), ("events", settings.events)):
         for name, file, read in (
             ("nats_credentials", access.nats_credentials, _nats_user_expiry),

@@ -21,6 +21,7 @@ from harness.nats import nats_server, needs_nats
 from harness.settings import KEY_ID
 from palaver.cluster import Authority
 from palaver.core import KeyManager
+from palaver.gossip.identity import Credentials, IdentityStore
 from palaver.net.listening import LOW_PORT_ADVICE
 
 
@@ -79,6 +80,10 @@ def certificate_without_its_chain(scene: DoctorSetup) -> None:
     scene.set_certificate(scene.trusted_authority().create_child_ca().issue_cert("localhost"), part=slice(1))
 
 
+def whole_chain_of_a_private_authority(scene: DoctorSetup) -> None:
+    scene.set_certificate(trustme.CA().create_child_ca().issue_cert("localhost"))
+
+
 def chain_in_the_wrong_order(scene: DoctorSetup) -> None:
     scene.set_certificate(
         scene.trusted_authority().create_child_ca().issue_cert("localhost"), part=slice(None, None, -1)
@@ -114,7 +119,7 @@ def invite(scene: DoctorSetup, seconds: int, public_key: bytes | None = None, se
 
 
 def seed_of_an_invitation_that_is_down(scene: DoctorSetup) -> None:
-    invite(scene, 30 * 86_400, seeds=[f"127.0.0.1:{scene.silent_port()}"])
+    invite(scene, 365 * 86_400, seeds=[f"127.0.0.1:{scene.silent_port()}"])
 
 
 def invitation_that_has_run_out(scene: DoctorSetup) -> None:
@@ -122,11 +127,19 @@ def invitation_that_has_run_out(scene: DoctorSetup) -> None:
 
 
 def invitation_that_runs_out_soon(scene: DoctorSetup) -> None:
-    invite(scene, 3 * 86_400 + 60)
+    invite(scene, 30 * 86_400 + 60)
+
+
+def stored_ticket_that_has_expired(scene: DoctorSetup) -> None:
+    """The invitation's file was deleted after the first start, as the manual advises."""
+    store = IdentityStore(scene.state / "cluster")
+    authority = Authority.create(scene.directory / "authority", "palaver")
+    store.save(Credentials.of(authority.invite(name="", ttl_seconds=-60, public_key=store.keys().public_key)))
+    scene.set(f"{CLUSTER} cluster.invitation=file:{scene.directory / 'deleted'}")
 
 
 def invitation_for_another_node(scene: DoctorSetup) -> None:
-    invite(scene, 30 * 86_400, KeyManager().public_key)
+    invite(scene, 365 * 86_400, KeyManager().public_key)
 
 
 CLUSTER = "cluster.enabled=true cluster.port=0"
@@ -144,6 +157,7 @@ MISTAKES: dict[str | Callable[[DoctorSetup], None], tuple[str, str]] = {
     certificate_of_the_side_port_that_ends_soon: ("http.tls_certificate", "renew it"),
     certificate_for_another_name: ("it is not for localhost", "get one for that name"),
     certificate_without_its_chain: ("intermediate certificates are missing", "store the whole chain"),
+    whole_chain_of_a_private_authority: ("the authority is private", "SSL_CERT_FILE"),
     chain_in_the_wrong_order: ("is number 2 in its file", "move it to the front"),
     key_of_another_certificate: ("the key belongs to another", "use two files that were created together"),
     f"gateway.url=ws://192.0.2.1:7880/v1 media.embedded=false {PAGE}": (
@@ -211,7 +225,8 @@ MISTAKES: dict[str | Callable[[DoctorSetup], None], tuple[str, str]] = {
     ),
     f"{CLUSTER} cluster.invitation=file:/none": ("cluster.invitation", "cannot be read: No such file"),
     invitation_that_has_run_out: ("cluster.invitation has expired", "palaver cluster invite"),
-    invitation_that_runs_out_soon: ("expires in 3 days", "palaver cluster invite"),
+    invitation_that_runs_out_soon: ("expires in 30 days", "palaver cluster invite"),
+    stored_ticket_that_has_expired: ("ticket of this node for its cluster has expired", "palaver cluster invite"),
     invitation_for_another_node: ("is for another node", "palaver cluster invite --key"),
     f"{CLUSTER} cluster.admission=authorities": ("this node has no ticket", "palaver cluster invite"),
 }

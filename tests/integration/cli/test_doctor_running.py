@@ -132,7 +132,7 @@ def test_doctor_reports_that_the_admin_http_port_still_serves_a_replaced_certifi
 def test_doctor_reports_invalid_settings_and_an_expiring_invitation_of_a_running_node(scene: DoctorSetup) -> None:
     """Its settings went bad, and its ticket for the cluster ends soon."""
     authority = Authority.create(scene.directory / "authority", "palaver")
-    invitation = authority.invite(name="", ttl_seconds=3 * 86_400)
+    invitation = authority.invite(name="", ttl_seconds=30 * 86_400)
     scene.set(f"cluster.enabled=true cluster.port=0 cluster.invitation={invitation.token()}")
     scene.set(f"http.admin_token={ADMIN_TOKEN}")
     node = scene.stack.enter_context(serving_process(scene.directory, "", *scene.assignments))

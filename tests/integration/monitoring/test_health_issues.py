@@ -45,7 +45,7 @@ from palaver.errors import PalaverError
 from palaver.media import engine_choice
 from palaver.net.acceptor import RESERVED_DESCRIPTORS
 from palaver.node import SignalingNode
-from palaver.node.expiry import WARNING_SECONDS
+from palaver.node.expiry import TICKET_WARNING_SECONDS, WARNING_SECONDS
 from palaver.node.health import ISSUE_RULES
 from palaver.settings import ClusterSettings, Source, load
 from palaver.signaling.tokens import mint
@@ -514,8 +514,8 @@ def test_each_kind_of_health_issue_has_an_alert() -> None:
     assert dict(rows) == ALERTS
     (not_ready,) = re.findall(r'palaver_node_attention\{kind=~"([a-z|]+)"\}', RULES.read_text())
     assert {*not_ready.split("|"), "draining"} == {kind for kind in ISSUE_RULES if ISSUE_RULES[kind].refuses_clients}
-    (days,) = re.findall(r"< (\d+) \* 86400", RULES.read_text())
-    assert int(days) * 86_400 == WARNING_SECONDS
+    thresholds = [int(days) * 86_400 for days in re.findall(r"< (\d+) \* 86400", RULES.read_text())]
+    assert thresholds == [WARNING_SECONDS, TICKET_WARNING_SECONDS]
 
 
 async def test_healthy_node_reports_no_issues(tmp_path: Path) -> None:
