@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -16,7 +15,7 @@ from playwright.async_api import Browser
 from harness.browser import Participant, chromium_path, participant
 from harness.host_network import needs_hosts
 from harness.machine import needs_machines
-from harness.manual import ROOT, code_blocks
+from harness.manual import code_blocks
 from harness.production_call import lose_machine
 from harness.production_site import NODES, PAGE, Site, prepared_site
 from harness.waiting import wait_until
@@ -93,12 +92,8 @@ async def check_restart(site: Site) -> None:
 
 async def check_renewal(site: Site) -> None:
     """Renew a node's invitation. The node must store the new ticket, and return under its name."""
-    steps = (ROOT / PAGE).read_text().partition("## Renewing the invitations")[2]
-    print_key, invite, restart = re.findall(r"`([^`]+)`$", steps, re.MULTILINE)
     machine, checksum = site.machines["c"], "cksum /var/lib/palaver/cluster/credentials"
     before = await machine.run(checksum)
-    key = await machine.run(print_key)
-    invitation = await site.computer.run(f"{invite.replace('KEY', key.strip())} 2>/dev/null")
-    await machine.run(f"echo '{invitation}' > /etc/palaver/secrets/cluster.invitation; {restart}")
+    await site.renew_invitation("c")
     assert await machine.run(checksum) != before
     await site.wait_for_members()

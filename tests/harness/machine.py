@@ -21,6 +21,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.clock_ahead import build_clock_library
 from harness.manual import ROOT
 from harness.service import ONE_SERVER_UNIT
 from harness.waiting import TIMEOUT_SECONDS, wait_until
@@ -85,6 +86,11 @@ class Machine:
                     return output + line.partition(until)[0]
                 output += line
         raise AssertionError(f"a command failed on {self.home.name}:\n{script}\n{output}")
+
+    async def put_clock_ahead(self, seconds: int) -> None:
+        """Put the wall clock ahead for all programs that start on this machine from now on."""
+        name = build_clock_library(self.home, seconds).name
+        await self.run(f"install -D -t /usr/local/lib /root/{name}; echo /usr/local/lib/{name} > /etc/ld.so.preload")
 
     @property
     def log(self) -> str:

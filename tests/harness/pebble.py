@@ -7,7 +7,7 @@ import shutil
 import ssl
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -27,6 +27,9 @@ FINALIZATION = "/finalize-order"
 
 class Pebble:
     """Running certificate authority. A node needs `settings()` or `toml()`, and `environment`."""
+
+    restart: Callable[[int], None]
+    """Function that restarts the authority with another validity, in seconds. The authority then has a new root certificate."""
 
     def __init__(self, directory: Path, url: str, challenge_port: int) -> None:
         self.directory_url = f"{url}/dir"
@@ -105,20 +108,29 @@ def pebble(
         "certificate": str(api_certificate),
         "privateKey": str(api_certificate),
         "tlsPort": server.challenge_port,
-        "certificateValidityPeriod": validity_seconds,
-        "profiles": {"default": {"validityPeriod": validity_seconds}},  # later releases read the validity here
     }
-    (directory / "config.json").write_text(json.dumps({"pebble": config}))
     # Pebble would wait up to 15 s before a validation, and skip half of the repeated ones.
     environment = clean_environ(**{"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_AUTHZREUSE": "0", **variables})
-    with ExitStack() as stack:
-        log = stack.enter_context(server.log_file.open("wb"))
+    with server.log_file.open("wb") as log, ExitStack() as helpers, ExitStack() as authority:
 
-        def start(*command: str | Path) -> None:
+        def start(*command: str | Path, stack: ExitStack = helpers) -> None:
             process = stack.enter_context(
                 subprocess.Popen([*before, *command], stdout=log, stderr=log, env=environment)
             )
             stack.callback(process.kill)
+
+        def start_authority(seconds: int) -> None:
+            authority.close()
+            # Later releases read the validity from the profile.
+            validity = {"certificateValidityPeriod": seconds, "profiles": {"default": {"validityPeriod": seconds}}}
+            (directory / "config.json").write_text(json.dumps({"pebble": config | validity}))
+            start("pebble", "-config", directory / "config.json", *resolver, stack=authority)
+            fetch_root = [
+                *(*before, "curl", "--silent", "--fail", "--noproxy", "*", "--cacert", server.api_authority_file),
+                *("--output", server.root_file, f"https://{host}:{management_port}/roots/0"),
+            ]
+            poll_until(lambda: subprocess.run(fetch_root).returncode == 0, server.log_file.read_text)
+            server.trust_file.write_bytes(server.api_authority_file.read_bytes() + server.root_file.read_bytes())
 
         resolver: tuple[str, ...] = ()
         if resolves_to is not None:
@@ -127,16 +139,11 @@ def pebble(
                 *("pebble-challtestsrv", "-dns01", resolver[1], "-defaultIPv4", resolves_to, "-defaultIPv6", ""),
                 *("-http01", "", "-https01", "", "-tlsalpn01", "", "-management", "127.0.0.1:0"),
             )
-        start("pebble", "-config", directory / "config.json", *resolver)
+        start_authority(validity_seconds)
+        server.restart = start_authority
         if failing is not None:
             server.fail(failing)
             front = (sys.executable, "-I", Path(__file__).with_name("failing_front.py"))
             start(*front, host, str(public_port), str(api_port), api_certificate, server.outage_file)
             poll_until(lambda: "Front is listening" in server.log_file.read_text(), server.log_file.read_text)
-        fetch_root = [
-            *(*before, "curl", "--silent", "--fail", "--noproxy", "*", "--cacert", server.api_authority_file),
-            *("--output", server.root_file, f"https://{host}:{management_port}/roots/0"),
-        ]
-        poll_until(lambda: subprocess.run(fetch_root).returncode == 0, server.log_file.read_text)
-        server.trust_file.write_bytes(server.api_authority_file.read_bytes() + server.root_file.read_bytes())
         yield server

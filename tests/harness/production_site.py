@@ -26,7 +26,7 @@ from playwright.async_api import Browser
 from harness.browser import chromium, chromium_path
 from harness.host_network import HostNetwork
 from harness.machine import SOURCE_TREE_INSTALLER, Machine, running_machine
-from harness.manual import code_blocks
+from harness.manual import ROOT, code_blocks
 from harness.waiting import wait_until
 from palaver.server import read_webhook
 
@@ -91,6 +91,14 @@ class Site(NamedTuple):
         for machine in self.machines.values():
             await wait_until(partial(_has_all_members, machine))
 
+    async def renew_invitation(self, name: str) -> None:
+        """Run the page's steps that renew the invitation of one node."""
+        steps = (ROOT / PAGE).read_text().partition("## Renewing the invitations")[2]
+        print_key, invite, restart = re.findall(r"`([^`]+)`$", steps, re.MULTILINE)
+        key = await self.machines[name].run(print_key)
+        invitation = await self.computer.run(f"{invite.replace('KEY', key.strip())} 2>/dev/null")
+        await self.machines[name].run(f"echo '{invitation}' > /etc/palaver/secrets/cluster.invitation; {restart}")
+
     def secret(self, setting: str) -> str:
         return (self.computer.home / "prod/setup/secrets" / setting).read_text().strip()
 
@@ -118,7 +126,7 @@ class Site(NamedTuple):
 async def _has_all_members(machine: Machine) -> bool:
     table = await machine.run("/opt/palaver/bin/palaver members --state-dir /var/lib/palaver")
     rows = [set(re.split(r"[\s/]+", line)) for line in table.splitlines()]
-    return all(any({name, f"zone-{name}", "alive"} <= row for row in rows) for name in NODES)
+    return all(any({f"zone-{name}", "alive"} <= row and {name, f"{name}-1"} & row for row in rows) for name in NODES)
 
 
 async def start_application(
