@@ -20,11 +20,13 @@ from harness.process import serving_process
 from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.cli.app import build_app
+from palaver.client import connect
 from palaver.ledger import SqliteLedger
 
 HERE = Path(__file__).parent
 FORMATS = sorted(HERE.glob("state-*"))
 FORMATS_WITH_PREPARED_ROOMS = [each for each in FORMATS if each.name not in ("state-1", "state-2")]
+FORMATS_WITH_VOTERS_LOG = [each for each in FORMATS if (each / "cluster").exists()]
 
 
 @pytest.fixture(params=FORMATS, ids=lambda each: each.name)
@@ -96,6 +98,24 @@ async def test_prepared_rooms_and_invitations_are_read(written: Any, tmp_path: P
     async with running_node(node={"state_dir": str(tmp_path / "node")}, http={"admin_token": ADMIN_TOKEN}) as node:
         assert (await node.ask("/v1/rooms/lesson")).json["prepared"] == expected["prepared"]
         assert (await node.ask("/v1/rooms/lesson/invitations")).json["invitations"] == expected["invitations"]
+
+
+@pytest.mark.parametrize("written", FORMATS_WITH_VOTERS_LOG, ids=lambda each: each.name, indirect=True)
+async def test_two_of_three_voters_continue_their_log_and_grant_leases(written: Any, tmp_path: Path) -> None:
+    expected = written["cluster"]
+    for name in expected["members"]:
+        (tmp_path / name).mkdir()
+        (tmp_path / "cluster" / name).rename(tmp_path / name / "state")
+    with process_cluster(tmp_path, "", "--set", "cluster.expected_machines=3") as cluster:
+        # Without their logs, two machines would wait for a third one to found the cluster.
+        assert cluster.start("a", forms=False).view()["missingVoters"] == ["b", "c"]
+        node = cluster.start("c")
+        async with connect(node.running.url, node.running.token("alice")) as client:
+            await client.join("demo")
+            assert (await client.call("claim", name="wheel"))["number"] > expected["lease"]
+        assert cluster.start("b").view()["voters"] == ["a", "b", "c"]
+        assert {node.name: node.node_id for node in cluster.alive} == expected["members"]
+        assert [node.get("/v1/bans")["bans"] for node in cluster.alive] == [expected["bans"]] * 3
 
 
 @pytest.mark.slow

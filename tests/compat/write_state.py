@@ -15,7 +15,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from harness.cluster import ClusterNode, process_cluster
+from harness.cluster import ClusterNode, kill_together, process_cluster
 from harness.command import palaver
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
@@ -84,8 +84,35 @@ def workers(folder: Path) -> dict[str, Any]:
         return {"members": [one.node_id for one in each], "bans": each[0].get("/v1/bans")["bans"]}
 
 
+async def _claim_lease(node: ClusterNode) -> int:
+    async with connect(node.running.url, node.running.token("alice")) as client:
+        await client.join("demo")
+        return (await client.call("claim", name="wheel"))["number"]
+
+
+def cluster(folder: Path) -> dict[str, Any]:
+    """Write the states of three voters after a power cut. Their log has the replacement of a lost machine."""
+    flags = ("--set", "cluster.expected_machines=3", "--set", "cluster.host=127.0.0.2")
+    with TemporaryDirectory() as place, process_cluster(Path(place), "abx", *flags) as machines:
+        a = machines.nodes["a"]
+        machines.nodes["x"].running.stop()
+        machines.start("c")
+        poll_until(lambda: all(node.view()["voters"] == ["a", "b", "c"] for node in machines.alive))
+        a.post("/v1/bans", {"identity": "mallory"})
+        poll_until(lambda: all(node.get("/v1/bans")["bans"] for node in machines.alive))
+        expected = {
+            "members": {node.name: node.node_id for node in machines.alive},
+            "bans": a.get("/v1/bans")["bans"],
+            "lease": asyncio.run(_claim_lease(a)),
+        }
+        kill_together([node.running for node in machines.alive])
+        for name in expected["members"]:
+            _left(Path(place) / name / "state", folder / name)
+    return expected
+
+
 def write(folder: Path) -> None:
-    expected = {each.__name__: each(folder / each.__name__) for each in (node, workers)}
+    expected = {each.__name__: each(folder / each.__name__) for each in (node, workers, cluster)}
     (folder / "expected.json").write_text(json.dumps(expected, indent=1, ensure_ascii=False) + "\n")
 
 
