@@ -23,8 +23,10 @@ from uuid import uuid4
 from harness.node import RunningNode, running_node
 from harness.npm import node_command
 from harness.operator import ADMIN_TOKEN
-from harness.waiting import wait_until
+from harness.settings import KEY_ID, SECRET
+from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, ClientError
+from palaver.signaling.tokens import mint
 from palaver.tasks import run_in_daemon_thread
 
 Step = str | tuple[Any, ...]
@@ -297,7 +299,7 @@ class Scene:
         self.reports: list[str] = []
         """Everything that the client has told its application, such as "resumed" or "closed <reason>: <message>"."""
         self._reports_seen = 0
-        self._token_options: dict[str, Any] = {}
+        self._ttl_seconds, self._age_seconds = 3600.0, 0.0
         self._token = ""
         self._token_expires_at = 0.0
 
@@ -308,8 +310,11 @@ class Scene:
         self.stack.push_async_callback(self.driver.close)
 
     def _make_token(self) -> str:
-        self._token_expires_at = time.time() + self._token_options.get("ttl_seconds", 3600)
-        return self._token or self.node.token(IDENTITY, self.room, **self._token_options)
+        self._token_expires_at = time.time() + self._ttl_seconds
+        issued_at, lifetime = time.time() - self._age_seconds, self._age_seconds + self._ttl_seconds
+        return self._token or mint(
+            KEY_ID, SECRET, identity=IDENTITY, room=self.room, now=issued_at, ttl_seconds=lifetime
+        )
 
     # --- the client ---
 
@@ -332,15 +337,19 @@ class Scene:
         """Set the client's wall clock wrong. A positive shift is also what a client sees after a suspend."""
         self.driver.command("shiftClock", seconds)
 
-    async def expect(self, pattern: str) -> None:
+    async def expect(self, pattern: str, seconds: float = TIMEOUT_SECONDS) -> None:
         """Wait for a further report that starts with the regular expression. Fail at once if the client gives up instead."""
-        while True:
-            await wait_until(lambda: len(self.reports) > self._reports_seen, pattern, pause=0.05)
-            report = self.reports[self._reports_seen]
-            self._reports_seen += 1
-            if re.match(pattern, report):
-                return
-            assert not report.startswith(("closed", "unsaid", "rejoined")), report
+
+        def has_arrived() -> bool:
+            for report in self.reports[self._reports_seen :]:
+                self._reports_seen += 1
+                if re.match(pattern, report):
+                    return True
+                assert not report.startswith(("closed", "unsaid", "rejoined")), report
+            return False
+
+        # All reports share one timeout, because a client that cannot reconnect reports its attempts for ever.
+        await wait_until(has_arrived, pattern, seconds, pause=0.05)
 
     # --- the line ---
 
@@ -392,9 +401,9 @@ class Scene:
     async def no_more_token_requests_than(self, total: int) -> None:
         assert self.tokens.requests <= total
 
-    async def issue(self, options: dict[str, Any]) -> None:
-        """Make further tokens with these arguments of `RunningNode.token`."""
-        self._token_options = options
+    async def issue(self, ttl_seconds: float, age_seconds: float = 0) -> None:
+        """Make further tokens that expire in `ttl_seconds`. Their age lengthens the lifetime that a node gives their renewals."""
+        self._ttl_seconds, self._age_seconds = ttl_seconds, age_seconds
 
     async def issue_invitation(self) -> None:
         """Issue the code of an invitation in place of further tokens."""
@@ -415,7 +424,8 @@ class Scene:
         """Join with another client, past the relay. With `IDENTITY`, that client is the person's second device."""
         self.other = Client(self.node.url, self.node.token(identity, self.room))
         self.stack.push_async_callback(self.other.leave)
-        await self.other.join(self.room, wait=True)
+        async with asyncio.timeout(TIMEOUT_SECONDS):
+            await self.other.join(self.room, wait=True)
 
     async def other_leaves(self) -> None:
         await self.other.leave()
@@ -447,7 +457,7 @@ async def run_scenarios(scenarios: Sequence[Scenario]) -> list[str]:
             for index, (name, *given) in enumerate(scenario.steps):
                 try:
                     await getattr(scene, name)(*given)
-                except (AssertionError, ClientError) as error:
+                except (AssertionError, ClientError, TimeoutError) as error:
                     return f"{language}: {scenario.name}: step {index} {name}: {error!r} after {scene.reports}"
         return ""
 

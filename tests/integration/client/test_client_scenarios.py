@@ -5,13 +5,17 @@ The steps are the methods of `harness.client_scenarios.Scene`. `SCENARIO=text py
 
 from __future__ import annotations
 
+import asyncio
 import os
+from contextlib import AsyncExitStack
+from unittest.mock import Mock
 
 import pytest
 
-from harness.client_scenarios import Scenario, Step, run_scenarios
+from harness.client_scenarios import Scenario, Scene, Step, run_scenarios
 from harness.npm import needs_websocket
 from harness.suites import for_release
+from harness.waiting import wait_until
 
 RESUMES = ("expect", "resumed")
 REJOINS = ("expect", "rejoined")
@@ -72,8 +76,8 @@ GATEWAYS = [
 ]
 
 JOINS = ("join", "function")
-SHORT_TOKENS = ("issue", {"ttl_seconds": 8})
-LONG_TOKENS = ("issue", {})
+SHORT_TOKENS = ("issue", 8)
+LONG_TOKENS = ("issue", 3600)
 NO_RENEWAL = {"auth": {"renewal_seconds": 0.001}}
 FAILURES = {
     "502": "its result is no token: .<html>",
@@ -114,12 +118,12 @@ TOKEN_SERVERS = [
     Scenario("a token function may return an invitation code", "issue_invitation", JOINS, "cut", RESUMES),
     Scenario(
         "a token function that returns only expired tokens ends the join",
-        *(("issue", {"ttl_seconds": -60}), ("start_join", "function", "wait"), ("expect", "closed token_expired")),
+        *(("issue", -60), ("start_join", "function", "wait"), ("expect", "closed token_expired")),
     ),
     Scenario(
         "a resume uses the token that the node has renewed",
-        *(("issue", {"ttl_seconds": 14}), JOINS, ("token_server", "502"), ("expect", "youToken"), "outlive_token"),
-        *("cut", RESUMES),
+        # The server fails only when the client has a token for an hour, because no client can replace an expired one without it.
+        *(("issue", 14, 3600), JOINS, ("expect", "youToken"), ("token_server", "502"), "outlive_token", "cut", RESUMES),
     ),
     Scenario(
         "a token that expires during an outage is replaced when the token server is back",
@@ -134,7 +138,7 @@ TOKEN_SERVERS = [
     ),
     Scenario(
         "a failed renewal is repeated",
-        *(("issue", {"ttl_seconds": 14}), JOINS, ("token_server", "502"), LONG_TOKENS, ("token_requests", 2)),
+        *(("issue", 14), JOINS, ("token_server", "502"), LONG_TOKENS, ("token_requests", 2)),
         *(("token_server", "works"), ("token_requests", 3), "say"),
         node=NO_RENEWAL,
     ),
@@ -186,3 +190,16 @@ async def test_both_clients_pass_all_scenarios(table: list[Scenario]) -> None:
         pytest.skip("no row has that name")
     failures = await run_scenarios(scenarios)
     assert not failures, "\n".join(failures)
+
+
+async def test_a_step_times_out_although_the_client_keeps_reporting_attempts() -> None:
+    scene = Scene(Mock(), "room", AsyncExitStack())
+    waiting = asyncio.create_task(scene.expect("resumed", seconds=0.2))
+
+    def has_ended() -> bool:
+        scene.reports.append("reconnecting")
+        return waiting.done()
+
+    await wait_until(has_ended)
+    with pytest.raises(AssertionError, match=r"not within 0\.2 s: resumed"):
+        await waiting
