@@ -54,6 +54,11 @@ ast.parse = parse_without_collection
 gc.set_threshold(20_000)
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    # Hypothesis looks for the referrers of its own generator, which `frozen_heap` hides from the collector of newer Pythons.
+    config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Multiply the time limit of each test, from its marker or from the settings, by `TEST_TIMEOUT_FACTOR`."""
     default = pytest_timeout.get_env_settings(config).timeout
