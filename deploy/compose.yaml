@@ -15,11 +15,13 @@ name: palaver
 x-node: &node
   image: palaver
   build: {context: .., dockerfile: deploy/Containerfile}
+  # A node that forwards no media would warn about its media port.
   entrypoint:
     - sh
     - -c
-    - exec palaver serve --config /etc/palaver/palaver.toml
-      $${ADDRESS:+--set media.embedded=true --set media.advertise=$$ADDRESS}
+    - |
+      [ -n "$$ADDRESS$$PALAVER_MEDIA__EMBEDDED" ] || unset PALAVER_MEDIA__PORT
+      exec palaver serve --config /etc/palaver/palaver.toml $${ADDRESS:+--set media.embedded=true --set media.advertise=$$ADDRESS}
   # The alias has the addresses of all nodes in this network only. So they gossip here, whichever other networks they join.
   networks:
     default: {aliases: [palaver-nodes]}
