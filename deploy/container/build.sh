@@ -1,18 +1,21 @@
 #!/bin/sh
 # Builds the container image without pulling another one: build.sh FOLDER [ARGUMENT OF buildah build …]. FOLDER has a wheel of palaver.
-# The base image is made of Debian's packages, which takes some minutes.
+# The base image is made of Debian's packages, which takes some minutes. REUSE_BASE=1 keeps the base image of an earlier build, without
+# Debian's updates since then, so that the argument --layers can reuse that build's layers.
 set -e
 cd "$(dirname "$0")/../.."
 wheel=$(realpath "$1")
 shift
-folder=$(mktemp -d)
-trap 'rm -r "$folder"' EXIT
-# Leaves out documentation and translations but keeps the copyright files, like the image debian:bookworm-slim.
-mmdebstrap --variant=minbase --include=usr-is-merged --hook-dir=/usr/share/mmdebstrap/hooks/merged-usr \
-    --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
-    --dpkgopt='path-include=/usr/share/doc/*/copyright' bookworm "$folder/base.tar"
-container=$(buildah from scratch)
-buildah add --quiet "$container" "$folder/base.tar" /
-buildah commit --quiet --rm "$container" localhost/debian:bookworm
+if [ -z "$REUSE_BASE" ] || ! buildah inspect --type image localhost/debian:bookworm > /dev/null 2>&1; then
+    folder=$(mktemp -d)
+    trap 'rm -r "$folder"' EXIT
+    # Leaves out documentation and translations but keeps the copyright files, like the image debian:bookworm-slim.
+    mmdebstrap --variant=minbase --include=usr-is-merged --hook-dir=/usr/share/mmdebstrap/hooks/merged-usr \
+        --dpkgopt='path-exclude=/usr/share/doc/*' --dpkgopt='path-exclude=/usr/share/man/*' --dpkgopt='path-exclude=/usr/share/locale/*' \
+        --dpkgopt='path-include=/usr/share/doc/*/copyright' bookworm "$folder/base.tar"
+    container=$(buildah from scratch)
+    buildah add --quiet "$container" "$folder/base.tar" /
+    buildah commit --quiet --rm "$container" localhost/debian:bookworm
+fi
 buildah build --isolation chroot --network host --format docker --pull-never --file deploy/Containerfile \
     --build-arg BASE=localhost/debian:bookworm --build-context wheel="$wheel" --tag palaver "$@" .
