@@ -50,6 +50,7 @@ def imported() -> set[str]:
     return {home.lower().replace("_", "-") for module in outside for home in homes[module]}
 
 
+@pytest.mark.untimed
 def test_declared_dependencies_match_the_imports_of_the_source() -> None:
     assert imported() == {name_of(each) for each in NEEDED}
 
@@ -92,6 +93,7 @@ def libraries_with_private_use(source: str) -> set[str]:
     return {library for library in found if library}
 
 
+@pytest.mark.untimed
 def test_libraries_whose_private_names_are_used_are_bounded_by_the_tested_minor_version() -> None:
     texts = (path.read_text("utf-8") for path in (ROOT / "python").rglob("*.py"))
     own = "|".join(("palaver", *sys.stdlib_module_names))

@@ -114,6 +114,7 @@ def test_long_node_ids_are_interned_only_when_stored() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.untimed
 def test_the_number_of_interned_long_node_ids_is_bounded() -> None:
     program = """if True:
         from palaver.core import CapacityError, Node

@@ -130,6 +130,7 @@ def test_loss_of_a_loaded_node_costs_no_seat_and_disconnects_no_bystander(failur
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", seeds(5, quick=1))
+@pytest.mark.untimed
 def test_rush_at_twice_the_capacity_keeps_goodput_and_ends_with_the_rush(seed):
     rush = Rush(seed)
     assert rush.goodput > 0.6

@@ -31,6 +31,7 @@ def assert_pass_with_full_tables(*arguments: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
+@pytest.mark.untimed
 def test_guarantees_about_records_hold_with_full_tables() -> None:
     assert_pass_with_full_tables("--suite", "quick", *ABOUT_RECORDS)
 

@@ -96,6 +96,7 @@ def test_load_test_fanout_message_has_the_requested_size(verb: str, field: str) 
 
 
 @pytest.mark.slow
+@pytest.mark.untimed
 def test_load_test_clients_beyond_the_port_range_use_another_source_address() -> None:
     made = plan(f'[[stage]]\nkind = "idle"\nmessages = 0\nsessions = {MAX_CONNECTIONS_PER_ADDRESS + 2}\n')
     assert [

@@ -53,6 +53,7 @@ def test_typed_options_are_those_of_the_driver_and_the_engine() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.untimed
 def test_mypy_finds_each_misspelt_or_wrongly_typed_option(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(CORRECT + "\n".join(MISTAKES))
     command = [sys.executable, "-m", "mypy", "--strict", "program.py"]

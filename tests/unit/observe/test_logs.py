@@ -86,6 +86,7 @@ def sentences(file: Path) -> Iterator[str]:
 
 
 @pytest.mark.slow
+@pytest.mark.untimed
 def test_log_redaction_does_not_mistake_the_projects_own_messages_for_secrets() -> None:
     """As "it holds the token: raise the setting" would be: the log would leave out the cure."""
     files = [*Path(palaver.__file__).parent.rglob("*.py")]

@@ -98,6 +98,7 @@ def test_room_replica_avoids_the_owners_machine_and_zone_and_otherwise_stays_nea
     [(TWO_ZONES, 240, False), (TWO_ZONES, 40, True), (ZONE_PER_REGION, 40, False)],
     ids=["processes", "machines", "one zone for each region"],
 )
+@pytest.mark.untimed
 def test_no_room_loses_its_state_when_one_of_two_zones_fails(
     locations: dict[str, tuple[str, str]], count: int, is_silent: bool
 ) -> None:
@@ -230,6 +231,7 @@ def test_new_rooms_avoid_a_full_node_then_a_full_region_and_open_nearby_if_all_a
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("limit", "count"), [("sessions", 600), ("rooms", 120)])
+@pytest.mark.untimed
 def test_joins_succeed_when_another_node_reaches_its_limit_between_two_status_updates(limit: str, count: int) -> None:
     cluster, rooms = DelayedCluster("a", "b", "c", settings=CROWD), room_names(count)
     cluster.set_limits("b", **{limit: 20})
