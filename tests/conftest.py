@@ -57,6 +57,8 @@ gc.set_threshold(20_000)
 def pytest_configure(config: pytest.Config) -> None:
     # Hypothesis looks for the referrers of its own generator, which `frozen_heap` hides from the collector of newer Pythons.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
+    # Tests fork on purpose, as users' servers do, while xdist or a node has threads. Python warns of that from 3.12 on.
+    config.addinivalue_line("filterwarnings", "ignore:This process .* is multi-threaded:DeprecationWarning")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
