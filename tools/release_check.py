@@ -61,6 +61,7 @@ TWO_PROCESSES: Final = ("--numprocesses", "2", "--dist", "loadfile")
 QUICK_SUITE: Final = ("--suite", "quick", *TWO_PROCESSES, "-p", "no:benchmark")
 INSTALLATION_TESTS: Final = (
     "tests/test_installation.py",
+    "tests/test_aged_deployments.py",
     "tests/integration/deployment/test_one_server.py::test_commands_of_the_page_operate_the_service",
 )
 UPGRADE_TESTS: Final = (
@@ -256,7 +257,7 @@ def all_parts(commit: Commit) -> list[Part]:
         Tests("upgrade", UPGRADE_TESTS, run_tests, expected_skips=UPGRADE_SKIPS),
         *map(benchmark_part, BENCHMARKS),
         Tests("tests/alone", everything, run_release_tests, ("--suite", "release-alone", "--benchmark-disable")),
-        Tests("tests/parallel", everything, run_release_tests, parallel),
+        Tests("tests/parallel", everything, run_release_tests, parallel, UPGRADE_SKIPS),
         Tests("tests/properties", ("tests",), run_tests, properties),
         Tests("coverage", ("tests",), report_coverage, QUICK_SUITE),
     ]
