@@ -60,6 +60,7 @@ def count_instructions(work: Callable[[], object]) -> int:
     def enter(frame: FrameType, event: str, _: object) -> Any:
         if not frame.f_code.co_filename.startswith(PRODUCT_SOURCE):
             return None
+        frame.f_trace = count  # without a trace function, newer Pythons ignore the next line in a function's first call
         frame.f_trace_opcodes, frame.f_trace_lines = True, False
         return count
 
