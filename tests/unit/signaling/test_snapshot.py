@@ -108,6 +108,7 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
         "_data_channels",
         "_spare_channels",
         "data_sources",
+        "lost_node",  # the next owner evacuates the media nodes that it lacks
         "_listeners",
         "deliver",
         "faults",
