@@ -334,11 +334,17 @@ def _kill_processes(cluster: HostCluster, host: int) -> None:
 
 @asynccontextmanager
 async def mixed_call(
-    directory: Path, roles: Collection[str], *settings: str, tls: ssl.SSLContext | None = None, ttl: float = 3600
+    directory: Path,
+    roles: Collection[str],
+    *settings: str,
+    blocked_roles: Collection[str] = (),
+    tls: ssl.SSLContext | None = None,
+    ttl: float = 3600,
 ) -> AsyncIterator[tuple[MixedCall, HostNode]]:
     """Run a call in which one node has all of `roles`, and each other role has a node of its own. Yield the call and that node.
 
-    `settings` apply to all nodes, and `ttl` is the lifetime of the tokens, in seconds.
+    `settings` apply to all nodes, and `ttl` is the lifetime of the tokens, in seconds. Only the nodes with `blocked_roles` can
+    have their event loops blocked, because such nodes cannot be forked.
     """
     # An installation during the call would block its clients.
     python_with(SDK)
@@ -353,7 +359,8 @@ async def mixed_call(
             every = (*SETTINGS, *settings, *own, url, f"recording.folder={directory / 'calls'}")
             media = NATIVE if host >= hosts[table.MEDIA] else ()
             cluster.flags[host] = (*media, "--port=7880", *(f"--set={setting}" for setting in every))
-        cluster.variables = LoopStall(directory).environ
+        prefix = ("env", *map("=".join, LoopStall(directory).environ.items()))
+        cluster.prefixes = {hosts[role]: prefix for role in blocked_roles}
         cluster.start_all([*{*hosts.values()}, SPARE_HOST])
         processes.callback(lambda: [_kill_processes(cluster, host) for host in cluster.nodes])
         cluster.network.add(CLIENT_HOST)

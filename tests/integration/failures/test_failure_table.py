@@ -11,7 +11,7 @@ import pytest
 import trustme
 
 from harness.browser import chromium_path
-from harness.failure_table import DRAIN, HOME, KILL, MEDIA, OUTCOMES, OWNER, POWER_LOSS, ROWS, STALL, UNNOTICED
+from harness.failure_table import BLOCKED, DRAIN, HOME, KILL, MEDIA, OUTCOMES, OWNER, POWER_LOSS, ROWS, STALL, UNNOTICED
 from harness.host_network import needs_hosts
 from harness.mixed_call import CLIENT_HOST, mixed_call
 from harness.tls import trusting
@@ -39,7 +39,7 @@ CASES = [
 
 @pytest.mark.parametrize(("roles", "failure"), CASES)
 async def test_clients_notice_what_the_table_says(tmp_path: Path, roles: tuple[str, ...], failure: str) -> None:
-    async with mixed_call(tmp_path, roles) as (call, node):
+    async with mixed_call(tmp_path, roles, blocked_roles=roles if failure == BLOCKED else ()) as (call, node):
         await call.fail(node, failure)
         await call.assert_outcomes(OUTCOMES[roles, failure])
         if failure == STALL:
