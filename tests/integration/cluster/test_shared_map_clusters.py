@@ -10,8 +10,9 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from harness.earlier_release import RELEASE_0_6, earlier_python, missing_history
+from harness.earlier_release import LAST_RELEASE, RELEASE_0_6, earlier_python, missing_history
 from harness.host_network import HostNetwork, needs_hosts
+from harness.suites import for_release
 from harness.waiting import TIMEOUT_SECONDS, poll_until
 from palaver.core import BlockingCluster
 
@@ -20,7 +21,6 @@ from palaver.core import BlockingCluster
 
 events, requests = [], []
 with BlockingCluster(on_event=events.append, on_request=lambda _, payload: requests.append(payload) or b"") as cluster:
-    assert not hasattr(cluster, "shared_map")
     print(cluster.address, flush=True)
     input()
     counters = cluster.driver.counters()
@@ -40,10 +40,11 @@ def write_a_megabyte(member: BlockingCluster) -> None:
     assert member.flush(TIMEOUT_SECONDS) == []
 
 
-def test_a_member_of_release_0_6_is_the_seed_of_holders_and_sees_nothing_of_their_map() -> None:
+@pytest.mark.parametrize("release", [LAST_RELEASE, *for_release(RELEASE_0_6)])  # 0.6 has no map
+def test_a_member_of_an_earlier_release_is_the_seed_of_holders_and_sees_nothing_of_their_map(release: str) -> None:
     if reason := missing_history():
         pytest.skip(reason)
-    command = [str(earlier_python(RELEASE_0_6)), "-I", "-c", EARLIER_MEMBER]
+    command = [str(earlier_python(release)), "-I", "-c", EARLIER_MEMBER]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as earlier:
         assert earlier.stdout is not None
         seeds = [earlier.stdout.readline().strip()]

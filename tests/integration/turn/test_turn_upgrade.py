@@ -1,4 +1,4 @@
-"""Revocations of TURN credentials, and other ended records, between this release and the nodes and files of release 0.6."""
+"""Revocations of TURN credentials, and other ended records, between this release and the nodes and files of the last release."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from harness.cluster import open_room_at, process_cluster
-from harness.earlier_release import RELEASE_0_6, earlier_python, missing_history
+from harness.earlier_release import LAST_RELEASE, earlier_python, missing_history
 from harness.process import TOLERATES_STALLS
 from harness.turn_allocation import UDP, can_allocate, url_of
 from harness.waiting import wait_until
@@ -23,7 +23,7 @@ TURN = ("--set", "turn.enabled=true", "--set", "turn.port=0", "--set", "media.ad
 def start(tmp_path):
     if reason := missing_history():
         pytest.skip(reason)
-    pythons = {"0.6": earlier_python(RELEASE_0_6), "current": sys.executable}
+    pythons = {"earlier": earlier_python(LAST_RELEASE), "current": sys.executable}
     with process_cluster(tmp_path, "", *TURN) as cluster:
         yield lambda name, release: cluster.start(name, python=pythons[release], **TOLERATES_STALLS)
 
@@ -52,7 +52,7 @@ async def assert_kick_applies(node, valid, revoked):
 async def test_kicks_apply_at_the_turn_servers_of_both_releases(start):
     new = start("new", "current")
     before_link = await kick_at(new, "ben")
-    old = start("old", "0.6")
+    old = start("old", "earlier")
     await assert_kick_applies(old, *before_link)
     await assert_kick_applies(old, *await kick_at(new, "cy"))
     await assert_kick_applies(new, *await kick_at(old, "dan"))
@@ -60,7 +60,7 @@ async def test_kicks_apply_at_the_turn_servers_of_both_releases(start):
 
 @pytest.mark.release
 async def test_kick_outlasts_an_upgrade_and_a_deletion_outlasts_a_downgrade(start):
-    node = start("a", "0.6")
+    node = start("a", "earlier")
     credentials = await kick_at(node, "ben")
     for room in ("kept", "deleted"):
         node.post("/v1/rooms", {"id": room})
@@ -69,4 +69,4 @@ async def test_kick_outlasts_an_upgrade_and_a_deletion_outlasts_a_downgrade(star
     await assert_kick_applies(node, *credentials)
     node.delete("/v1/rooms/deleted")
     node.running.stop()
-    assert start("a", "0.6").rooms() == ["kept"]
+    assert start("a", "earlier").rooms() == ["kept"]
