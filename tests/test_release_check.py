@@ -22,7 +22,7 @@ from tools.release_check_results import Entry, ResultsFile
 from harness.program_import import ROOT, import_program
 from harness.runner import REPETITION
 
-pytestmark = pytest.mark.quick
+pytestmark = [pytest.mark.quick, pytest.mark.untimed]
 
 dist = import_program("dist")
 HELPER_PROGRAMS = {
@@ -176,6 +176,7 @@ def test_later_commits_repeat_only_the_cases_that_they_affect(project: Project) 
     assert len({entry.commit for entry in ResultsFile(project.root / RESULTS_FILE).read()}) == 1
 
 
+@pytest.mark.slow
 def test_merged_results_of_two_machines_count_in_a_clone_without_their_commits(project: Project) -> None:
     project.check("program")
     results = project.root / RESULTS_FILE
@@ -198,6 +199,7 @@ def test_a_line_that_a_crash_has_cut_off_does_not_spoil_the_next_result(tmp_path
 
 
 @pytest.mark.parametrize("name", ["pytest.ini", "untracked"])
+@pytest.mark.slow
 def test_a_tree_with_uncommitted_changes_neither_uses_nor_stores_results(project: Project, name: str) -> None:
     project.check("program")
     stored = (project.root / RESULTS_FILE).read_text()
@@ -209,6 +211,7 @@ def test_a_tree_with_uncommitted_changes_neither_uses_nor_stores_results(project
 
 
 @pytest.mark.parametrize(("case", "rest"), [("p", ["a", "b", "c", "p"]), ("b", ["b", "c"])])
+@pytest.mark.slow
 def test_a_change_during_the_check_stops_it_without_a_result_for_the_running_case(
     project: Project, case: str, rest: list[str]
 ) -> None:
@@ -236,11 +239,13 @@ def test_skipped_and_uncollected_tests_stay_missing_unless_their_reason_is_liste
     ]
 
 
+@pytest.mark.slow
 def test_a_step_that_selects_no_test_is_incomplete(project: Project) -> None:
     project.options = ("-k", "nothing")
     assert project.check("suite")[:2] == (1, [])
 
 
+@pytest.mark.slow
 def test_a_failed_subtest_teardown_or_end_of_pytest_is_no_pass(project: Project) -> None:
     tests = (
         "def test_sub(subtests):\n    with subtests.test(): assert False\n"
@@ -254,6 +259,7 @@ def test_a_failed_subtest_teardown_or_end_of_pytest_is_no_pass(project: Project)
     assert project.check("--missing", "suite").lines("FAILED") == ["suite: a command ended with status 4"]
 
 
+@pytest.mark.slow
 def test_a_test_that_the_harness_has_repeated_is_named_as_a_second_try(project: Project) -> None:
     repeated = f"def test_a(record_property): record_property({REPETITION!r}, 'starved')"
     project.commit({"tests/test_one.py": repeated})
