@@ -226,10 +226,14 @@ class MachineRun:
     @contextmanager
     def _deployed(self, part: str, machine: Machine) -> Iterator[dict[str, Deployment]]:
         clients = build_clients("rooms")
+        # The first build downloads modules, which the isolated network does not allow.
+        centrifugo = None if CENTRIFUGO_1 in self._omitted else self._centrifugo
         with isolated_network(), ExitStack() as stack:
-            yield dict(self._deploy_rooms(Launcher(stack, machine, self._flags), part, clients))
+            yield dict(self._deploy_rooms(Launcher(stack, machine, self._flags), part, clients, centrifugo))
 
-    def _deploy_rooms(self, launcher: Launcher, part: str, clients: Path) -> Iterator[tuple[str, Deployment]]:
+    def _deploy_rooms(
+        self, launcher: Launcher, part: str, clients: Path, centrifugo: Path | None
+    ) -> Iterator[tuple[str, Deployment]]:
         """Start the deployments with their clients, and skip those of Centrifugo that this machine cannot run."""
         cluster = partial(launcher.cluster, size=3)
         nodes: dict[str, Callable[[Path], Servers]] = {
@@ -252,9 +256,9 @@ class MachineRun:
             if name in nodes:
                 suffixes = self._programs if name in (NODE, WORKERS, CLUSTER) else [""]
                 started = {name + suffix: nodes[name](self._programs[suffix]) for suffix in suffixes}
-            elif self._centrifugo is not None:
+            elif centrifugo is not None:
                 with self.skipped.unless_possible(name):
-                    started = {name: rivals[name](self._centrifugo)}
+                    started = {name: rivals[name](centrifugo)}
             for label, servers in started.items():
                 flags = ["-random", *SDP_FLAGS] if name == RANDOM_CLUSTER else SDP_FLAGS
                 side = launcher.connect(servers, clients, *flags, servers.protocol, ",".join(servers.urls))
