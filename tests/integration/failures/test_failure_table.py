@@ -13,7 +13,7 @@ import trustme
 from harness.browser import chromium_path
 from harness.failure_table import BLOCKED, DRAIN, HOME, KILL, MEDIA, OUTCOMES, OWNER, POWER_LOSS, ROWS, STALL, UNNOTICED
 from harness.host_network import needs_hosts
-from harness.mixed_call import CLIENT_HOST, mixed_call
+from harness.mixed_call import CLIENT_HOST, FIRST_HOSTS, mixed_call
 from harness.tls import trusting
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 
@@ -24,8 +24,10 @@ pytestmark = [
 ]
 needs_chromium = pytest.mark.skipif(chromium_path() is None, reason="needs Chromium: apt-get install chromium")
 
-IN_CI = {(row.roles, row.failures[index % len(row.failures)]) for index, row in enumerate(ROWS)}
-"""One case of each row. Rows with several failures contribute different ones."""
+IN_LONG_CALL = {((MEDIA,), BLOCKED), ((HOME,), KILL)}
+"""Cases that also occur in the call that outlasts its first token, which has to wait anyway."""
+IN_CI = {(row.roles, row.failures[index % len(row.failures)]) for index, row in enumerate(ROWS)} - IN_LONG_CALL
+"""One case of each other row. Rows with several failures contribute different ones."""
 CASES = [
     pytest.param(
         roles,
@@ -61,11 +63,14 @@ async def test_clients_outlast_their_first_token_and_certificate_and_can_still_r
 
     issue(expiry := time.time() + 3 * ttl)
     settings = (f"gateway.tls_certificate={file}", f"gateway.tls_key={file}", "auth.leeway_seconds=0")
-    async with mixed_call(tmp_path, [HOME], *settings, tls=trusting(authority), ttl=ttl) as (call, home):
+    tls = trusting(authority)
+    async with mixed_call(tmp_path, [HOME], *settings, blocked_roles=[MEDIA], tls=tls, ttl=ttl) as (call, home):
         issue(expiry + 86_400)
         # The nodes find the new certificate by themselves.
         await wait_until(lambda: all(node.running.logged("settings reloaded") for node in call.cluster.alive), pause=1)
         expiry = max(expiry, time.time() + ttl)
+        await call.fail(call.cluster.nodes[FIRST_HOSTS[MEDIA]], BLOCKED)
+        await call.assert_outcomes(OUTCOMES[(MEDIA,), BLOCKED])
         await wait_until(lambda: time.time() > expiry, seconds=4 * ttl, pause=1)
         await call.assert_outcomes(UNNOTICED)
         await call.fail(home, KILL)
