@@ -100,6 +100,7 @@ async def test_prepared_rooms_and_invitations_are_read(written: Any, tmp_path: P
         assert (await node.ask("/v1/rooms/lesson/invitations")).json["invitations"] == expected["invitations"]
 
 
+@pytest.mark.slow  # waits for an election, and for the leases of the stored run to end
 @pytest.mark.parametrize("written", FORMATS_WITH_VOTERS_LOG, ids=lambda each: each.name, indirect=True)
 async def test_two_of_three_voters_continue_their_log_and_grant_leases(written: Any, tmp_path: Path) -> None:
     expected = written["cluster"]

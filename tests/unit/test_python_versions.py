@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import asyncio
 import re
 from contextlib import suppress
@@ -14,32 +13,21 @@ from palaver.core import AsyncCluster
 from palaver.timeouts import timeout_after
 
 PACKAGE = Path(__file__).parents[2] / "python/palaver"
-DIFFERING = {
-    "asyncio.timeout": "can raise CancelledError before 3.11.3: use palaver.timeouts",
-    "asyncio.timeout_at": "can raise CancelledError before 3.11.3: use palaver.timeouts",
-    "asyncio.wait_for": "can swallow a cancellation before 3.12: use palaver.timeouts",
-}
-POSSESSIVE_GROUP = re.compile(r"(?<![\\(])(?:\)(?:[*+?]|\{[\d,]+\})\+|\(\?>)")
-"""Possessive quantifier after a group, or an atomic group. Python 3.11.2 can miss matches of either."""
 
 
-def differing_constructs(source: str) -> list[str]:
-    found = []
-    for node in ast.walk(ast.parse(source)):
-        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name):
-            found.append(f"{node.value.id}.{node.attr}")
-        elif isinstance(node, ast.ImportFrom):
-            found += [f"{node.module}.{alias.name}" for alias in node.names]
-        elif isinstance(node, ast.Constant) and isinstance(node.value, str | bytes):
-            text = node.value if isinstance(node.value, str) else node.value.decode("latin-1")
-            found += POSSESSIVE_GROUP.findall(text)
-    return [f"{name} {DIFFERING.get(name, 'is possessive')}" for name in found if name in DIFFERING or name[0] in "()"]
-
-
-def test_package_uses_no_construct_that_differs_between_pythons() -> None:
-    assert len(differing_constructs('asyncio.timeout(1)\nfrom asyncio import wait_for\nrb"(?:a&)*+b"\nr"\\)++"')) == 3
-    found = {path: differing_constructs(path.read_text("utf-8")) for path in PACKAGE.rglob("*.py")}
-    assert {name: constructs for name, constructs in found.items() if constructs} == {}
+@pytest.mark.parametrize(
+    ("construct", "example", "advice"),
+    [
+        (r"asyncio(\.| import .*)timeout(_at)?\b(?!`)", "asyncio.timeout(1)", "can raise CancelledError before 3.11.3"),
+        (r"asyncio(\.| import .*)wait_for\b", "from asyncio import wait_for", "can swallow a cancellation before 3.12"),
+        (r"\)(?<![\\(]\))([*+?]|\{[\d,]+\})\+", "(?:a&)*+b", "3.11.2 can miss matches of possessive groups"),
+        (r"\(\?>", "(?>a&)b", "3.11.2 can miss matches of atomic groups"),
+    ],
+    ids=["timeout", "wait_for", "possessive group", "atomic group"],
+)
+def test_package_uses_no_construct_that_differs_between_pythons(construct: str, example: str, advice: str) -> None:
+    assert re.search(construct, example)
+    assert [path for path in PACKAGE.rglob("*.py") if re.search(construct, path.read_text("utf-8"))] == [], advice
 
 
 async def handle_error_of_task_group() -> None:
