@@ -17,7 +17,8 @@ class _CountingTimeout(asyncio.Timeout):  # type: ignore[misc]  # only type chec
 
     async def __aenter__(self) -> Self:
         self._earlier_cancellations = _cancellations()
-        return await super().__aenter__()
+        await super().__aenter__()
+        return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
