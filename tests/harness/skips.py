@@ -12,6 +12,7 @@ EXPECTED_SKIPS = {
     "the media node on aiortc has no data channels": "the test also runs with the native engine",
     "the media node on aiortc does not detect speakers": "the test also runs with the native engine",
     "EventLogTail does not know the receivers of dropped events": "a known limit in docs/guarantees.md; a strict xfail",
+    "the system's configuration of OpenSSL does not allow Ed448": "a policy of the machine; other chains test the fallback",
     "the kernel, or the container's seccomp profile, refuses io_uring": "nothing can be installed to change that",
 }
 """Explanations of the skips that CI accepts, by the reason that the test gives."""

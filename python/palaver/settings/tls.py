@@ -73,6 +73,8 @@ def server_tls(group: str, certificate: str, key: str) -> ssl.SSLContext | None:
     if not certificate:
         return None
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    # Debian's Python sets no minimum, so the error of an old client would not name the version.
+    context.minimum_version = max(context.minimum_version, ssl.TLSVersion.TLSv1_2)
     if problems := load_or_explain(context, group, certificate, key):
         raise SettingsError("; ".join(problem.message for problem in problems))
     return context

@@ -160,8 +160,8 @@ def test_python_server_sdk_refuses_an_expired_token() -> None:
 
 
 def test_python_server_sdk_imports_only_the_standard_library() -> None:
-    code = "import sys; from palaver.server import Admin, AsyncAdmin\n"
-    code += "print(*{each.partition('.')[0] for each in sys.modules} - sys.stdlib_module_names)"
+    code = "import sys; at_start = {*sys.modules}; from palaver.server import Admin, AsyncAdmin\n"
+    code += "print(*{each.partition('.')[0] for each in sys.modules.keys() - at_start} - sys.stdlib_module_names)"
     said = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
     assert {each for each in said if not each.startswith("_")} == {"palaver"}
 

@@ -10,7 +10,7 @@ import shutil
 import socket
 import ssl
 from collections.abc import Callable
-from contextlib import AsyncExitStack, closing
+from contextlib import AsyncExitStack, closing, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from ipaddress import ip_address
@@ -29,6 +29,7 @@ from harness.tls import certificate, probe, trusting, trusting_anybody
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.cli import ticket_secrets
 from palaver.gateway import ClientGateway
+from palaver.gateway.tls import GatewayTls
 from palaver.net.platform import IS_LINUX
 from palaver.settings import GatewaySettings
 from unit.gateway.raw_websocket import RawWebSocket, Recorder, ask, request, serving
@@ -80,6 +81,18 @@ async def library_that_serves(settings: dict[str, str]) -> str:
     return library
 
 
+def can_openssl_serve(settings: dict[str, str]) -> bool:
+    """Return whether Python's `ssl` answers its own ClientHello with a key, without any code of the gateway."""
+    server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server.load_cert_chain(settings["tls_certificate"], settings["tls_key"])
+    hello = ssl.MemoryBIO()
+    with suppress(ssl.SSLWantReadError):
+        trusting_anybody().wrap_bio(ssl.MemoryBIO(), hello).do_handshake()
+    with pytest.raises(ssl.SSLError) as end:
+        server.wrap_bio(hello, ssl.MemoryBIO(), server_side=True).do_handshake()
+    return end.type is ssl.SSLWantReadError
+
+
 KEYS: dict[str, tuple[Callable[[], Any], PrivateFormat, str]] = {
     "RSA, PKCS#1": (lambda: rsa.generate_private_key(65537, 2048), TRADITIONAL, "rustls"),
     "RSA, PKCS#8": (lambda: rsa.generate_private_key(65537, 2048), PKCS8, "rustls"),
@@ -96,8 +109,12 @@ async def test_gateway_serves_every_kind_of_key_and_says_if_rustls_cannot(
     kind: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     generate, key_format, library = KEYS[kind]
-    assert await library_that_serves(files(tmp_path, *issue(generate(), key_format))) == library
+    settings = files(tmp_path, *issue(generate(), key_format))
+    GatewayTls.load(GatewaySettings(**settings))
     assert ("uses Python's TLS" in caplog.text) == (library == "ssl")
+    if kind == "Ed448" and not can_openssl_serve(settings):
+        pytest.skip("the system's configuration of OpenSSL does not allow Ed448")
+    assert await library_that_serves(settings) == library
 
 
 def with_old_label(chain: bytes) -> bytes:
@@ -128,16 +145,13 @@ async def test_gateway_sends_the_whole_chain_from_every_layout_of_pem_files(layo
 
 
 async def test_reload_between_the_two_libraries_keeps_all_connections(tmp_path: Path) -> None:
-    keys = [
-        ec.generate_private_key(ec.SECP256R1()),
-        ed448.Ed448PrivateKey.generate(),
-        ed25519.Ed25519PrivateKey.generate(),
-    ]
+    chain, key = issue(ec.generate_private_key(ec.SECP256R1()))
+    contents = [(chain, key), (with_old_label(chain), key), issue(ed25519.Ed25519PrivateKey.generate())]
     handler = Recorder()
-    async with serving(handler, **files(tmp_path, *issue(keys[0]))) as gateway, AsyncExitStack() as stack:
+    async with serving(handler, **files(tmp_path, chain, key)) as gateway, AsyncExitStack() as stack:
         clients = []
-        for key in keys:
-            files(tmp_path, *issue(key))
+        for content in contents:
+            files(tmp_path, *content)
             gateway.prepare(gateway.settings)()
             clients.append(await stack.enter_async_context(RawWebSocket.open(gateway, ssl=trusting(ROOT))))
         for client in clients:
