@@ -14,6 +14,9 @@ from harness.operator import metrics
 
 MIN_SHARE: Final = 0.9
 """Lowest share of the tuned path. The first requests of a connection, and a few unusual ones, take the other path."""
+MIN_SOCKETS: Final = 24
+"""Number of sockets from which some must have moved. By chance, fewer ones can all arrive at the right one of two workers."""
+ACCEPTED: Final = "palaver_gateway_connections_accepted_total"
 STEERED: Final = "palaver_gateway_steered_sockets_total"
 MOVED_LATE: Final = "palaver_gateway_late_moved_sockets_total"
 
@@ -35,7 +38,7 @@ def requests_by_path(totals: Mapping[str, float], method: str) -> tuple[float, f
 def require_tuned_paths(totals: Mapping[str, float], methods: Sequence[str], *, has_workers: bool) -> str:
     """Return the shares of the tuned paths as text. Raise WorkMissing if one is below `MIN_SHARE`, or was never taken."""
     counts = {f"{method} requests took the fast path": requests_by_path(totals, method) for method in methods}
-    if has_workers:
+    if has_workers and (totals[STEERED] or totals[MOVED_LATE] or totals[ACCEPTED] >= MIN_SOCKETS):
         counts["moved sockets were steered"] = totals[STEERED], totals[MOVED_LATE]
     shares = []
     for what, (tuned, other) in counts.items():

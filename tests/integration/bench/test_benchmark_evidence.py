@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -12,6 +13,7 @@ import pytest
 from benches.calls import call_setup
 from benches.common.loaded_node import LoadedNode
 from benches.common.pairs import FULL, TIMING, MeasuredServer, measure_rounds
+from benches.common.tuned_paths import ACCEPTED, require_tuned_paths
 from benches.media.compare_media import OURS, BurstResult, cost_rows, require_packets
 from benches.overload.overload_lab import wait_until_linked
 from benches.program import Skipped, WorkMissing, require_arrival
@@ -54,8 +56,6 @@ def test_benchmark_fails_if_its_requests_take_the_slow_path_or_its_sockets_move_
                 await client.join("room")
                 await client.call("sendMessage", topic="chat", data="hello", **options)
 
-    with pytest.raises(WorkMissing, match="only 0 of 0 moved sockets were steered"):
-        node.require_tuned_paths()
     asyncio.run(chat_at_each_worker(""))
     node.require_tuned_paths("sendMessage")
     asyncio.run(chat_at_each_worker("?room=", keep=True))
@@ -63,6 +63,12 @@ def test_benchmark_fails_if_its_requests_take_the_slow_path_or_its_sockets_move_
         node.require_tuned_paths("sendMessage")
     with pytest.raises(WorkMissing, match="only 1 of 2 moved sockets were steered"):
         node.require_tuned_paths()
+
+
+def test_benchmark_with_workers_fails_if_none_of_many_sockets_has_moved() -> None:
+    assert require_tuned_paths(Counter({ACCEPTED: 8}), (), has_workers=True) == ""
+    with pytest.raises(WorkMissing, match="only 0 of 0 moved sockets were steered"):
+        require_tuned_paths(Counter({ACCEPTED: 100}), (), has_workers=True)
 
 
 def test_missing_work_is_no_reason_to_skip_a_rival() -> None:
