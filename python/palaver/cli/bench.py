@@ -122,7 +122,7 @@ def bench(
 ) -> None:
     """Load a running node, and measure its performance.
 
-    The clients run in a native thread. Tokens are signed as by `palaver token`: with the development key of the state directory,
+    The clients run in a native thread. Tokens are signed as by `palaver token`: for the node of the state directory,
     or with a key from --config. Nodes limit the rates of clients: to measure a node rather than its limits, start it with the
     settings in benches/gateway.toml. Ctrl-C or SIGTERM ends the measurement early. The exit code is 1 if the run
     has failed.

@@ -31,7 +31,7 @@ def bot(
         typer.Option(
             envvar="PALAVER_TOKEN",
             callback=strip_option,
-            help="Token of the bot. Default: a token signed with the development key, as from `palaver token`.",
+            help="Token of the bot. Default: a token for the local node, as from `palaver token`.",
         ),
     ] = None,
     identity: Annotated[str, typer.Option(help="Identity of the bot, if no token is given.")] = "bot",

@@ -159,11 +159,21 @@ def _signing_details(node: SignalingNode, source: object) -> dict[str, object]:
 
     Only a node with node.domain includes its secrets, which are in the state directory anyway.
     """
+    from palaver.settings.keys import is_pem, key_digest
+
     auth, files = node.settings.auth, [*map(os.path.realpath, getattr(source, "files", ()))]
     rules = {"audience": auth.audience, "max_ttl_seconds": auth.max_ttl_seconds}
     if domain := node.settings.node.domain:
         return {"signing": {"keys": auth.keys, **rules}, "domain": domain, "files": files}
-    return {"keyIds": [*auth.keys], "tokenRules": rules, "config": next(iter(files), None)}
+    digests = {key_id: key_digest(text) for key_id, text in auth.keys.items() if not is_pem(text)}
+    return {"keyDigests": digests, "tokenRules": rules, "config": next(iter(files), None), "cwd": _working_directory()}
+
+
+def _working_directory() -> str:
+    try:
+        return os.getcwd()
+    except FileNotFoundError:  # the directory has been deleted
+        return "/"
 
 
 def _load_app(reference: str) -> Callable[..., SignalingNode]:

@@ -54,7 +54,7 @@ def development_token(room: str, identity: str, state_dir: Path | None, **grants
     """Return a token for the node that runs with the state directory, or else for `palaver dev`."""
     from palaver.signaling.tokens import mint
 
-    auth, key_id, secret = signing_settings(None, None, state_dir)
+    auth, key_id, secret = signing_settings(None, None, state_dir, option=None)
     return mint(
         key_id,
         secret,
@@ -70,7 +70,7 @@ def development_token(room: str, identity: str, state_dir: Path | None, **grants
 def run_participant(work: Coroutine[Any, Any, None], url: str, is_dev_token: bool) -> None:
     """Run the coroutine of a participant on uvloop. Raises NodeError with advice for common connection errors.
 
-    `is_dev_token` means that the token was signed with the development key (`development_token`).
+    `is_dev_token` means that the token comes from `development_token`.
     """
     import uvloop
 

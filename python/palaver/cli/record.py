@@ -60,7 +60,7 @@ def record(
         typer.Option(
             envvar="PALAVER_TOKEN",
             callback=strip_option,
-            help="Token with the grants hidden and recorder. Default: a token signed with the development key, as from "
+            help="Token with the grants hidden and recorder. Default: a token for the local node, as from "
             "`palaver token`.",
         ),
     ] = None,

@@ -5,7 +5,8 @@ from __future__ import annotations
 import difflib
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from contextlib import ExitStack, chdir, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
@@ -14,6 +15,7 @@ import typer
 from palaver.cli.local_node import NodeError, find_connection_info, find_node_directory, missing_node_error
 from palaver.cli.options import Config, Json, StateDir, Verbose, find_state_dir, option_seconds, protocol_name
 from palaver.cli.output import print_error, print_result
+from palaver.errors import SettingsError
 
 if TYPE_CHECKING:
     from palaver.settings import AuthSettings, Settings
@@ -42,7 +44,7 @@ def token(
 ) -> None:
     """Create a token for a participant of a room.
 
-    Without --config, the token is for the node that runs on this machine or in this container, or else for `palaver dev`, whose
+    Without --config, the token is for the node that runs with the state directory, or else for `palaver dev`, whose
     key is created if there is none.
 
     \b
@@ -83,12 +85,12 @@ def token(
 
 
 def signing_settings(
-    config: Path | None, key: str | None, state_dir: Path | None, option: str = "--key"
+    config: Path | None, key: str | None, state_dir: Path | None, option: str | None = "--key"
 ) -> tuple[AuthSettings, str, str]:
     """Return the token settings, and the id and the secret of the signing key.
 
     Without `config`, this is a key of the running node. If no node runs, this is the development key of the state directory,
-    which is only created if the environment has no key that can sign.
+    which is only created if the environment has no key that can sign. `option` is the command's option for `key`, or None.
     """
     from msgspec.structs import replace
 
@@ -130,23 +132,44 @@ def _find_auth_of_production_node(state_dir: Path | None) -> AuthSettings | None
         raise missing_node_error(directory, "start the node, whose key signs the token, or add --config")
     if info.get("signing"):
         return AuthSettings(**info["signing"])
-    if "keyIds" not in info or DEV_KEY_ID in info["keyIds"]:  # nodes before 0.8 publish no ids
+    if "keyDigests" not in info or DEV_KEY_ID in info["keyDigests"]:  # nodes before 0.8 publish no digests
         return None
-    readable = _load_settings(info["config"], directory).auth.keys
-    if not (keys := {key_id: secret for key_id, secret in readable.items() if key_id in info["keyIds"]}):
-        raise NodeError(
-            f"the node with the state directory {directory} accepts only its own auth.keys, and this command has none of "
-            "them: run it with the node's PALAVER_AUTH__KEYS__… variables or CREDENTIALS_DIRECTORY"
-        )
-    return AuthSettings(keys=keys, **info["tokenRules"])
+    return AuthSettings(keys=_read_keys_of_node(directory, info), **info["tokenRules"])
 
 
-def signing_key(auth: AuthSettings, requested_id: str | None, option: str = "--key") -> tuple[str, str]:
-    """Return the id and the secret of the signing key. Raises BadParameter if the choice is ambiguous or invalid."""
+def _read_keys_of_node(directory: Path, info: Mapping[str, Any]) -> dict[str, str]:
+    """Return the secrets of a running node that its settings file or this process's environment has. Raises NodeError."""
+    from palaver.settings.keys import key_digest
+
+    node, digests = f"the node with the state directory {directory}", info["keyDigests"]
+    if not digests:
+        raise NodeError(f"{node} has no secret in auth.keys, so only the holder of a private key can sign its tokens")
+    directory = directory.absolute()
+    try:
+        with ExitStack() as stack:
+            with suppress(OSError):  # only relative paths in the settings need the node's working directory
+                stack.enter_context(chdir(info["cwd"]))
+            readable = _load_settings(info["config"], directory).auth.keys
+    except SettingsError as error:
+        raise NodeError(f"the settings of {node} cannot be loaded: {error}") from error
+    if keys := {key_id: text for key_id, text in readable.items() if digests.get(key_id) == key_digest(text)}:
+        return keys
+    found = "none of them" if digests.keys().isdisjoint(readable) else "other secrets for them"
+    raise NodeError(
+        f"{node} accepts the keys {', '.join(digests)}, and this command has {found}: give it one of the node's keys in "
+        "PALAVER_AUTH__KEYS__… or by CREDENTIALS_DIRECTORY, or reload the node if its settings have changed"
+    )
+
+
+def signing_key(auth: AuthSettings, requested_id: str | None, option: str | None = "--key") -> tuple[str, str]:
+    """Return the id and the secret of the signing key. Raises BadParameter if the choice is ambiguous or invalid.
+
+    A command without an `option` for the choice gets the first key.
+    """
     from palaver.settings.keys import is_pem, strip_secret
 
     signing = {key_id: strip_secret(text) for key_id, text in auth.keys.items() if not is_pem(text)}
-    if requested_id is None and len(signing) == 1:
+    if requested_id is None and signing and (len(signing) == 1 or option is None):
         return next(iter(signing.items()))
     if requested_id in signing:
         return requested_id, signing[requested_id]

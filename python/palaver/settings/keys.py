@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import fcntl
+import hmac
 import os
 import re
 import secrets
@@ -99,6 +100,11 @@ def check_kind(key: object) -> None:
 def strip_secret(text: str) -> str:
     """Return a shared secret without surrounding line ends, spaces and quotes, which is the form used for signatures."""
     return secret_variants(text)[0]
+
+
+def key_digest(text: str) -> str:
+    """Return a digest by which two processes can compare their shared secrets. It reveals no more than a signed token does."""
+    return hmac.digest(strip_secret(text).encode(errors="replace"), b"digest of a key", "sha256")[:8].hex()
 
 
 def why_no_secret(text: str) -> str:

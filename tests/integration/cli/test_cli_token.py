@@ -13,6 +13,9 @@ import pytest
 
 from harness.command import clean_environ, run
 from harness.process import TOLERATES_STALLS, NodeProcess
+from palaver.cli.local_node import NodeError
+from palaver.cli.participant import development_token
+from palaver.cli.token import signing_settings
 from palaver.settings import dev_keys
 
 pytestmark = pytest.mark.untimed
@@ -74,6 +77,32 @@ def test_token_command_signs_for_the_running_node_or_names_the_missing_keys(tmp_
     assert (refused.returncode, refused.stdout) == (1, "")
     assert "CREDENTIALS_DIRECTORY" in refused.stderr
     assert not (state / "devkey").exists()
+
+
+def test_commands_sign_only_with_secrets_that_the_running_node_has(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ports = "gateway.port = 0\nhttp.port = 0\nmedia.embedded = false\n"
+    keys = {"old": "file:old", "new": "file:new"}
+    (config := tmp_path / "palaver.toml").write_text(
+        ports + "".join(f'auth.keys.{id} = "{text}"\n' for id, text in keys.items())
+    )
+    for key_id in keys:
+        (tmp_path / key_id).write_text(key_id + SECRET)
+    state = tmp_path / "state"
+    command = [sys.executable, "-m", "palaver", "serve", "--json", "--config", config, "--state-dir", state]
+    monkeypatch.chdir(tmp_path)
+    with NodeProcess(command, environment=clean_environ(**TOLERATES_STALLS)):
+        monkeypatch.chdir(state)  # the node's relative paths lead nowhere from here
+        assert jwt.decode(development_token("demo", "bot", state), "old" + SECRET, ["HS256"])["iss"] == "old"
+        (tmp_path / "old").write_text(SECRET)
+        assert signing_settings(None, None, state)[1:] == ("new", "new" + SECRET)
+        (tmp_path / "new").write_text(SECRET)
+        with pytest.raises(NodeError, match="has other secrets for them"):
+            signing_settings(None, None, state)
+        config.unlink()
+        with pytest.raises(NodeError, match=r"the settings of the node .* cannot be loaded"):
+            signing_settings(None, None, state)
 
 
 def test_token_command_creates_no_development_key_if_the_environment_has_a_key(tmp_path: Path) -> None:
