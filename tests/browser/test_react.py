@@ -140,7 +140,8 @@ async def test_react_call_hook_subscribes_to_all_cameras_except_those_of_hidden_
 async def test_use_call_joins_by_cookie_from_a_front_end_at_a_named_origin(browser: Browser, bundle: str) -> None:
     routes = [Route("/cookie", HTMLResponse(PAGE)), Route("/react.js", Response(bundle, media_type="text/javascript"))]
     async with web_server(Router(routes)) as front_end:
-        rtc = login_app()[0].asgi(NO_MEDIA | {"gateway.origins": [f"http://{front_end}"]})
+        origins = [f"http://{front_end}"]
+        rtc = login_app(origins)[0].asgi(NO_MEDIA | {"gateway.origins": origins})
         async with web_server(site(rtc)) as host, await browser.new_context() as context:
             page = await context.new_page()
             await page.goto(f"http://{front_end}/cookie?url=ws://{host}/rtc/v1")

@@ -20,11 +20,11 @@ def cookie(session):
     return {"Cookie": f'theme="dark"; broken; session={session}'}
 
 
-def login_app(**identity):
+def login_app(origins=(), **identity):
     """Return an App, and its sessions: the identity for each value of the cookie. `identity` changes all logins."""
     app, sessions = App(), {"ada": "ada", "bob": "bob"}
 
-    @app.authenticate
+    @app.authenticate(origins=origins)
     async def log_in(node, request):
         if (user := sessions.get(request.cookies.get("session"))) is None:
             return None

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import inspect
 import zlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints, overload
 
-from palaver.app.login import Identity, LoginRequest
+from palaver.app.login import Identity, LoginRequest, parse_login_origins
 from palaver.app.running_node import RunningNode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import Role
@@ -63,6 +63,7 @@ class App:
         self._join_callback: JoinCallback | None = None
         self._event_callback: EventCallback | None = None
         self._login_callback: LoginCallback | None = None
+        self._login_origins = parse_login_origins(())
         self._lifespan: Callable[[RunningNode], AbstractAsyncContextManager[None]] | None = None
         self._hook: Callable[[RunningNode, str], AbstractAsyncContextManager[None]] | None = None
         self._methods: dict[str, _Method] = {}
@@ -80,11 +81,27 @@ class App:
         self._event_callback = self._with_hook("on_event", callback)
         return callback
 
-    def authenticate(self, callback: N) -> N:
-        """Decorate the function `(node, request)` that returns the identity of a client without a token, or None."""
-        self._check_new("authenticate", callback, ("node", "request"), is_taken=self._login_callback is not None)
-        self._login_callback = self._with_hook("authenticate", callback)
-        return callback
+    @overload
+    def authenticate(self, callback: N, *, origins: Iterable[str] = ()) -> N: ...
+
+    @overload
+    def authenticate(self, *, origins: Iterable[str] = ()) -> Callable[[N], N]: ...
+
+    def authenticate(self, callback: N | None = None, *, origins: Iterable[str] = ()) -> N | Callable[[N], N]:
+        """Decorate the function `(node, request)` that returns the identity of a client without a token, or None.
+
+        Only pages of the site's own origin log in, and pages of `origins`, which can then act as any user who visits them.
+        `gateway.origins` must allow these origins, too. Raise ValueError for an origin with a wildcard or a path.
+        """
+        login_origins = parse_login_origins(origins)
+
+        def add(function: N) -> N:
+            self._check_new("authenticate", function, ("node", "request"), is_taken=self._login_callback is not None)
+            self._login_callback = self._with_hook("authenticate", function)
+            self._login_origins = login_origins
+            return function
+
+        return add if callback is None else add(callback)
 
     def asgi(self, settings: GivenSettings = None) -> AsgiApp:
         """Return an ASGI application with the WebSocket and the browser scripts. `settings` are those of `embed`."""

@@ -106,7 +106,7 @@ def create_node(
     node.on_start, node.on_close = start, close
     if authenticate := bind(app._login_callback, login_calls):
         warnings = RefusalLog(node.gateway.table.clock)  # the gateway's own log would raise a health issue
-        node.gateway.table.log_in = partial(log_in, node, running, authenticate, warnings)
+        node.gateway.table.log_in = partial(log_in, node, running, authenticate, app._login_origins, warnings)
     if node.rooms is not None:
         node.rooms.app = app._describe()
     app._register_methods(node.plane.router, running)

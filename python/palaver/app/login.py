@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from http.cookies import SimpleCookie
 from typing import TYPE_CHECKING, Any, Final, NotRequired
@@ -12,7 +12,7 @@ import msgspec
 
 from palaver.protocol.close_codes import CloseCode
 from palaver.server import TokenOptions
-from palaver.settings.addresses import normalize_origin
+from palaver.settings.addresses import AllowedOrigins, normalize_origin
 from palaver.token_issuing import RoomScope
 
 if TYPE_CHECKING:
@@ -50,10 +50,22 @@ class Identity(TokenOptions):
     private: NotRequired[Mapping[str, str]]
 
 
+def parse_login_origins(origins: Iterable[str]) -> AllowedOrigins:
+    """Return the other origins whose pages may log in. Raise TypeError or ValueError unless each entry names one origin."""
+    if isinstance(origins, str):
+        raise TypeError(f"authenticate: origins must be a list, such as [{origins!r}]")
+    entries = tuple(origins)
+    for entry in entries:
+        if "*" in entry or normalize_origin(entry) is None:
+            raise ValueError(f"authenticate: the origin {entry!r} is not scheme://host[:port] without wildcard or path")
+    return AllowedOrigins(entries)
+
+
 def log_in(
     node: SignalingNode,
     running: RunningNode,
     call: Callback,
+    origins: AllowedOrigins,
     warnings: RefusalLog,
     client: WebSocketConnection,
     head: bytes,
@@ -89,13 +101,16 @@ def log_in(
     # A proxy that terminates TLS need not report the scheme. Only programs send no Origin.
     own = {normalize_origin(f"{scheme}://{host}") for scheme in (["https"] if is_secure else ["https", "http"])}
     origin = headers.get("origin")
-    if origin is None or normalize_origin(origin) in own - {None} or node.gateway.policy.origins.has_exactly(origin):
+    if origin is None or normalize_origin(origin) in own - {None} or origins.has_exactly(origin):
         pairs = (pair.strip().partition("=") for pair in reversed(headers.get("cookie", "").split(";")))
         cookies = {name: SimpleCookie().value_decode(value)[0] for name, _, value in pairs if name}
         query = dict(parse_qsl(request.target.partition("?")[2]))
         client.pause_reading()
         login = LoginRequest(headers=headers, cookies=cookies, query=query, address=client.address, scope=scope)
         node.plane.spawn(authenticate(login))
-    elif "cookie" in headers:
-        advice = f"pages at {origin[:100]!r} need a token, unless gateway.origins names that origin without a wildcard"
-        warnings.warn("cookie", advice, client.address, "a client's cookies were ignored: %s")
+    elif "cookie" in headers or node.gateway.policy.origins.has_exactly(origin):  # a login can also use the query
+        advice = (
+            f"pages at {origin[:100]!r} need a token. If they are your own, and may act as any user who visits them, "
+            "add their origin to authenticate(origins=[...])"
+        )
+        warnings.warn("cookie", advice, client.address, "authenticate was not called for another origin: %s")

@@ -25,9 +25,9 @@ ADA = {"identity": "ada", "knows": True}
 KEYS = {"auth.keys": {"test": "a secret of more than thirty-two bytes"}}
 
 
-async def test_only_a_page_of_the_same_or_an_exactly_named_origin_gets_in_by_the_cookie(caplog):
+async def test_only_a_page_of_the_same_origin_or_one_that_authenticate_names_gets_in_by_the_cookie():
     origins = ["*", "null", "file://", "https://*.school.example", "http://localhost:*", "https://App.example:443"]
-    rtc = login_app()[0].asgi(NO_MEDIA | {"gateway.origins": origins})
+    rtc = login_app(["https://App.example:443"])[0].asgi(NO_MEDIA | {"gateway.origins": origins})
     async with web_server(site(rtc)) as host:
         for origin, proxy, is_in in [
             ("https://school.example", {}, True),
@@ -52,7 +52,29 @@ async def test_only_a_page_of_the_same_or_an_exactly_named_origin_gets_in_by_the
                 reply = await client.ask("auth")
                 assert ("result" in reply) == is_in, (origin, proxy, reply)
                 assert is_in or await client.call("auth", token=rtc.node.make_token("ada", "room"))
-    assert "without a wildcard" in caplog.text
+
+
+@pytest.mark.parametrize("entrance", ["mount", "gateway"])
+async def test_a_partner_in_gateway_origins_needs_a_token_and_the_log_names_the_opt_in(entrance, caplog):
+    partner, front_end = "https://partner.example", "https://app.example"
+    rtc = login_app([front_end])[0].asgi(NO_MEDIA | {"gateway.origins": [partner, front_end]})
+    async with web_server(site(rtc)) as host:
+        url = f"ws://{host}/rtc/v1" if entrance == "mount" else rtc.node.url
+        async with connected_client(url, origin=front_end, headers=cookie("ada")) as client:
+            assert (await client.call("auth"))["identity"] == "ada"
+        assert "authenticate(origins=" not in caplog.text
+        async with connected_client(url, origin=partner, headers=cookie("ada")) as client:
+            assert (await client.ask("join", room="room"))["error"]["data"]["reason"] == "unauthenticated"
+            assert (await client.call("auth", token=rtc.node.make_token("guest", "room")))["identity"] == "guest"
+    assert partner in caplog.text and "authenticate(origins=" in caplog.text
+
+
+@pytest.mark.parametrize("origin", ["*", "null", "file://", "https://*.example", "http://a:*", "https://a.example/"])
+def test_authenticate_refuses_an_entry_that_is_not_exactly_one_origin(origin):
+    with pytest.raises(ValueError, match="without wildcard or path"):
+        App().authenticate(origins=[origin])
+    with pytest.raises(TypeError, match="must be a list"):
+        App().authenticate(origins=origin)
 
 
 async def test_private_data_reaches_on_join_and_methods_and_nothing_else(caplog):
