@@ -9,6 +9,7 @@ import random
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+import jwt
 import pytest
 
 from harness.nodes import Cluster, ClusterClient, WaitingClient
@@ -27,6 +28,7 @@ RETURN_SECONDS = 300
 class Token(NamedTuple):
     role: int
     issued: float
+    """Issue time; 0 for a token without a date, which is never newer than a demotion."""
     text: str
 
 
@@ -192,8 +194,13 @@ class Meeting:
         return client
 
     def _issue(self, name: str, role: int) -> Token:
-        self.tokens[name].append(Token(role, int(self.cluster.wall), self.cluster.token(name, ROLES[role])))
-        return self.tokens[name][-1]
+        token = Token(role, int(self.cluster.wall), self.cluster.token(name, ROLES[role]))
+        if name == "bob" and len(self.tokens[name]) % 5:  # most of Bob's tokens have no date
+            claims = jwt.decode(token.text, options={"verify_signature": False})
+            undated = {claim: value for claim, value in claims.items() if claim not in ("iat", "nbf")}
+            token = Token(role, 0, jwt.encode(undated, SECRET, "HS256"))
+        self.tokens[name].append(token)
+        return token
 
     def _choose_token(self, name: str, person: Person) -> Token:
         old = self.rng.choice(self.tokens[name])

@@ -373,11 +373,15 @@ JUST_BEFORE: Final = 0.001
 
 
 class TokenCutoff(NamedTuple):
-    """Boundary between the tokens that a change of rights covers and newer ones. Times are in seconds since the Unix epoch."""
+    """Boundary between the tokens that a change of rights covers and newer ones. Times are in seconds since the Unix epoch.
+
+    Only an issue time proves that a token is newer. The age of an undated token is an estimate from its expiry, which a spare
+    token from before the change can also pass. The estimate may therefore take rights away, but must never give any.
+    """
 
     issued_at: float
     expires_at: float | None = None
-    """Latest original expiry of a covered undated token. None covers all undated tokens."""
+    """Original expiry after which an undated token seems newer than the change. With None, no token seems newer."""
 
     @classmethod
     def of_change(cls, held: Claims, now: float) -> TokenCutoff:
@@ -394,15 +398,18 @@ class TokenCutoff(NamedTuple):
         return cls(max(issued_at, second if is_rounded else now))
 
     def covers(self, token: Claims) -> bool:
-        if token.is_undated:
-            was_seen_before = token.seen_at is not None and token.seen_at <= self.issued_at
-            return was_seen_before or self.expires_at is None or token.original_expiry <= self.expires_at
-        return (token.decided_at or 0.0) <= self.issued_at
+        """Return whether the change applies to a token. A change applies to all undated tokens."""
+        return token.is_undated or (token.decided_at or 0.0) <= self.issued_at
+
+    def seems_newer(self, token: Claims) -> bool:
+        """Return whether an undated token was probably issued after the change."""
+        if not token.is_undated or self.expires_at is None:
+            return False
+        was_seen_before = token.seen_at is not None and token.seen_at <= self.issued_at
+        return not was_seen_before and token.original_expiry > self.expires_at
 
     def extended_to(self, token: Claims) -> TokenCutoff:
         """Return the cutoff that also covers a newer token."""
-        if token.is_undated:
-            return self._replace(expires_at=token.original_expiry)
         return self._replace(issued_at=token.decided_at or 0.0)
 
     def after(self, earlier: TokenCutoff | None) -> TokenCutoff:
@@ -445,8 +452,16 @@ class ClaimOverrides(Struct, frozen=True):
         )
 
     def with_token(self, token: Claims) -> ClaimOverrides | None:
-        """Apply these overrides to a refreshed token. Return None if the application issued it later, which voids them."""
-        return replace(self, token=token) if self.cutoff.covers(token) else None
+        """Apply these overrides to a refreshed token. Return None if the application issued it later, which voids them.
+
+        An undated token that seems newer gets only the rights that both the token and the overrides allow.
+        """
+        if not self.cutoff.covers(token):
+            return None
+        if not self.cutoff.seems_newer(token):
+            return replace(self, token=token)
+        role = self.role and min(self.role, token.role, key=RANK.__getitem__)
+        return replace(self, token=token, role=role, grants=self.grants and _limited_to(self.grants, token.grants))
 
 
 def _given(grants: JoinGrants | None) -> dict[str, Any]:
@@ -478,6 +493,13 @@ def withdrawals_of(changes: JoinGrants, grants: Grants) -> JoinGrants:
     return JoinGrants(**kept)
 
 
+def _limited_to(changes: JoinGrants, grants: Grants) -> JoinGrants:
+    """Return an override that allows nothing beyond `grants`, and keeps every restriction of `changes`."""
+    # Both values of `hidden` allow something that the other does not: to send, or to listen unseen.
+    restrictions = JoinGrants(hidden=changes.hidden, can_publish_sources=changes.can_publish_sources or None)
+    return combine_grants(restrictions, withdrawals_of(changes, grants))
+
+
 MAX_REVOCATIONS: Final = 1000
 """Maximum number of demoted identities, and of identities with changed grants, that a room remembers. The oldest are dropped
 first."""
@@ -489,12 +511,12 @@ class RoleAssignment(Struct, frozen=True, array_like=True):
     role: Role
     peer: str
     demoted_at: float | None = None
-    """With `covered_expiry`, the TokenCutoff if the role is below that of the session's token. Otherwise None."""
-    covered_expiry: float | None = None
+    """`TokenCutoff.issued_at` if the role is below that of the session's token. Otherwise None."""
+    # Release 0.7 has written an expiry as the fourth element, so a new field must not take that position.
 
     @classmethod
     def of(cls, role: Role, peer: str, cutoff: TokenCutoff | None) -> RoleAssignment:
-        return cls(role, peer) if cutoff is None else cls(role, peer, *cutoff)
+        return cls(role, peer) if cutoff is None else cls(role, peer, cutoff.issued_at)
 
 
 class GrantChange(Struct, frozen=True, array_like=True):
@@ -508,21 +530,20 @@ class GrantChange(Struct, frozen=True, array_like=True):
 class RoleDemotions(Struct):
     """Demotions and changes of grants in one room, remembered so that a participant cannot undo them by joining again.
 
-    A token that the application issues after the change restores role and grants. A token that a node has merely renewed
-    (refreshToken) does not.
+    A token with an issue time after the change restores role and grants. An undated token does not, nor does a token that a node
+    has merely renewed (refreshToken).
     """
 
     roles: dict[str, tuple[Role, float]] = {}
     """New role and time of the demotion (seconds since the Unix epoch), by identity."""
     grants: dict[str, tuple[JoinGrants, float]] = {}
     """Changed grants and time of the last change (seconds since the Unix epoch), by identity."""
-    role_expiries: dict[str, float] = {}
     grant_expiries: dict[str, float] = {}
-    """`TokenCutoff.expires_at` by identity, apart from `roles` and `grants`, whose pairs earlier releases read."""
+    """`TokenCutoff.expires_at` by identity, apart from `grants`, whose pairs earlier releases read."""
 
     def role_cutoff(self, identity: str) -> TokenCutoff | None:
         demotion = self.roles.get(identity)
-        return None if demotion is None else TokenCutoff(demotion[1], self.role_expiries.get(identity))
+        return None if demotion is None else TokenCutoff(demotion[1])
 
     def grant_cutoff(self, identity: str) -> TokenCutoff | None:
         change = self.grants.get(identity)
@@ -536,14 +557,18 @@ class RoleDemotions(Struct):
         expiry = self.grant_expiries.get(token.identity)
         return ClaimOverrides(when, token, grants=changes, covered_expiry=expiry).with_token(token)
 
+    def grants_replaced_by(self, token: Claims) -> dict[str, Any]:
+        """Return the changed grants that a newer token ends (None) or narrows, by their names in tokens."""
+        changes, _ = self.grants.get(token.identity, (None, 0.0))
+        overrides = self.overrides_of(token)
+        before, after = given_grants(changes), given_grants(overrides and overrides.grants)
+        return {name: after.get(name) for name in before | after if before.get(name) != after.get(name)}
+
     def assign(self, identity: str, assigned: RoleAssignment) -> None:
         """Record a role change, which ends an earlier demotion."""
         self.roles.pop(identity, None)
-        self.role_expiries.pop(identity, None)
         if assigned.demoted_at is not None:
             self.roles[identity] = assigned.role, assigned.demoted_at
-            if assigned.covered_expiry is not None:
-                self.role_expiries[identity] = assigned.covered_expiry
         self._drop_oldest()
 
     def change_grant(self, identity: str, name: str, change: GrantChange) -> None:
@@ -559,9 +584,7 @@ class RoleDemotions(Struct):
 
     def _drop_oldest(self) -> None:
         while len(self.roles) > MAX_REVOCATIONS:
-            oldest = next(iter(self.roles))
-            del self.roles[oldest]
-            self.role_expiries.pop(oldest, None)
+            del self.roles[next(iter(self.roles))]
         while len(self.grants) > MAX_REVOCATIONS:
             oldest = next(iter(self.grants))
             del self.grants[oldest]

@@ -36,8 +36,11 @@ class Promotion(Struct, frozen=True, array_like=True):
         """Return False if the claims have fewer rights than the claims of the promoted participant had."""
         if RANK[demotions.role_of(claims)] < max(RANK[claims.role], RANK[self.token_role]):
             return False
-        has_changed_grants = claims.decided_at == self.decided_at and demotions.overrides_of(claims) is not None
-        return has_changed_grants or self.token_rights <= _rights_of(claims.grants)
+        cutoff = demotions.grant_cutoff(claims.identity)
+        has_changed_grants = cutoff is not None and cutoff.covers(claims) and not cutoff.seems_newer(claims)
+        if has_changed_grants and claims.decided_at == self.decided_at:
+            return True
+        return self.token_rights <= _rights_of(claims.grants)
 
 
 class Standing(Struct, frozen=True, array_like=True):

@@ -234,9 +234,7 @@ class ModerationService:
         assert token is not None, "every participant has a token"
         demotions = room.role_revocations
         cutoff = TokenCutoff.of_change(token, self.wall()).after(demotions.grant_cutoff(token.identity))
-        is_void = demotions.overrides_of(token) is None and token.identity in demotions.grants
-        ended = dict.fromkeys(given_grants(demotions.grants[token.identity][0]) if is_void else ())
-        changes = (ended | given_grants(grants)).items()
+        changes = (demotions.grants_replaced_by(token) | given_grants(grants)).items()
         values = {("grant", token.identity, name): GrantChange(value, *cutoff) for name, value in changes}
         room.rules.decide(values, actor.identity, by=None)
         by, could_publish = room.dispatcher.visible_actor(actor.peer), target.may_publish_media

@@ -124,7 +124,9 @@ async def test_withdrawn_livekit_permission_stays_withdrawn_after_a_full_reconne
 
 @needs_npm
 @pytest.mark.parametrize("can_publish", [False, True], ids=["granted", "withdrawn"])
-async def test_new_token_of_an_sdk_without_dates_ends_changed_permissions(node: RunningNode, can_publish: bool) -> None:
+async def test_new_token_of_an_sdk_without_dates_only_takes_permissions_away(
+    node: RunningNode, can_publish: bool
+) -> None:
     project, grants = (
         HERE.parent / "undated_sdk",
         json.dumps({"room": ROOM, "roomJoin": True, "canPublish": can_publish}),
@@ -147,7 +149,7 @@ async def test_new_token_of_an_sdk_without_dates_ends_changed_permissions(node: 
         await call("updateParticipant", ROOM, "ann", {"permission": {"canPublish": not can_publish}})
     new = await issue()
     assert await may_publish(refreshed) == await may_publish(old) != can_publish
-    assert await may_publish(new) == can_publish
+    assert not await may_publish(new)
 
 
 async def test_livekit_participant_cannot_pose_as_an_agent_through_its_attributes(node: RunningNode) -> None:
