@@ -52,8 +52,8 @@ def is_older(release: str, other: str) -> bool:
 
 
 def is_refused(release: str) -> bool:
-    """Return whether a commit is older than release 0.3, so that today's nodes refuse its nodes."""
-    return is_older(release, RELEASE_0_3)
+    """Return whether a commit is older than release 0.7, so that today's nodes refuse its nodes."""
+    return is_older(release, RELEASE_0_7)
 
 
 def earlier_python(release: str, *, is_optimized: bool = False) -> Path:
@@ -116,6 +116,11 @@ def extract(tree: str, folder: Path) -> None:
 def file_of(release: str, path: str) -> bytes:
     """Return a file as of a release. Raises CalledProcessError if the repository lacks the history."""
     return _git("show", f"{release}:{path}")
+
+
+def folders_of(release: str, path: str) -> list[str]:
+    """Return the paths of the folders directly inside a folder of a release."""
+    return _git("ls-tree", "-d", "--name-only", release, f"{path}/").decode().splitlines()
 
 
 def has_file(release: str, path: str) -> bool:

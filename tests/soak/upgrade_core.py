@@ -19,14 +19,14 @@ from typing import Any
 import pytest
 
 from harness import core_member
-from harness.earlier_release import RELEASE_0_2, chosen_release, earlier_python, is_refused
+from harness.earlier_release import RELEASE_0_2, RELEASE_0_3, chosen_release, earlier_python, is_older
 from harness.host_network import HostNetwork, needs_hosts
 from harness.waiting import TIMEOUT_SECONDS
 from palaver.core import ArgumentError, BroadcastReceived, KeyManager, MessageReceived
 from unit.core.conftest import CLUSTER, Make, Node, cluster_of
 from unit.core.conftest import node as node
 
-RELEASE = RELEASE_0_2 if is_refused(chosen_release()) else chosen_release()
+RELEASE = RELEASE_0_2 if is_older(chosen_release(), RELEASE_0_3) else chosen_release()
 IS_0_2 = RELEASE == RELEASE_0_2
 """Whether the earlier member lacks ordered broadcasts, large broadcasts and direct messages."""
 TAGS = [{"role": "cache"}, {"large": "x" * 16_000}]

@@ -1,7 +1,7 @@
 """Rooms in a cluster with a node of an earlier release: a large one, many in several zones and regions, and calls across nodes.
 
     pytest tests/soak/upgrade_rooms.py                 # the last release
-    FROM=94be713f pytest tests/soak/upgrade_rooms.py   # release 0.3, or any later commit
+    FROM=HEAD~50 pytest tests/soak/upgrade_rooms.py    # any later commit
 
 `make upgrade-test` runs these tests, which take too long for CI.
 """
@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, kill_together, process_cluster
-from harness.earlier_release import RELEASE_0_6, chosen_release, earlier_python, is_older, is_refused
+from harness.earlier_release import chosen_release, earlier_python, is_refused
 from harness.media import LOOPBACK, Sink
 from harness.raw_client import connected_client, joined_client
 from harness.spanning_rooms import FPS, exchange_video, media_nodes, wait_for_video
@@ -178,9 +178,8 @@ async def test_rules_and_the_record_of_a_lock_pass_between_releases(tmp_path: Pa
         async with connected_client(node.url) as mona:
             joined = await mona.call("join", room=room, token=token)
             assert (joined["you"]["role"], joined["room"]["attributes"]) == ("participant", {"title": "Plenum"})
-            if not is_older(RELEASE, RELEASE_0_6):
-                kill_together([node])
-                node = cluster.start(successor, python=pythons[successor], forms=False).running
+            kill_together([node])
+            node = cluster.start(successor, python=pythons[successor], forms=False).running
         async with connected_client(node.url) as eve:
             reply = await eve.ask("join", room=room, token=node.token("eve"))
             assert reply["error"]["data"]["reason"] == "room_locked"

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
+from palaver.links.identity_query import TwinReplacement
 from palaver.node.cluster_rooms import RoomRouterDriver, may_link
 from palaver.node.connection_checks import check_peer_connections, check_sfu_connections
 from palaver.node.expiry import find_expiries
@@ -16,6 +17,7 @@ from palaver.node.health import HealthIssue
 from palaver.observe.load import Resource
 from palaver.settings.addresses import redacted_source
 from palaver.settings.tls import certificate_expiry
+from palaver.sharing.wire import OLDEST_RELEASE
 from palaver.signaling.record_kinds import kind_named
 from palaver.webhooks.callbacks import EVENT_CALLBACK
 
@@ -66,16 +68,17 @@ def find_issues(node: NodeParts) -> Iterator[HealthIssue]:
 
 
 def check_gate(node: NodeParts) -> Iterator[HealthIssue]:
-    if node.gate is None or node.rooms is None or (closure := node.gate.closure()) is None:
+    if node.gate is None or node.cluster is None or node.rooms is None or (closure := node.gate.closure()) is None:
         return
     cluster = node.live.tree.cluster
     if closure.kind == "displaced":
-        then = "restart this node" if node.rooms.has_started else "this node joins by itself"
+        advice = _displacement_advice(node.cluster.replacement, has_started=node.rooms.has_started)
+    elif (majority := node.rooms.majority()) and majority.has_skipped_release:
         advice = (
-            f"stop the other process, and {then}; to run both, start this one with an empty state directory and, "
-            "if it has cluster.invitation, with an invitation of its own (`palaver cluster invite`)"
+            f"install release {OLDEST_RELEASE} here and on all other nodes first, one at a time, or stop all nodes and "
+            "start them with this release (docs/upgrading.md)"
         )
-    elif (majority := node.rooms.majority()) and majority.is_minority and majority.missing_names:
+    elif majority and majority.is_minority and majority.missing_names:
         advice = _majority_issue(node.rooms).advice.removeprefix(f"{closure.cause}; ")
     elif cluster.nats:
         advice = (
@@ -87,6 +90,21 @@ def check_gate(node: NodeParts) -> Iterator[HealthIssue]:
             "only for the first machine of a new cluster, add its own address to cluster.seeds"
         )
     yield HealthIssue(closure.kind, closure.summary, advice)
+
+
+def _displacement_advice(replacement: TwinReplacement, *, has_started: bool) -> str:
+    if replacement.is_drain_requested:
+        return "stop this process, which the new one has replaced (cluster.start_before_stop)"
+    if replacement.replaces_twin and not has_started:
+        return "this node joins when the other process has drained (cluster.start_before_stop) or is stopped"
+    then = "restart this node" if has_started else "this node joins by itself"
+    advice = (
+        f"stop the other process, and {then}; to run both, start this one with an empty state directory and, "
+        "if it has cluster.invitation, with an invitation of its own (`palaver cluster invite`)"
+    )
+    if replacement.has_empty_state and not has_started:
+        advice += "; if the other process is stopped only when this one is ready, set cluster.start_before_stop = true"
+    return advice
 
 
 def check_readiness(node: NodeParts) -> Iterator[HealthIssue]:
@@ -253,12 +271,13 @@ def _majority_issue(rooms: RoomRouterDriver) -> HealthIssue:
 
 
 def _release_issue(member: Member) -> HealthIssue:
-    summary = "a member is refused because it runs a release before 0.3"
+    summary = f"a member is refused because it runs a release before {OLDEST_RELEASE}"
     if not member.takes_links:
         summary = "a member is refused because it runs release 0.1, or is a program without rooms"
     advice = (
         f"stop {member.name or 'the node'} ({member.node_id}) and start it with this release; until then, it shares no "
-        "rooms and no bans with this node. To keep its calls, first bring all nodes to release 0.4 (docs/upgrading.md)"
+        f"rooms and no bans with this node. To keep its calls, first bring all nodes to release {OLDEST_RELEASE} "
+        "(docs/upgrading.md)"
     )
     return HealthIssue("release", summary, advice, subject=member.node_id)
 

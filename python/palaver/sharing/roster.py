@@ -69,12 +69,10 @@ class NodeRoster:
         self._own_status = wire.NodeStatus(
             1, self.client_url, name=self.name, features=self.features, id_slot=self._free_slot()
         )
-        self._slotless: set[str] = set()
-        """Ids of the linked and unreachable nodes of releases before 0.6."""
         self.refused: set[str] = set()
         """Ids of the nodes whose latest process this node has refused because of its release.
 
-        They count as the other side of a partition: nothing waits for them, but they belong to the size of the cluster."""
+        Nothing waits for these nodes, but they belong to the size of the cluster."""
         self._expected: frozenset[str] | None = None
         self._cluster_size = 0
         self.is_settled = False
@@ -193,15 +191,18 @@ class NodeRoster:
         near = {status.client_url for status in statuses if status.region == region} if distant else ()
         return [url for url in distant if url not in near]
 
-    def supports(self, member: NodeIncarnation, feature: str) -> bool:
-        """Return whether a member has announced one of `wire.FEATURES`. A member announces none until it is settled."""
-        status = self._statuses.get(member)
-        return status is not None and feature in status.features
+    def has_status(self, member: NodeIncarnation) -> bool:
+        """Return whether a member is linked and has announced its status, which a member does only once it is settled."""
+        return self._statuses.get(member, UNANNOUNCED) is not UNANNOUNCED
 
     def has_member_without(self, feature: str) -> bool:
-        """Return whether a linked member has announced features other than this one, or a refused member is alive."""
-        lacks = any(status.features and feature not in status.features for status in self._statuses.values())
-        return lacks or not self.refused.isdisjoint(self._expected or ())
+        """Return whether a linked member has announced features other than this one."""
+        return any(status.features and feature not in status.features for status in self._statuses.values())
+
+    @property
+    def has_refused_member(self) -> bool:
+        """Whether a node that this one has refused is still alive."""
+        return bool(self.refused) and not self.refused.isdisjoint(self._expected or ())
 
     @property
     def reaches_all(self) -> bool:
@@ -225,7 +226,7 @@ class NodeRoster:
     def is_minority(self) -> bool:
         """Whether this node reaches fewer than half of the cluster's nodes, itself included.
 
-        Dead and departed nodes do not count. This is the rule of releases up to 0.5, which `Majority` uses in their company.
+        Dead and departed nodes do not count. `Majority` uses this rule while the cluster has no log.
         """
         return 2 * (1 + len(self._statuses)) < 1 + self._cluster_size
 
@@ -308,9 +309,7 @@ class NodeRoster:
             (self.closed_at if is_closed else self.lost_at)[member.node] = self.clock()
         self.returning.pop(member.node, None)
         new_since = max(self._linked_at.pop(member), self.clock() - NEW_MEMBER_SECONDS)
-        if has_ended:
-            self._slotless.discard(member.node)
-        elif self.is_settled:
+        if self.is_settled and not has_ended:
             for newcomer in [other for other, linked_at in self._linked_at.items() if linked_at > new_since]:
                 self._send_status_with_losses(newcomer)
         self._unconfirmed.discard(member)
@@ -336,15 +335,9 @@ class NodeRoster:
         if status.requires_app:
             self._require_app()
         before, self._statuses[member] = self._statuses[member], status
-        (self._slotless.add if status.id_slot is None else self._slotless.discard)(member.node)
         self._status_changed(before, status)
         if status.id_slot == self._own_status.id_slot and (not self.is_settled or self.links.me > member):
             self.set_status(id_slot=self._free_slot())
-
-    @property
-    def id_slot(self) -> int | None:
-        """Slot for event ids. None beside releases before 0.6, which would add the large gaps to their fencing tokens."""
-        return None if self._slotless else self._own_status.id_slot
 
     def _free_slot(self) -> int:
         """Return a slot that no member has, if there is one. The search starts at a hash, so that strangers rarely collide."""

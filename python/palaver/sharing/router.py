@@ -128,7 +128,6 @@ class RoomRouter:
         self._pieces: dict[NodeIncarnation, bytearray] = {}
         """Received parts of messages that are too long for a link, by sender."""
 
-        self.on_turn_revocations: Callable[[list[wire.TurnRevocation]], None] = lambda revocations: None
         self.on_status_change: Callable[[], None] = lambda: None
         """Called after the members or their statuses have changed, before the next message of a member is handled."""
         self.on_members: Callable[[frozenset[NodeIncarnation]], None] = lambda members: None
@@ -172,7 +171,6 @@ class RoomRouter:
             soon=soon,
             later=later,
             term_of=self.ownership.term,
-            supports=self.roster.supports,
             is_sibling=is_sibling,
         )
         self.remote_clients = RemoteClients(
@@ -286,7 +284,7 @@ class RoomRouter:
         self.on_status_change()
         self.on_members(members)
         if members:
-            self._plane.sessions.event_ids.slot = self.roster.id_slot
+            self._plane.sessions.event_ids.slot = self.roster.own_status.id_slot
         self.majority.refresh()
         self.rooms.set_members(members, weights, is_settled)
         if is_settled and self._buffered is not None:
@@ -482,7 +480,6 @@ class RoomRouter:
             wire.ReplicationAck: self._handle_confirmation,
             wire.NodeStatus: self._update_status,
             **self.majority.handlers,
-            wire.TurnRevocations: lambda member, message: self.on_turn_revocations(message.revocations),
             wire.MediaRpcRequest: self.hosted_media.handle_call,
             wire.MediaRpcReply: self.media.handle_result,
             wire.MediaEvent: self.media.handle_event,
@@ -515,7 +512,7 @@ class RoomRouter:
             self._refuse(member)
 
     def _refuse(self, member: NodeIncarnation) -> None:
-        """End all exchange with a process of a release before 0.3.
+        """End all exchange with a process of a release before `wire.OLDEST_RELEASE`.
 
         Only the status reveals the release. Without an accepted status the member has no weight and no media engine, so this node
         has chosen it for nothing.
@@ -523,7 +520,7 @@ class RoomRouter:
         self.roster.refused.add(member.node)
         for room in self.replicas.rooms_of(member):  # the member continues these rooms, so they must not be taken over
             del self.replicas[room]
-        self.links.refuse(member, "the other node runs a release before 0.3")
+        self.links.refuse(member, f"the other node runs a release before {wire.OLDEST_RELEASE}")
 
     def _handle_replica_conflict(self, member: NodeIncarnation, message: wire.ReplicaConflict) -> None:
         self.replica_sender.mark_rejected(member, message.room)

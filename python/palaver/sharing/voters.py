@@ -9,6 +9,8 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 MAX_VOTERS: Final = 5
+LOG_VERSION: Final = 1
+"""Version of the encoding of the voters' log, on the disk and in messages. The encoding follows the types of openraft."""
 FOUNDING_INDEX: Final = -1
 """Index of a founder's list, which no leader has committed yet."""
 

@@ -6,7 +6,7 @@ Later releases may append fields with default values. Unknown messages are skipp
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import ClassVar, Final, Literal, Union
+from typing import Any, ClassVar, Final, Literal, Union
 
 import msgspec
 from msgspec import Struct
@@ -20,9 +20,13 @@ from palaver.sharing.voters import ClusterId, VoterList
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2
 """Size of the pieces of a message that is too long for a link, in bytes."""
 
-REQUIRED_FEATURES: Final = frozenset({"audience", "placement", "replica-batches", "replica-slices", "shared-frames"})
-"""Features of every release since 0.3. A member that lacks one is refused. This node must still announce them, because
-releases 0.3 and 0.4 would otherwise use the protocol of release 0.2."""
+OLDEST_RELEASE: Final = "0.7"
+"""Earliest release whose nodes share a cluster with this one."""
+REQUIRED_FEATURES: Final = frozenset(
+    {"audience", "census", "census-tally", "decisions", "placement"}
+    | {"replica-batches", "replica-slices", "rules", "shared-frames", "turn-records"}
+)
+"""Features of OLDEST_RELEASE. A member that lacks one is refused. This node must announce them, because that release checks them."""
 CENSUS: Final = "census"
 """Feature of a node that takes part in the census of room names, and understands `OwnershipClaim.scope`."""
 CENSUS_TALLY: Final = "census-tally"
@@ -30,12 +34,12 @@ CENSUS_TALLY: Final = "census-tally"
 DECISIONS: Final = "decisions"
 """Feature of a node that understands `Snapshot.last_epoch` and the webhook event `decision_overruled`."""
 CONSENSUS: Final = "consensus"
-"""Feature of a node that asks a leader about leases. It replaces "votes", without which nodes of 0.6 vote unanimously."""
+"""Feature of a node that asks a leader about leases. Members without the feature vote unanimously."""
 TURN_RECORDS: Final = "turn-records"
 """Feature of a node that reads revocations of TURN from its records, and so needs no `TurnRevocations`."""
 RULES: Final = "rules"
 """Feature of a node that understands `ReplicatedRoom.rules` and `SaveRoomsRequest`."""
-FEATURES: Final = REQUIRED_FEATURES | {TURN_RECORDS, CENSUS, CENSUS_TALLY, DECISIONS, CONSENSUS, RULES}
+FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
 TRANSLATED_SDP: Final = "translated-sdp"
@@ -111,7 +115,7 @@ class ClientAttached(Message, frozen=True, tag="Arrived"):
     """Sequence number of the last event that the client has received, if the room has moved to the receiver; None before a
     join."""
     ticket: str = ""
-    """Resume ticket of this socket. Empty before a join, and from releases before 0.7."""
+    """Resume ticket of this socket. Empty before a join."""
 
 
 class ClientDetached(Message, frozen=True, tag="Gone"):
@@ -192,11 +196,10 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     client_url: str = ""
     """WebSocket URL at which the sender accepts clients. `{host}` stands for the host by which clients know its machine."""
     media_capacity: int = 0
-    """1 if the sender's media engine accepts participants, or any greater number from earlier releases; 0: no engine, or
-    draining."""
+    """1 if the sender's media engine accepts participants; 0: no engine, or draining."""
     name: str = ""
     reads_answers: bool = True
-    """Always true. Releases 0.3 and 0.4 otherwise replicate a complete participant for each `sendMessage`."""
+    """Unused. The field keeps its place, because fields are encoded by position."""
     engine_generation: int = 0
     """Number of times that the sender has replaced its media engine. All transports of the previous engine are lost."""
     features: frozenset[str] = frozenset()
@@ -225,11 +228,11 @@ class NodeStatus(Message, frozen=True, tag="Standing"):
     is_busy_with_media: bool = False
     """Whether the sender sets up so many calls for the other workers of its machine that new rooms should go to them."""
     id_slot: int | None = None
-    """Sender's `EventIdAllocator.slot`. Releases before 0.6 have none."""
+    """Sender's `EventIdAllocator.slot`."""
     max_spare_sessions: int = 0
-    """Upper bound of the sessions that the sender can still accept. 0 from releases before 0.6, which reserve no places."""
+    """Upper bound of the sessions that the sender can still accept."""
     app: tuple[str, ...] = ()
-    """Name, version and checksum of the callbacks of the sender's App. Empty without one, and from releases before 0.6."""
+    """Name, version and checksum of the callbacks of the sender's App. Empty without an App."""
     requires_app: bool = False
     """Whether the sender knows that the cluster has an application, even if no node runs it at present."""
     lost_nodes: dict[str, float] = {}
@@ -264,6 +267,8 @@ class RaftMessage(Message, frozen=True):
     route = "voter", "voter"
     receiver: int
     payload: bytes
+    version: int = 1
+    """LOG_VERSION of the payload."""
 
 
 class LeaderRequest(Message, frozen=True):
@@ -292,30 +297,16 @@ class LeaderReply(Message, frozen=True):
     """Verdict on each lease, or None if no majority has confirmed the sender as its leader."""
 
 
-class EarlierVoterList(Struct, frozen=True, order=True, array_like=True):
-    """List of voters of release 0.6. The greater value is newer."""
-
-    number: int
-    voters: tuple[tuple[str, str], ...]
-    """Id and name of each machine, in the order of the ids."""
-
-
-class Electorate(Struct, frozen=True, array_like=True):
-    """Agreed list of voters of release 0.6, followed by later proposals. That release also stores this value."""
-
-    lists: tuple[EarlierVoterList, ...] = ()
-
-
 class VoterStatus(Message, frozen=True):
-    """Machine of the sender, with the reservations that unanimous votes need, and the voters of release 0.6."""
+    """Machine of the sender, with the reservations that unanimous votes need."""
 
     route = "member", "member"
     machine: str
     name: str
-    electorate: Electorate
-    stored_list: EarlierVoterList | None
-    """Field that only release 0.6 reads, like `may_break_ties`."""
-    may_break_ties: bool
+    unused_lists: tuple[Any, ...]
+    """Always empty. Release 0.7 requires this field and the next two."""
+    unused_list: Any
+    unused_flag: bool
     is_leaving: bool
     highest_number: int = 0
     reservations: list[LeaseRequest] = []
@@ -340,13 +331,6 @@ class VoteReply(Message, frozen=True):
     """Number of processes of the sender's machine that must accept before the machine counts; 0 if the sender cannot tell."""
     highest_number: int = 0
     """Highest fencing number of the lease that the sender has seen."""
-
-
-class TurnRevocations(Message, frozen=True):
-    """TURN credentials that may allocate no more, from or to a member without the feature TURN_RECORDS."""
-
-    route = "member", "member"
-    revocations: list[TurnRevocation]
 
 
 class MediaRpcRequest(Message, frozen=True, tag="MediaOrder"):
@@ -375,7 +359,7 @@ class MediaRpcReply(Message, frozen=True, tag="MediaAnswer"):
     line: int | None = None
     """Line of the SDP that caused the error."""
     limit: ExceededLimit | None = None
-    """Limit that the SDP exceeds. Releases before 0.5 send none."""
+    """Limit that the SDP exceeds."""
 
 
 class MediaEvent(Message, frozen=True):
@@ -465,7 +449,7 @@ class ClaimReply(Message, frozen=True, tag="Answer"):
     epoch: int
     """Highest epoch that the sender has assigned to a room. The epoch tells a room from earlier rooms with the same name."""
     number: int = 0
-    """`OwnershipClaim.number` of the claim; 0 from a starting node of release 0.2, which is refused once it sends its status."""
+    """`OwnershipClaim.number` of the claim."""
     is_unused: bool = False
     """Whether the sender, as the first member, confirms that no member uses the claimed name."""
 
@@ -555,7 +539,7 @@ class MergeDone(Message, frozen=True, tag="Taken"):
     route = "owner", "former owner"
     room: str
     number: int = 0
-    """Number of the offer. Releases up to 0.5 send 0, and confirm the mere receipt."""
+    """`MergeOffer.number` of the offer."""
 
 
 class ReplicaBatch(Message, frozen=True, tag="Batch"):
@@ -591,7 +575,7 @@ class ReplicatedRoom(Message, frozen=True, tag="RoomCopy"):
     follows_slices: bool = False
     """Whether the new replica starts with the participants of the preceding `ReplicaSlice` messages."""
     decisions: bytes = b""
-    """Encoded RulesRecord, or DecisionsRecord without `rules`. Empty if unchanged, or from release 0.5 or earlier."""
+    """Encoded RulesRecord, or DecisionsRecord without `rules`. Empty if unchanged."""
     rules: dict[tuple[str, str, str], bytes | None] | None = None
     """Encoded registers of the changed rules, and None for a dropped key. None if the other records have all rules."""
 
@@ -711,7 +695,7 @@ class ReplicaDropped(Message, frozen=True, tag="Uncopied"):
     route = "owner", "successor"
     room: str
     is_backup: bool = False
-    """Whether the replica stays until the next such request, unless another owner sends one. Releases up to 0.5 delete it."""
+    """Whether the replica stays until the next such request, unless another owner sends one."""
 
 
 class ReplicaConflict(Message, frozen=True, tag="Unkept"):

@@ -1,8 +1,7 @@
 """Test of an upgrade during calls: a cluster with nodes of an earlier release and of this one, whose nodes are replaced in turn.
 
     make upgrade-test                       # from the last release, as in CI
-    make upgrade-test FROM=94be713f         # from release 0.3
-    make upgrade-test FROM=f638f1e6         # release 0.2, whose nodes are refused
+    make upgrade-test FROM=b02dfdc9         # release 0.6, whose nodes are refused
     make upgrade-test FROM=HEAD~50
 
 `make upgrade-test` also runs the longer tests of mixed clusters, tests/soak/upgrade_*.py.
@@ -17,8 +16,11 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager
+from itertools import product
 from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
+from urllib.request import urlopen
 
 import aiohttp
 import pytest
@@ -26,16 +28,7 @@ import pytest
 from harness import caller, listener
 from harness.cluster import ClusterNode, ProcessCluster, kill_together, process_cluster
 from harness.command import palaver, run
-from harness.earlier_release import (
-    RELEASE_0_4,
-    RELEASE_0_6,
-    chosen_release,
-    earlier_python,
-    has_file,
-    is_older,
-    is_refused,
-    missing_history,
-)
+from harness.earlier_release import chosen_release, earlier_python, is_refused, missing_history
 from harness.operator import ADMIN_TOKEN
 from harness.ports import free_port
 from harness.process import TOLERATES_STALLS
@@ -50,22 +43,15 @@ FROM = chosen_release()
 TODAY = Path(sys.executable)
 NO_BALANCER = "handshakes are refused: this node drains"
 """Start of an expected warning: clients without a load balancer first reconnect to the node that is shutting down."""
-EARLY_LINK = "refused a link to a node that is"
-"""Start of a warning that releases before 0.4.0 log when a starting node dials before gossip announces it."""
 COMMANDS = (
     *("members", "rooms", "rooms call", "top --once", "monitor --no-follow", "rtt", "reachability"),
     *("invite call", "invite call --list", "leave"),
 )
 LOAD_FIELDS = {"lag_seconds", "causes"}
 """Fields of the warnings about a lagging event loop and about overload, which tests in other processes can cause."""
-HAS_LINK_TIMEOUT = not is_older(FROM, RELEASE_0_4)
-"""Whether the earlier release has the setting with which its nodes tolerate a busy machine."""
 
 pytestmark = [pytest.mark.timeout(1_800)]  # the first test may have to build the earlier release
-if not HAS_LINK_TIMEOUT:
-    pytestmark.append(pytest.mark.default_timeouts)
 needs_shared_rooms = pytest.mark.skipif(is_refused(FROM), reason="nodes of that release are refused")
-needs_voters = pytest.mark.skipif(is_older(FROM, RELEASE_0_6), reason="that release has no voters")
 
 
 @pytest.fixture(scope="module")
@@ -81,17 +67,21 @@ class Site:
     def __init__(self, directory: Path, cluster: ProcessCluster, stack: ExitStack) -> None:
         self.cluster = cluster
         self.authority = ("--authority", str(directory / "authority"))
-        self.new_flags: tuple[str, ...] = ()
-        """Flags that only nodes of this release get."""
+        self.flags: tuple[str, ...] = ()
+        """Further flags of all nodes."""
         self._stack = stack
         self._port_flags: dict[str, tuple[str, ...]] = {}
-        self._started: list[tuple[ClusterNode, Path]] = []
+        self._started: list[ClusterNode] = []
 
     def invite(self, name: str, python: Path, *, forms: bool = True) -> ClusterNode:
         invitation = self.cluster.directory / f"{name}.invitation"
         invitation.write_text(palaver("cluster", "invite", "--name", name, *self.authority, python=python))
         self._port_flags[name] = ("--port", str(free_port()), "--set", f"cluster.port={free_port()}")
         return self.start(name, python, forms=forms)
+
+    def invite_all(self, names: str, python: Path) -> list[ClusterNode]:
+        """Start a new cluster, which forms with its last node if it expects that many machines."""
+        return [self.invite(name, python, forms=name == names[-1]) for name in names]
 
     def replace(self, name: str, python: Path) -> ClusterNode:
         """Stop a node as an operator does, and start another release with the same state directory and ports."""
@@ -103,12 +93,9 @@ class Site:
 
     def start(self, name: str, python: Path, *, forms: bool = True) -> ClusterNode:
         invitation = f"cluster.invitation=file:{self.cluster.directory / name}.invitation"
-        has_media_port = python == TODAY or has_file(FROM, "rust/media/Cargo.toml")
-        media = ("--set", "media.port=0") if has_media_port else ()
-        flags = ("--set", invitation, *media, *self._port_flags[name], *(self.new_flags if python == TODAY else ()))
-        variables = TOLERATES_STALLS if HAS_LINK_TIMEOUT else {}
-        node = self.cluster.start(name, *flags, python=python, forms=forms, **variables)
-        self._started.append((node, python))
+        flags = ("--set", invitation, "--set", "media.port=0", *self._port_flags[name], *self.flags)
+        node = self.cluster.start(name, *flags, python=python, forms=forms, **TOLERATES_STALLS)
+        self._started.append(node)
         return node
 
     def call(
@@ -127,10 +114,9 @@ class Site:
     def said(self) -> list[dict[str, Any]]:
         return [
             entry
-            for node, python in self._started
+            for node in self._started
             for entry in node.running.logs
             if entry["level"] in ("warning", "error") and not entry["event"].startswith(NO_BALANCER)
-            if python == TODAY or not entry["event"].startswith(EARLY_LINK)
             if LOAD_FIELDS.isdisjoint(entry)
         ]
 
@@ -247,30 +233,31 @@ async def test_video_continues_after_each_step_of_a_rolling_upgrade(site: Site, 
 
 
 @pytest.mark.default_timeouts  # a holder must reconnect within 0.8 s
-@needs_voters
+@needs_shared_rooms
 @pytest.mark.parametrize("names", ["abc", *for_release("ab")])
 @pytest.mark.parametrize("is_expected", [True, *for_release(False)])
-async def test_a_lease_is_held_throughout_a_rolling_upgrade(
+async def test_a_call_and_a_lease_last_through_a_rolling_upgrade_and_the_downgrade(
     site: Site, earlier: Path, names: str, is_expected: bool
 ) -> None:
-    site.new_flags = ("--set", f"cluster.expected_machines={len(names) if is_expected else 0}")
-    first, *_, last = (site.invite(name, earlier) for name in names)
+    site.flags = ("--set", f"cluster.expected_machines={len(names) if is_expected else 0}")
+    first, *_, last = site.invite_all(names, earlier)
     async with joined_client(first, "alice") as alice, joined_client(last, "bob") as bob:
         video = await send_video(alice, bob)
         async with held_lease(alice, bob):
-            for name in names:
-                await asyncio.to_thread(site.replace, name, TODAY)
+            for python, name in product((TODAY, earlier), names):
+                await asyncio.to_thread(site.replace, name, python)
                 await wait_for_video([video])
     assert len({node.view()["leader"] for node in site.cluster.alive}) == 1
+    assert [entry for entry in site.said if "votes" in entry["event"]] == []
 
 
 @pytest.mark.release
-@needs_voters
+@needs_shared_rooms
 async def test_two_of_three_nodes_grant_leases_after_an_upgrade_without_any_running_node(
     site: Site, earlier: Path
 ) -> None:
-    site.new_flags = ("--set", "cluster.expected_machines=3")
-    kill_together([site.invite(name, earlier).running for name in "abc"])
+    site.flags = ("--set", "cluster.expected_machines=3")
+    kill_together([node.running for node in site.invite_all("abc", earlier)])
     assert site.start("a", TODAY, forms=False).view()["missingVoters"] == ["b", "c"]
     async with joined_client(site.start("b", TODAY), "alice") as alice:
         assert (await alice.call("claim", name="wheel"))["number"]
@@ -278,7 +265,7 @@ async def test_two_of_three_nodes_grant_leases_after_an_upgrade_without_any_runn
 
 
 @pytest.mark.release
-@needs_voters
+@needs_shared_rooms
 @pytest.mark.parametrize("survivor", "ac")
 def test_neither_release_is_a_majority_alone_in_the_middle_of_an_upgrade(
     site: Site, earlier: Path, survivor: str
@@ -319,17 +306,23 @@ def test_a_node_keeps_its_bans_across_a_downgrade_and_an_upgrade(site: Site, ear
 
 @pytest.mark.release  # needs FROM, and CI accepts no skip
 @pytest.mark.skipif(not is_refused(FROM), reason="nodes of that release are accepted")
-def test_a_node_before_release_0_3_is_refused_until_it_is_upgraded(site: Site, earlier: Path) -> None:
-    new, old = site.invite("new", TODAY), site.invite("old", earlier, forms=False)
-    advice = f"stop old ({old.node_id}) and start it with this release"
-    poll_until(lambda: any(advice in entry["event"] for entry in new.running.logs))
-    diagnosis = run("doctor", "--state-dir", str(site.cluster.directory / "new" / "state")).stdout
+def test_a_node_that_skips_a_release_serves_nobody_and_names_the_release_to_install(site: Site, earlier: Path) -> None:
+    old, before = site.invite_all("ab", earlier)
+    old.post("/v1/bans", {"identity": "mallory"})
+    poll_until(lambda: banned(before) == {"mallory"})
+    before.running.stop()
+    new = site.start("b", TODAY, forms=False)
+    advice = "install release 0.7 here and on all other nodes first"
+    poll_until(lambda: advice in str(new.get("/v1/node")["attention"]))
+    with pytest.raises(HTTPError, match="503"):
+        urlopen(f"{new.http}/readyz")
+    diagnosis = run("doctor", "--state-dir", str(site.cluster.directory / "b" / "state")).stdout
     assert advice in " ".join(diagnosis.split())
     assert "firewall" not in diagnosis
-    site.call(new, "alice", TODAY)
-    assert site.cluster.owners("call") == [new]
-    assert sum(entry["event"] == "opened a link to a member" for entry in new.running.logs) <= 1
 
-    site.call(site.replace("old", TODAY), "bob", TODAY)
+    upgraded = site.replace("a", TODAY)
+    site.call(upgraded, "alice", earlier)
+    site.call(new, "bob", TODAY)
     assert len(new.get("/v1/rooms/call/participants")["participants"]) == 2
-    assert "release" not in {issue["kind"] for issue in new.get("/v1/node")["attention"]}
+    assert banned(upgraded) == banned(new) == {"mallory"}
+    assert {"joining", "release"}.isdisjoint(issue["kind"] for issue in new.get("/v1/node")["attention"])

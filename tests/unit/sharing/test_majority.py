@@ -383,7 +383,7 @@ def test_a_frozen_worker_keeps_no_lease_from_being_granted() -> None:
     assert alice.call("claim", name="wheel", ttlMs=5000)["number"]
 
 
-def test_half_of_the_members_suffice_while_one_runs_an_earlier_release() -> None:
+def test_half_of_the_members_suffice_while_one_lacks_consensus() -> None:
     cluster = Cluster(*"abcd")
     for name in "cd":
         cluster.nodes[name].router.roster.set_status(features=wire.FEATURES - {wire.CONSENSUS})

@@ -1,22 +1,29 @@
-"""Refusal of nodes of releases before 0.3, which announce no features."""
+"""Refusal of nodes of releases before 0.7."""
 
 from __future__ import annotations
 
-import msgspec
-import pytest
-
 from harness.nodes import Cluster, Node
 from harness.settings import node_settings
-from palaver.sharing import wire
+from harness.voting import NOTICE_SECONDS, Claimant, is_agreed
 
 ROOMS = [f"room-{number}" for number in range(12)]
+FEATURES_0_6 = frozenset(
+    {"audience", "census", "decisions", "placement", "replica-batches", "replica-slices", "shared-frames", "votes"}
+)
 
 
 def start_old(cluster: Cluster, name: str) -> Node:
     node = cluster.start(name)
-    node.router.roster.set_status(features=frozenset())
+    node.router.roster.set_status(features=FEATURES_0_6)
     cluster.advance(1.0)
     return node
+
+
+def start_as_release_0_6(cluster: Cluster, name: str) -> None:
+    """Start a node that also lacks the voters' log."""
+    cluster.is_one_machine = True
+    cluster.start(name).router.roster.set_status(features=FEATURES_0_6)
+    cluster.is_one_machine = False
 
 
 def test_node_of_an_old_release_gets_no_room_and_no_replica_and_delays_no_join() -> None:
@@ -42,7 +49,7 @@ def test_node_of_an_old_release_does_not_win_a_room_that_both_nodes_own() -> Non
     new, old = sorted(cluster.nodes.values(), key=lambda node: node.member)  # the greater id would win
     cluster.partition(["a"], ["b"])
     cluster.advance(10.0)
-    old.router.roster.set_status(features=frozenset())
+    old.router.roster.set_status(features=FEATURES_0_6)
     cluster.enter_at("a", "alice")
     cluster.enter_at("b", "bob")
     room = new.plane.sessions.rooms["room"]
@@ -55,7 +62,7 @@ def test_replicas_from_a_refused_node_are_not_taken_over() -> None:
     cluster = Cluster("a", "b")
     cluster.enter_at("a", "alice")
     owner, successor = cluster.nodes[cluster.owner()], cluster.nodes[cluster.successor()]
-    owner.router.roster.set_status(features=frozenset())
+    owner.router.roster.set_status(features=FEATURES_0_6)
     cluster.advance(5.0)
     assert not successor.router.replicas
     assert not successor.router.ownership.owns("room")
@@ -71,16 +78,27 @@ def test_refused_node_shares_rooms_after_its_upgrade() -> None:
     assert not cluster.nodes["a"].router.roster.refused
 
 
-@pytest.mark.parametrize(("old_nodes", "is_cut_off"), [(1, False), (2, True)])
-def test_refused_nodes_count_as_the_other_side_of_a_partition(old_nodes: int, is_cut_off: bool) -> None:
+def test_old_nodes_take_neither_the_majority_nor_a_lease_from_a_running_cluster() -> None:
     cluster = Cluster("a", settings=node_settings(rooms={"partition": "refuse"}))
-    for number in range(old_nodes):
-        start_old(cluster, f"old-{number}")
-    assert cluster.nodes["a"].router.ownership.is_cut_off == is_cut_off
+    holder = Claimant(cluster, "a")
+    for name in ("x", "y"):
+        start_as_release_0_6(cluster, name)
+    cluster.advance(NOTICE_SECONDS)
+    node = cluster.nodes["a"].router
+    assert node.roster.has_refused_member
+    assert (node.ownership.is_cut_off, node.majority.why_not_joined()) == (False, None)
+    assert (holder.is_holder, len(holder.holds)) == (True, 1)
 
 
-def test_status_has_the_flags_that_releases_0_3_and_0_4_expect() -> None:
-    fields = msgspec.msgpack.decode(wire.encode(Cluster("a").nodes["a"].router.roster.own_status))
-    reads_answers, features = fields[5], fields[7]
-    assert reads_answers is True
-    assert {*features} >= {"audience", "census", "placement", "replica-batches", "replica-slices", "shared-frames"}
+def test_node_in_a_cluster_of_an_old_release_serves_nobody_and_names_the_release_to_install() -> None:
+    cluster = Cluster("old")
+    cluster.votes.clear()
+    start_as_release_0_6(cluster, "old")
+    cluster.advance(NOTICE_SECONDS)
+    new = cluster.start("new").router.majority
+    cluster.advance(NOTICE_SECONDS)
+    assert new.why_not_joined() == "its members run a release before 0.7"
+    assert new.consensus.cluster is None
+    cluster.start("old")
+    cluster.advance(NOTICE_SECONDS)
+    assert (new.why_not_joined(), is_agreed(cluster)) == (None, True)

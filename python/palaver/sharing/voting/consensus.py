@@ -17,6 +17,7 @@ from palaver.sharing import wire
 from palaver.sharing.roster import NodeRoster
 from palaver.sharing.voters import (
     FOUNDING_INDEX,
+    LOG_VERSION,
     Candidate,
     ClusterId,
     Group,
@@ -71,6 +72,8 @@ class Consensus:
         """Voter id that this machine's first worker has announced last."""
         self._announced: wire.ConsensusStatus | None = None
         self._is_outside = False
+        self._unknown_versions: dict[str, int] = {}
+        """Versions of unreadable messages that have been logged, by node id."""
         self.doubt_stored_log()
 
     @property
@@ -152,8 +155,18 @@ class Consensus:
         self.doubt_log(status.doubtful_seconds)
 
     def handle_message(self, member: NodeIncarnation, message: wire.RaftMessage) -> None:
-        if self.log is not None and message.receiver == self.own_id and member in self.statuses:
+        if message.version != LOG_VERSION:
+            self._report_unknown_version(member, message.version)
+        elif self.log is not None and message.receiver == self.own_id and member in self.statuses:
             self.log.receive(self.statuses[member].voter, member, message.payload)
+
+    def _report_unknown_version(self, member: NodeIncarnation, version: int) -> None:
+        if self._unknown_versions.get(member.node) != version:
+            self._unknown_versions[member.node] = version
+            log.warning(
+                "a voter's messages have an unknown version, so it cannot vote with this node: install its release here",
+                extra={"member": member.node, "version": version},
+            )
 
     def _own_status(self) -> wire.ConsensusStatus:
         location = self.roster.own_status

@@ -14,7 +14,6 @@ from palaver.sharing import wire
 from palaver.sharing.roster import NodeRoster
 from palaver.sharing.voters import is_majority, voters_among
 from palaver.sharing.voting.consensus import Consensus
-from palaver.sharing.voting.earlier_voters import EarlierVoters
 from palaver.sharing.voting.elections import Elections
 from palaver.sharing.voting.leader_requests import LeaderRequests
 from palaver.sharing.voting.lease_leader import LeaseLeader, Reply
@@ -74,15 +73,12 @@ class Majority:
         self._requests = LeaderRequests(
             send=self._send_to_leader, reservations=self.reservations, soon=self.soon, clock=self.clock
         )
-        self._earlier = EarlierVoters(
-            links=self.links, reservations=self.reservations, voter=self.voter, wall=self.wall
-        )
         self._unanimous = UnanimousVotes(
             links=self.links,
             roster=self.roster,
             reservations=self.reservations,
-            machine=self._earlier.machine,
-            members=self._earlier.statuses,
+            machine=self.voter.machine,
+            name=self.voter.name,
             later=self.later,
             is_minority=lambda: self.is_minority,
         )
@@ -113,7 +109,7 @@ class Majority:
             wire.RaftMessage: self.consensus.handle_message,
             wire.LeaderRequest: lambda member, request: self._lead(request, partial(wire.send, self.links, member)),
             wire.LeaderReply: lambda member, reply: self._requests.handle_reply(reply),
-            wire.VoterStatus: partial(self._handle_status, self._earlier.handle_status),
+            wire.VoterStatus: partial(self._handle_status, self._unanimous.handle_status),
             wire.VoteRequest: self._unanimous.handle_request,
             wire.VoteReply: self._unanimous.handle_reply,
         }
@@ -128,13 +124,12 @@ class Majority:
     def linked(self, member: NodeIncarnation) -> None:
         if self.voter.uses_consensus:  # first, because a VoterStatus alone marks a member without consensus
             self.consensus.send_status([member])
-        self._earlier.send_status([member], with_reservations=self._is_unanimous)
+        self._unanimous.send_status([member], with_reservations=self._is_unanimous)
 
     def unlinked(self, member: NodeIncarnation, has_ended: bool) -> None:
         status = self.consensus.statuses.pop(member, None)
         if status is not None and has_ended:
             self._ended.add(status.voter)
-        self._earlier.statuses.pop(member, None)
         self._unanimous.unlinked(member)
 
     def tick(self) -> None:
@@ -148,9 +143,9 @@ class Majority:
     def leave(self) -> None:
         """Ask the others to take over this machine's vote and leadership, because this process is about to stop."""
         if not self.consensus.is_leaving:
-            self.consensus.is_leaving = self._earlier.is_leaving = True
+            self.consensus.is_leaving = self._unanimous.is_leaving = True
             if self._is_unanimous:
-                self._earlier.send_status(self._earlier.statuses, with_reservations=False)
+                self._unanimous.send_status(self._unanimous.members, with_reservations=False)
             self._update()
 
     def take_over_vote(self, voter: Voter) -> None:
@@ -164,7 +159,7 @@ class Majority:
 
     def is_stopping(self, member: NodeIncarnation) -> bool:
         """Return whether a linked member has announced that its process is about to stop."""
-        status = self.consensus.statuses.get(member) or self._earlier.statuses.get(member)
+        status = self.consensus.statuses.get(member) or self._unanimous.members.get(member)
         return status is not None and status.is_leaving
 
     @property
@@ -180,15 +175,6 @@ class Majority:
     @property
     def _is_unanimous(self) -> bool:
         return self._is_mixed or not self.voter.uses_consensus
-
-    @property
-    def _has_earlier_voter(self) -> bool:
-        return not self._earlier.statuses.keys() <= self.consensus.statuses.keys()
-
-    @property
-    def _uses_earlier_list(self) -> bool:
-        applies = self._has_earlier_voter if self._is_mixed else self.consensus.cluster is None
-        return applies and self.voter.uses_consensus and bool(self._earlier.voters)
 
     def _update(self) -> None:
         was_minority = self.is_minority
@@ -210,10 +196,10 @@ class Majority:
     def _refresh_consensus(self) -> None:
         consensus, is_outside = self.consensus, self._why_outside is not None
         consensus.refresh(is_outside=is_outside)
-        self._follow_earlier_release()
+        self._check_mixed()
         is_founder = consensus.own_id == min(consensus.candidates, default=None)
         if consensus.cluster is None and is_founder and not self._is_mixed and not self._why_not_founding():
-            machines = max(len(consensus.candidates), len(self._earlier.voters), self.voter.expected_machines)
+            machines = max(len(consensus.candidates), self.voter.expected_machines)
             consensus.found(min(voters_among(machines), 2 * len(consensus.candidates) - 1))
             consensus.refresh(is_outside=is_outside)
         self._elections.advance(may_change_voters=not self._is_mixed)
@@ -231,24 +217,21 @@ class Majority:
         elif self._election_began_at is None:
             self._election_began_at = self.clock()
 
-    def _follow_earlier_release(self) -> None:
-        earlier, was_mixed = self._earlier, self._is_mixed
-        self._is_mixed = self._has_earlier_voter or self.roster.has_member_without(wire.CONSENSUS)
+    def _check_mixed(self) -> None:
+        """Switch between unanimous votes and the log when a member without consensus has come or gone."""
+        members, was_mixed = self._unanimous.members, self._is_mixed
+        lacks_status = not members.keys() <= self.consensus.statuses.keys()
+        self._is_mixed = lacks_status or self.roster.has_member_without(wire.CONSENSUS)
         if self._is_mixed and not was_mixed:
-            earlier.send_status(earlier.statuses, with_reservations=True)
+            self._unanimous.send_status(members, with_reservations=True)
         elif was_mixed and not self._is_mixed:  # the log lacks the leases of unanimous votes
             self.consensus.doubt_log()
-        if self._has_earlier_voter and earlier.has_other_machine:  # a node of 0.6 sends no ConsensusStatus
+        if lacks_status and any(status.machine != self.voter.machine for status in members.values()):
             self.consensus.has_met_other_machine = True
-        has_majority = earlier.has_majority if earlier.voters else self.roster.reaches_all
-        if self._has_earlier_voter and self.roster.is_settled and (has_majority or self.consensus.has_majority):
-            earlier.follow_members()
 
     def _has_majority(self) -> bool:
         if not self.voter.uses_consensus:
             return True
-        if self._uses_earlier_list:
-            return self._earlier.has_majority and (self._is_mixed or not self._why_too_few())
         if self._is_mixed:
             return not self.roster.is_minority
         if self.consensus.cluster is None:
@@ -264,17 +247,14 @@ class Majority:
         machines = len(consensus.candidates)
         # Machines that have run together under an earlier release are no new cluster, so a majority of them suffices.
         is_upgrade = any(status.has_joined for status in consensus.present.values())
-        is_alone = not (consensus.has_met_other_machine or self._earlier.voters)
-        causes = [self.voter.why_not_founding()] if is_alone else []
+        causes = [] if consensus.has_met_other_machine else [self.voter.why_not_founding()]
         if machines < (voters_among(expected) // 2 + 1 if is_upgrade and expected else expected):
             causes.append(f"only {machines} of {expected} machines have met (cluster.expected_machines)")
         return ", and ".join(filter(None, causes))
 
     def _why_not_founding(self) -> str:
-        roster, earlier = self.roster, self._earlier
-        has_enough = earlier.has_majority if earlier.voters else roster.reaches_all
-        has_heard = roster.has_answers and roster.members <= self.consensus.statuses.keys()
-        return self._why_too_few() or ("" if has_enough and has_heard else "this node waits for links with its members")
+        has_heard = self.roster.reaches_all and self.roster.members <= self.consensus.statuses.keys()
+        return self._why_too_few() or ("" if has_heard else "this node waits for links with its members")
 
     @property
     def has_joined(self) -> bool:
@@ -297,7 +277,14 @@ class Majority:
             return cause or "this node has no link with a member that has joined"
         return self.why_no_majority() if self.voter.expected_machines > 1 else ""  # a minority may lack recent bans
 
+    @property
+    def has_skipped_release(self) -> bool:
+        """Whether this node was started in a cluster of a refused release. By serving clients, it would split their rooms."""
+        return self.consensus.cluster is None and self.roster.has_refused_member
+
     def why_not_joined(self) -> str | None:
+        if self.has_skipped_release:
+            return f"its members run a release before {wire.OLDEST_RELEASE}"
         return None if self.has_joined else self._why_not_admitted() or "this node waits for the records of its cluster"
 
     # --- reports ---
@@ -305,17 +292,12 @@ class Majority:
     @property
     def voter_names(self) -> list[str]:
         if not self.voter.uses_consensus:
-            names = {status.machine: status.name for status in self._earlier.statuses.values()}
-            return sorted((names | {self._earlier.machine: self.voter.name}).values())
-        if self._uses_earlier_list:
-            return [*self._earlier.voters.values()]
+            return self._unanimous.machine_names
         return [] if self._is_mixed else sorted(self.consensus.voters.values())
 
     @property
     def missing_names(self) -> list[str]:
         """Names of the voters that have no link with this node, or cannot vote."""
-        if self._uses_earlier_list:
-            return sorted(self._earlier.missing.values())
         return [] if self._is_unanimous else sorted(self.consensus.missing.values())
 
     @property
@@ -353,16 +335,10 @@ class Majority:
         consensus, missing = self.consensus, set(self.missing_names)
         if not (self.is_minority and consensus.candidates) or self._why_outside or name not in missing:
             return name in self._replaced_names and self.clock() < self._replaced_at + COMMAND_SECONDS
-        if self._uses_earlier_list:
-            self._earlier.remove([machine for machine, other in self._earlier.missing.items() if other == name])
-            is_enough = self._earlier.has_majority
-        else:
-            self._dismissed |= {voter for voter, other in consensus.missing.items() if other == name}
-            is_enough = is_majority(self._dismissed | consensus.present.keys(), consensus.groups)
-        if is_enough:
+        self._dismissed |= {voter for voter, other in consensus.missing.items() if other == name}
+        if is_majority(self._dismissed | consensus.present.keys(), consensus.groups):
             self._replaced_names, self._replaced_at = missing, self.clock()
-            if not self._is_mixed:
-                consensus.found(voters_among(len(consensus.candidates)), is_forced=True)
+            consensus.found(voters_among(len(consensus.candidates)), is_forced=True)
         self._update()
         return True
 

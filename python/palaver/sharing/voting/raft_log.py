@@ -11,7 +11,7 @@ from palaver.core import CoreError
 from palaver.links.port import CallSoon, Links, NodeIncarnation
 from palaver.native import RaftReplica
 from palaver.sharing import wire
-from palaver.sharing.voters import FOUNDING_INDEX, Group, VoterList
+from palaver.sharing.voters import FOUNDING_INDEX, LOG_VERSION, Group, VoterList
 from palaver.sharing.voting.voter_store import VoterStore
 
 ResultCallback = Callable[[bool], None]
@@ -126,7 +126,7 @@ class RaftLog:
             self.store.save(rows, self._confirm_batch)
         for voter, payload in messages:
             if voter in self._peers:
-                wire.send(self.links, self._peers[voter], wire.RaftMessage(voter, payload))
+                wire.send(self.links, self._peers[voter], wire.RaftMessage(voter, payload, LOG_VERSION))
         if status is not None:
             self.leader_term, groups, index, self.is_committed = status
             self.latest = VoterList(index, tuple(groups))

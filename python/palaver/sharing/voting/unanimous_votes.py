@@ -1,16 +1,18 @@
 """Votes without a leader, in which each linked member has a veto.
 
-Unanimous votes serve the workers of one machine, which no network can split, and a cluster with members before release 0.7.
+Unanimous votes serve the workers of one machine, which no network can split, and a cluster on loopback with a member whose
+native core lacks openraft.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from itertools import count
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from palaver.links.port import CallLater, Links, NodeIncarnation
 from palaver.rooms.reservations import LeaseRequest, LeaseReservations, VoteCallback
@@ -32,14 +34,31 @@ class UnanimousVotes:
     roster: NodeRoster
     reservations: LeaseReservations
     machine: str
-    members: Mapping[NodeIncarnation, wire.VoterStatus]
-    """Statuses of the linked members that answer votes, which the caller keeps up to date."""
+    name: str
     later: CallLater
     is_minority: Callable[[], bool]
 
     def __post_init__(self) -> None:
+        self.members: dict[NodeIncarnation, wire.VoterStatus] = {}
+        """Statuses of the linked members that answer votes."""
+        self.is_leaving = False
         self._votes: dict[int, _Vote] = {}
         self._numbers = count(1)
+
+    @property
+    def machine_names(self) -> list[str]:
+        names = {status.machine: status.name for status in self.members.values()}
+        return sorted((names | {self.machine: self.name}).values())
+
+    def handle_status(self, member: NodeIncarnation, status: wire.VoterStatus) -> None:
+        self.reservations.merge(status.highest_number, status.reservations)
+        self.members[member] = replace(status, reservations=[])
+
+    def send_status(self, members: Iterable[NodeIncarnation], *, with_reservations: bool) -> None:
+        highest, reservations = self.reservations.export() if with_reservations else (0, [])
+        status = wire.VoterStatus(self.machine, self.name, (), None, False, self.is_leaving, highest, reservations)
+        for member in members:
+            wire.send(self.links, member, status)
 
     def vote(self, request: LeaseRequest | None, on_result: VoteCallback) -> None:
         """Ask all members to accept a request that this node has applied. None only asks for a sign of life."""
@@ -78,6 +97,7 @@ class UnanimousVotes:
             self._count(reply.number)
 
     def unlinked(self, member: NodeIncarnation) -> None:
+        self.members.pop(member, None)
         for number, vote in self._votes.items():
             vote.unanswered.discard(member)
             self.later(0.0, partial(self._count, number))  # after the roster has changed, too

@@ -58,10 +58,6 @@ class Voter(Struct, frozen=True, kw_only=True):
     """Function that returns why the node must not found a cluster before it has met another machine."""
     why_outside: Callable[[], str | None] = lambda: None
     """Function that returns why the node has no part in its cluster any more, although it runs."""
-    earlier_machine: str = ""
-    """Id under which release 0.6 knows the machine, if that differs from `machine`."""
-    earlier_voters: bytes = b""
-    """List of voters that release 0.6 has stored."""
 
 
 class VoterStore:
