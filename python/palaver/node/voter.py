@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import hashlib
-import logging
 import os
 import secrets
 import socket
@@ -18,26 +17,23 @@ import msgspec
 from msgspec.structs import replace
 
 from palaver.cluster import ClusterMember
+from palaver.core import CoreError
 from palaver.errors import StartError
 from palaver.gossip.identity import IdentityStore
-from palaver.native import HAS_CONSENSUS
+from palaver.native import HAS_CONSENSUS, RaftReplica
 from palaver.net.outgoing import is_loopback
 from palaver.node.gossip_membership import ADDRESSES_FILE
 from palaver.node.membership import Membership
 from palaver.settings import ClusterSettings, Settings
 from palaver.settings.workers import Worker, machine_directory
+from palaver.sharing.voters import LOG_VERSION
 from palaver.sharing.voting.voter_store import RECORD_ROW, RowChanges, Voter, VoterRecord
 from palaver.storage.database import LOCKED_SECONDS
 from palaver.storage.file_owner import explain_file_error
-
-log = logging.getLogger(__name__)
+from palaver.storage.unreadable import check_version, set_aside
 
 CONSENSUS_FILE: Final = "consensus.sqlite"
 """Name of the file with the node's record and log. It lies beside the node's key, so that both are deleted together."""
-VOTERS_FILE: Final = "voters"
-"""Name of the file in which release 0.6 keeps its voters, in the state directory of each node or worker."""
-MACHINE_FILE: Final = "machine-id"
-"""Name of the file in which release 0.6 keeps the id of a machine with workers, in the machine's state directory."""
 
 
 def needs_consensus(cluster: ClusterSettings) -> bool:
@@ -74,12 +70,7 @@ def load_voter(settings: Settings, worker: Worker | None, cluster: Membership) -
         record, rows = _load(path, voter.record)
     except (OSError, sqlite3.Error) as error:
         raise StartError(f"votes cannot be stored in {path}: {explain_file_error(path, error)}") from error
-    voter = replace(voter, record=record, rows=rows, write=partial(_write, path))
-    if not record.has_joined:  # the files of release 0.6 belong to the machine that this one was cloned from
-        return voter
-    machine = _read_if_present(machine_directory(settings, worker) / MACHINE_FILE) if worker else b""
-    earlier_voters = _read_if_present(Path(settings.node.state_dir, VOTERS_FILE))
-    return replace(voter, earlier_machine=machine.decode(errors="replace"), earlier_voters=earlier_voters)
+    return replace(voter, record=record, rows=rows, write=partial(_write, path))
 
 
 def _why_outside(cluster: Membership) -> str | None:
@@ -102,25 +93,42 @@ def _read_if_present(path: Path) -> bytes:
 
 
 def _load(path: Path, new: VoterRecord) -> tuple[VoterRecord, dict[int, bytes]]:
-    """Return the stored record and all rows. Replace a missing or damaged file, and that of another key, by a new record."""
+    """Return the stored record and all rows. Raises StartError for the file of a newer release.
+
+    A damaged file is set aside. A new record replaces a missing or damaged one, and that of another key.
+    """
     # A view without the newer files is from a release before 0.7, whose nodes were members from their first start.
     has_joined = path.with_name("view").exists() and not path.with_name(ADDRESSES_FILE).exists()
     try:
-        rows = _read(path)
-        if RECORD_ROW in rows:
-            record = msgspec.msgpack.decode(rows[RECORD_ROW], type=VoterRecord)
+        if rows := _read(path):
+            record = msgspec.msgpack.decode(rows.get(RECORD_ROW, b""), type=VoterRecord)
             if record.node == new.node:
+                _keep_copy_of_damaged_log(path, record, rows)
                 return record, rows
             has_joined = False
     except sqlite3.OperationalError:
         raise
     except (sqlite3.DatabaseError, msgspec.DecodeError, UnicodeDecodeError) as error:
-        log.warning("the file of votes is damaged, so this node is a new voter", extra={"error": str(error)})
+        set_aside(path, f"{error}, so this node is a new voter")
+    record = replace(new, has_joined=has_joined)
+    _create(path, rows := {RECORD_ROW: msgspec.msgpack.encode(record)})
+    return record, rows
+
+
+def _keep_copy_of_damaged_log(path: Path, record: VoterRecord, rows: dict[int, bytes]) -> None:
+    """Set a copy of the file aside if openraft cannot read its rows, because `Consensus` will then erase the log."""
+    if HAS_CONSENSUS:
+        try:
+            RaftReplica(record.voter, rows, 0, 0.0)
+        except CoreError as error:
+            set_aside(path, error)
+            _create(path, rows)
+
+
+def _create(path: Path, rows: RowChanges) -> None:
     path.unlink(missing_ok=True)
     path.touch(mode=0o600)
-    record = replace(new, has_joined=has_joined)
-    _write(path, rows := {RECORD_ROW: msgspec.msgpack.encode(record)})
-    return record, rows
+    _write(path, rows)
 
 
 def _copy_record(path: Path, new: VoterRecord) -> VoterRecord:
@@ -138,11 +146,16 @@ def _connect(path: Path) -> closing[sqlite3.Connection]:
 
 
 def _read(path: Path) -> dict[int, bytes]:
+    """Return all rows. Raises sqlite3.Error, and StartError for the file of a newer release."""
     if not path.exists():
         return {}
     with _connect(path) as database:
-        has_table = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'votes'").fetchone()
-        return dict(database.execute("SELECT key, CAST(value AS BLOB) FROM votes")) if has_table else {}
+        (version,) = database.execute("PRAGMA user_version").fetchone()  # release 0.7 leaves 0 in files of version 1
+        check_version(path, version, LOG_VERSION)
+        tables = [name for (name,) in database.execute("SELECT name FROM sqlite_master")]
+        if tables and "votes" not in tables:
+            raise sqlite3.DatabaseError("the table of votes is missing")
+        return dict(database.execute("SELECT key, CAST(value AS BLOB) FROM votes")) if tables else {}
 
 
 def _write(path: Path, rows: RowChanges) -> None:
@@ -153,6 +166,7 @@ def _write(path: Path, rows: RowChanges) -> None:
         with _connect(path) as database, database:
             database.execute("PRAGMA synchronous=EXTRA")  # also syncs the removal of the journal, which is the commit
             database.execute("BEGIN IMMEDIATE")
+            database.execute(f"PRAGMA user_version = {LOG_VERSION}")
             database.execute("CREATE TABLE IF NOT EXISTS votes (key INTEGER PRIMARY KEY, value BLOB NOT NULL)")
             database.executemany("DELETE FROM votes WHERE key = ?", deleted)
             database.executemany("REPLACE INTO votes VALUES (?, ?)", changed)
