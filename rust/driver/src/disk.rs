@@ -69,11 +69,8 @@ impl MembershipStorage {
         events: Arc<EventQueue>,
     ) -> Result<(Self, RestoredState), StartError> {
         let store = StateDirectory::open(directory.to_owned())?;
-        let saved = match store.load() {
-            Ok(saved) => saved.map(|(state, _)| state),
-            Err(StorageError::Refused(_)) => None, // both copies are damaged, but other members know the view
-            Err(failure) => return Err(failure.into()),
-        };
+        store.quarantine_damaged()?; // the node can start without a snapshot, because other members know the view
+        let saved = store.load()?.map(|(state, _)| state);
         let seq = saved.as_ref().map_or(0, |state| state.seq);
         let path = directory.join("membership.log");
         let (log, _) = Log::open(&path, SyncPolicy::Interval, SYNC_INTERVAL, salt, seq + 1)?;

@@ -6,6 +6,7 @@ mod files;
 mod log;
 mod shared_log;
 mod state_directory;
+mod unreadable;
 
 pub use files::{FileError, StorageError};
 pub use log::{Log, LogDamage, SyncPolicy};

@@ -11,6 +11,7 @@ use palaver_gossip::{Error, LogEndState, LogWriter, replay};
 
 use crate::file_lock::{FileLock, in_use};
 use crate::files::{self, FileError, StorageError, with_path};
+use crate::unreadable::{quarantine_path, refuse_newer};
 
 /// Policy for syncing changes to the disk.
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +58,7 @@ impl Log {
     pub const MAX_BATCH: usize = 64 << 20;
 
     /// Open a write-ahead log, or create one whose entries are numbered from `first_seq` with a random checksum `salt`. Also return the
-    /// damage found in an existing file.
+    /// damage found in an existing file. A log of a newer format is refused, and stays unchanged.
     pub fn open(
         path: &Path,
         policy: SyncPolicy,
@@ -76,6 +77,7 @@ impl Log {
             // A new log gets its name only with its header, so an empty file has lost its content, like any damaged one.
             Some(bytes) => match replay(&bytes) {
                 Err(_) => {
+                    refuse_newer(path, &bytes, &LogWriter::new(salt, first_seq).head(), |log| replay(log).is_ok())?;
                     damage.quarantine(path)?;
                     Self::empty(salt, first_seq)
                 }
@@ -312,8 +314,7 @@ pub struct LogDamage {
 impl LogDamage {
     /// Preserve a corrupt log as `<path>.corrupt-N`.
     fn quarantine(&mut self, path: &Path) -> Result<(), FileError> {
-        let free = (1_u32..).map(|n| files::with_suffix(path, &format!("corrupt-{n}"))).find(|name| !name.exists());
-        let copy = free.expect("a directory has fewer than 2^32 files");
+        let copy = quarantine_path(path);
         with_path(path, std::fs::hard_link(path, &copy))?; // the damaged file keeps this name when a valid one replaces it
         self.quarantined = Some(copy);
         Ok(())

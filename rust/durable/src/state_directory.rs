@@ -7,6 +7,10 @@ use palaver_gossip::{Error, SavedState, ceiling_for, decode_ceiling, encode_ceil
 
 use crate::file_lock::{FileLock, in_use};
 use crate::files::{self, StorageError, with_path};
+use crate::unreadable::{quarantine_path, refuse_newer};
+
+/// Names of the latest membership snapshot and of the one before it.
+const SNAPSHOTS: [&str; 2] = ["state", "state.previous"];
 
 /// Directory with the saved state, locked for this process.
 #[derive(Debug)]
@@ -56,21 +60,44 @@ impl StateDirectory {
     /// Save a membership snapshot durably, and keep the previous snapshot as a fallback.
     pub fn save(&self, state: &SavedState) -> Result<(), StorageError> {
         self.check_open()?;
-        let (current, previous) = (self.path("state"), self.path("state.previous"));
+        let [current, previous] = SNAPSHOTS.map(|name| self.path(name));
         let prepared = files::prepare(&current, &state.encode())?; // a full disk ends it here, before anything has changed
-        let intact = files::read(&current)?.is_some_and(|file| SavedState::decode(&file).is_ok());
-        if intact {
+        self.quarantine_damaged()?;
+        if with_path(&current, current.try_exists())? {
             files::rename(&current, &previous)?; // after a crash from here on, the previous view is loaded
         }
         prepared.commit()?;
         Ok(())
     }
 
+    /// Rename each damaged snapshot to `NAME.corrupt-N`, so that no later snapshot replaces it. Fails for a snapshot of a newer format.
+    pub fn quarantine_damaged(&self) -> Result<(), StorageError> {
+        for name in SNAPSHOTS {
+            if let Some(Err(_)) = self.read_snapshot(name)? {
+                let path = self.path(name);
+                files::rename(&path, &quarantine_path(&path))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Return the result of decoding a snapshot, or None if the file does not exist. Fails for a snapshot of a newer format.
+    fn read_snapshot(&self, name: &str) -> Result<Option<Result<SavedState, Error>>, StorageError> {
+        let path = self.path(name);
+        let Some(bytes) = files::read(&path)? else { return Ok(None) };
+        let decoded = SavedState::decode(&bytes);
+        if decoded.is_err() {
+            let sample = SavedState { snapshot: Vec::new(), seq: 0 }.encode();
+            refuse_newer(&path, &bytes, &sample, |file| SavedState::decode(file).is_ok())?;
+        }
+        Ok(Some(decoded))
+    }
+
     /// Return the saved membership snapshot, and whether it is the previous snapshot because the latest is damaged or missing.
     pub fn load(&self) -> Result<Option<(SavedState, bool)>, StorageError> {
         let mut damaged = None;
-        for (name, is_previous) in [("state", false), ("state.previous", true)] {
-            match files::read(&self.path(name))?.map(|file| SavedState::decode(&file)) {
+        for (name, is_previous) in SNAPSHOTS.into_iter().zip([false, true]) {
+            match self.read_snapshot(name)? {
                 Some(Ok(state)) => return Ok(Some((state, is_previous))),
                 Some(Err(error)) => damaged = Some(error),
                 None => {}
