@@ -76,6 +76,7 @@ class CertificateManager:
         self.wall_clock: Callable[[], float] = time.time
         self._settings, self._gateway = settings, gateway
         self._store = CertificateStore(state_dir if worker is None else state_dir.parent, settings.acme)
+        self._store.check_formats()
         self.is_ordering_process = worker is None or worker.is_first
         self._history = OrderHistory()
         self._local_problem = ""
@@ -191,7 +192,7 @@ class CertificateManager:
 
     async def _save_certificate(self, content: bytes) -> None:
         self._unsaved = content
-        await asyncio.to_thread(write_private, self._store.certificate_file, content)
+        await asyncio.to_thread(self._store.write_certificate, content)
         self._unsaved = None
         self._store.remove_order()
         self._load_changed_files()

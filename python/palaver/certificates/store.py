@@ -8,7 +8,8 @@
 | order.json      | `PendingOrder`, until its certificate is stored             |
 | orders.json     | `OrderHistory` by name and authority                        |
 
-Each file is valid by itself and replaced atomically, so a power loss cannot separate a certificate from its key.
+Each file is valid by itself and replaced atomically, so a power loss cannot separate a certificate from its key. A damaged
+file is set aside when it is replaced, and not when it is read, because all workers and `palaver doctor` read the files.
 """
 
 from __future__ import annotations
@@ -29,7 +30,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from palaver.certificates.causes import AuthorityError
 from palaver.certificates.schedule import OrderHistory, Period
+from palaver.errors import SettingsError
 from palaver.settings import AcmeSettings
+from palaver.storage.documents import check_document
 from palaver.storage.private_file import read_private, write_private
 
 log = logging.getLogger(__name__)
@@ -69,6 +72,43 @@ def _checksum(key_and_chain: bytes) -> bytes:
     return hashlib.sha256(b"".join(key_and_chain.split())).hexdigest().encode()
 
 
+def _decode_account_key(content: bytes) -> ec.EllipticCurvePrivateKey:
+    with suppress(TypeError, UnsupportedAlgorithm):
+        key = serialization.load_pem_private_key(content, None)
+        if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP256R1):
+            return key
+    raise ValueError("the key is encrypted, or not of the curve P-256")
+
+
+def _decode_certificate(content: bytes) -> tuple[x509.Certificate, list[str]]:
+    """Return the certificate in the content of its file, and its names. Raise ValueError if the file is damaged."""
+    checksum = re.search(rb"SHA-256: (\w*)(.*)", content, re.DOTALL)  # release 0.5 wrote no checksum
+    try:
+        key = serialization.load_pem_private_key(content, None)
+        leaf = x509.load_pem_x509_certificates(content)[0]
+        names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        is_intact = leaf.public_key() == key.public_key() and content.rstrip().endswith(b"END CERTIFICATE-----")
+    except (ValueError, TypeError, UnsupportedAlgorithm, x509.ExtensionNotFound, x509.InvalidVersion):
+        is_intact = False
+    if not is_intact or (checksum and checksum[1] != _checksum(checksum[2])):
+        raise ValueError("the certificate or its key is damaged")
+    return leaf, names.get_values_for_type(x509.DNSName)
+
+
+def _decode_orders(content: bytes) -> dict[str, PendingOrder]:
+    orders = msgspec.json.decode(content, type=dict[str, PendingOrder])
+    try:
+        for order in orders.values():
+            serialization.load_pem_private_key(order.key, None)
+    except (TypeError, UnsupportedAlgorithm) as error:
+        raise ValueError(str(error)) from error
+    return orders
+
+
+def _decode_histories(content: bytes) -> dict[str, OrderHistory]:
+    return msgspec.json.decode(content, type=dict[str, OrderHistory])
+
+
 class CertificateStore:
     """Reader and writer of the files. A damaged file goes to `warn` and counts as missing. Raises SettingsError."""
 
@@ -84,15 +124,19 @@ class CertificateStore:
         self._header = f"Directory: {settings.directory}".encode()
         self._history_key = f"{self._domain} {settings.directory}"
 
+    def check_formats(self) -> None:
+        """Raise StartError if a file has a newer format. Format 1 has no version field, because 0.7 would take it for an order."""
+        for file in (self.order_file, self.history_file):
+            with suppress(SettingsError):  # the reader of the file reports the error
+                check_document(file, read_private(file) or b"")
+
     def load_or_create_account_key(self) -> ec.EllipticCurvePrivateKey:
         if (content := read_private(self.account_file)) is not None:
-            with suppress(ValueError, TypeError, UnsupportedAlgorithm):
-                stored = serialization.load_pem_private_key(content, None)
-                if isinstance(stored, ec.EllipticCurvePrivateKey) and isinstance(stored.curve, ec.SECP256R1):
-                    return stored
+            with suppress(ValueError):
+                return _decode_account_key(content)
             self._warn(f"{self.account_file} is damaged, so the node creates a new account")
         key = create_key()
-        write_private(self.account_file, encode_key(key))
+        write_private(self.account_file, encode_key(key), decode=_decode_account_key)
         return key
 
     def read_certificate(self) -> StoredCertificate | None:
@@ -102,6 +146,9 @@ class CertificateStore:
         except ValueError as error:
             self._warn(f"{self.certificate_file} is not used: {error}")
             return None
+
+    def write_certificate(self, content: bytes) -> None:
+        write_private(self.certificate_file, content, decode=_decode_certificate)
 
     def encode_certificate(self, key_and_chain: bytes) -> bytes:
         """Return the content of the certificate's file. Raise AuthorityError if the gateway cannot use the certificate."""
@@ -115,17 +162,8 @@ class CertificateStore:
 
     def parse_certificate(self, content: bytes) -> StoredCertificate:
         """Return the certificate in the content of its file. Raise ValueError with the reason if the gateway cannot use it."""
-        checksum = re.search(rb"SHA-256: (\w*)(.*)", content, re.DOTALL)  # release 0.5 wrote no checksum
-        try:
-            key = serialization.load_pem_private_key(content, None)
-            leaf = x509.load_pem_x509_certificates(content)[0]
-            names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-            is_intact = leaf.public_key() == key.public_key() and content.rstrip().endswith(b"END CERTIFICATE-----")
-        except (ValueError, TypeError, UnsupportedAlgorithm, x509.ExtensionNotFound, x509.InvalidVersion):
-            is_intact = False
-        if not is_intact or (checksum and checksum[1] != _checksum(checksum[2])):
-            raise ValueError("the certificate or its key is damaged")
-        if self._domain not in names.get_values_for_type(x509.DNSName):
+        leaf, names = _decode_certificate(content)
+        if self._domain not in names:
             raise ValueError(f"the certificate is not for {self._domain}")
         start, end = leaf.not_valid_before_utc.timestamp(), leaf.not_valid_after_utc.timestamp()
         pem = leaf.public_bytes(serialization.Encoding.PEM)
@@ -136,16 +174,13 @@ class CertificateStore:
         if (content := read_private(self.order_file)) is None:
             return None
         try:
-            order = msgspec.json.decode(content, type=dict[str, PendingOrder]).get(self._history_key)
-            if order is not None:
-                serialization.load_pem_private_key(order.key, None)
-        except (ValueError, TypeError, UnsupportedAlgorithm):
+            return _decode_orders(content).get(self._history_key)
+        except ValueError:
             self._warn(f"{self.order_file} is damaged, so the node creates a new order")
             return None
-        return order
 
     def write_order(self, order: PendingOrder) -> None:
-        write_private(self.order_file, msgspec.json.encode({self._history_key: order}))
+        write_private(self.order_file, msgspec.json.encode({self._history_key: order}), decode=_decode_orders)
 
     def remove_order(self) -> None:
         with suppress(OSError):  # the next order replaces the file, or reports the error
@@ -157,12 +192,12 @@ class CertificateStore:
     def write_history(self, history: OrderHistory) -> None:
         others = [entry for entry in self._read_histories().items() if entry[0] != self._history_key]
         histories = dict([*others, (self._history_key, history)][-MAX_HISTORIES:])
-        write_private(self.history_file, msgspec.json.encode(histories))
+        write_private(self.history_file, msgspec.json.encode(histories), decode=_decode_histories)
 
     def _read_histories(self) -> dict[str, OrderHistory]:
         content = read_private(self.history_file)
         try:
-            return {} if content is None else msgspec.json.decode(content, type=dict[str, OrderHistory])
+            return {} if content is None else _decode_histories(content)
         except ValueError:  # includes DecodeError
             self._warn(f"{self.history_file} is damaged, so the next order may exceed a limit of the authority")
             return {}

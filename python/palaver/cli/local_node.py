@@ -90,13 +90,18 @@ def store_connection_info(
     function that must be called with the new certificate and token after each reload. That function writes on a thread.
     Entering and leaving the context block.
     """
+    from palaver.storage.documents import check_document, with_version
     from palaver.storage.private_file import write_private
 
     path = Path(directory) / CONNECTION_FILE
 
+    def decode(content: bytes) -> object:
+        check_document(path, content)
+        return json.loads(content)
+
     def write_info(certificate: str, token: str) -> None:
         info = {"pid": os.getpid(), "http": http, "adminToken": token, "certificate": certificate, "gateway": gateway}
-        write_private(path, json.dumps(info | {**read_details()}).encode())
+        write_private(path, json.dumps(with_version(info | {**read_details()})).encode(), decode=decode)
 
     def rewrite(certificate: str, token: str) -> None:
         try:
@@ -340,8 +345,12 @@ def _no_answer_reason(error: Exception) -> str:
 
 
 def _read_connection_info(path: Path) -> dict[str, Any]:
+    from palaver.storage.documents import check_document
+
     try:
-        info = json.loads(path.read_bytes())
+        content = path.read_bytes()
+        check_document(path, content)
+        info = json.loads(content)
     except PermissionError as error:
         raise NodeError(f"{path}: {error.strerror}; run the command as the user of the node (sudo -u …)") from None
     except (OSError, ValueError):

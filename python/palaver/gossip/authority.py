@@ -23,6 +23,7 @@ from palaver.gossip.invitation import MAX_TOKEN_CHARACTERS, Invitation, derive_w
 from palaver.gossip.notice import MAX_AUTHORITIES, AuthorityKeysUpdate, TicketRenewal, sign_notice
 from palaver.settings.cluster_rules import NAME_RULE, RECORD_BYTES, is_cluster_name
 from palaver.settings.groups import MAX_WORKERS
+from palaver.storage.documents import check_document, with_version
 from palaver.storage.private_file import lock_directory, read_private, write_private
 
 LEDGER_FILE: Final = "authority.json"
@@ -118,7 +119,7 @@ class Authority:
 
     @classmethod
     def open(cls, directory: Path) -> Authority:
-        """Load the authority in a directory. Raises SettingsError if there is none, or if it is damaged."""
+        """Load the authority in a directory. Raises SettingsError if it is missing or damaged, StartError if it is newer."""
         path = directory / LEDGER_FILE
         data = read_private(path, MAX_LEDGER_BYTES)
         if data is None:
@@ -126,6 +127,7 @@ class Authority:
                 f"{directory}: there is no authority; name the directory of your cluster's authority with --authority, or "
                 "create one for a new cluster with `palaver cluster init`"
             )
+        check_document(path, data)
         try:
             ledger = msgspec.json.decode(data, type=AuthorityState)
             _check_ids(ledger)
@@ -350,4 +352,4 @@ def _check_ids(ledger: AuthorityState) -> None:
 
 
 def _encode(ledger: AuthorityState) -> bytes:
-    return msgspec.json.format(msgspec.json.encode(ledger))
+    return msgspec.json.format(msgspec.json.encode(with_version(ledger)))

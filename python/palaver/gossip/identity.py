@@ -21,6 +21,7 @@ from palaver.gossip.invitation import Invitation, MissingInvitation, derive_work
 from palaver.settings.groups import ClusterSettings, Settings
 from palaver.settings.keys import CREDENTIALS as CREDENTIALS_PATH
 from palaver.settings.keys import public_key_error, was_invited
+from palaver.storage.documents import check_document, with_version
 from palaver.storage.private_file import read_private, write_private
 
 log = logging.getLogger(__name__)
@@ -96,17 +97,23 @@ class IdentityStore:
     def credentials(self) -> Credentials | None:
         """Return the stored credentials, or None.
 
-        Raises SettingsError, or its subclass DamagedCredentials for invalid content.
+        Raises SettingsError, or its subclass DamagedCredentials for invalid content, and StartError for a newer format.
         """
         path = self.directory / CREDENTIALS_FILE
         data = read_private(path)
         if data is None:
             return None
-        with suppress(msgspec.MsgspecError):
-            stored = msgspec.msgpack.decode(data, type=Credentials)
-            if not any(public_key_error(key.hex()) for key in stored.authorities):
-                return stored
-        raise DamagedCredentials(f"{path}: is damaged; start with an invitation again")
+        try:
+            return self._decode(data)
+        except ValueError:
+            raise DamagedCredentials(f"{path}: is damaged; start with an invitation again") from None
+
+    def _decode(self, data: bytes) -> Credentials:
+        check_document(self.directory / CREDENTIALS_FILE, data)
+        stored = msgspec.msgpack.decode(data, type=Credentials)
+        if any(public_key_error(key.hex()) for key in stored.authorities):
+            raise ValueError("the key of an authority is invalid")
+        return stored
 
     def invitation(self, text: str) -> Invitation | None:
         """Return the invitation from the setting `cluster.invitation`, or None if its file is gone but was used before.
@@ -121,7 +128,8 @@ class IdentityStore:
         return None
 
     def save(self, credentials: Credentials) -> None:
-        write_private(self.directory / CREDENTIALS_FILE, msgspec.msgpack.encode(credentials))
+        data = msgspec.msgpack.encode(with_version(credentials))
+        write_private(self.directory / CREDENTIALS_FILE, data, decode=self._decode)
 
     def adopt(self, invitation: Invitation) -> None:
         """Store the credentials from an invitation, unless newer ones are stored already.

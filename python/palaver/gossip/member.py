@@ -31,6 +31,7 @@ from palaver.observe import MetricsTracker, member_names
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.groups import ClusterSettings
 from palaver.storage.file_owner import explain_file_error
+from palaver.storage.unreadable import logging_set_aside
 from palaver.tasks import cancel_and_wait
 
 log = logging.getLogger(__name__)
@@ -126,7 +127,7 @@ class ClusterMember:
         lookup = await self._begin_lookup()
         bind = format_address((self.settings.host, self.settings.port))
         try:
-            await asyncio.to_thread(self.driver.start, bind, advertise=self._advertised_address(), seeds=[])
+            await asyncio.to_thread(self._start_driver, bind)
         except (OSError, CoreError) as error:
             lookup.cancel()
             await asyncio.to_thread(self.driver.close)
@@ -149,6 +150,10 @@ class ClusterMember:
         if self.bootstrap.entries and not (lookup.done() and lookup.result()):
             # The engine has no address to try, so it reports no problem.
             log.warning("no seed address can be resolved; the node is alone and keeps trying")
+
+    def _start_driver(self, bind: str) -> None:
+        with logging_set_aside(self._view_directory):
+            self.driver.start(bind, advertise=self._advertised_address(), seeds=[])
 
     async def _begin_lookup(self) -> asyncio.Task[Sequence[Address]]:
         """Return the task that resolves the seeds, once it is done or MAX_SEED_LOOKUP_SECONDS have passed."""

@@ -63,7 +63,7 @@ class SqliteDatabase:
         self._path = path
         self._last_error: str | None = None
         with self.reading():
-            self.database = open_database(path, one_thread=False)
+            self.database = open_database(path, one_thread=False, version=VERSION)
         with closing_on_error(self.database), self.reading():
             (state,) = self.database.execute("PRAGMA integrity_check(1)").fetchone()
             if state != "ok":

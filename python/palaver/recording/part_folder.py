@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import json
+import logging
 import secrets
 from contextlib import suppress
 from pathlib import Path
@@ -15,7 +17,11 @@ from palaver.forks import parent_only
 from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart
 from palaver.protocol.object_store import S3Store
 from palaver.recording.lifecycle import PartFiles
+from palaver.storage.documents import check_document, with_version
 from palaver.storage.files import write_atomically
+from palaver.storage.unreadable import NewerFormatError, set_aside_if_damaged
+
+log = logging.getLogger(__name__)
 
 STATUS_FILE: Final = "mix.json"
 PART_FILE: Final = ".part"
@@ -30,6 +36,16 @@ INDEX_FILE: Final = "recording.json"
 SCENES_FILE: Final = "scenes.jsonl"
 MEDIA_SUFFIXES: Final = (".webm", ".mkv")
 FOLDER_GONE: Final = "the recording's folder has been removed"
+
+
+def check_format(folder: Path) -> None:
+    """Raise OSError if a newer release has written the status or the index. Their versions cover the folder's other files."""
+    for path in (folder / STATUS_FILE, folder / INDEX_FILE):
+        try:
+            with suppress(OSError):  # the reader of the file reports the error
+                check_document(path, path.read_bytes())
+        except NewerFormatError as error:
+            raise OSError(errno.ENOTSUP, str(error)) from error
 
 
 def part_id(folder: Path) -> str:
@@ -50,25 +66,43 @@ def accept(folder: Path, mix: Mix) -> str:
 
 
 def write_store(folder: Path, store: S3Store) -> None:
+    set_aside_if_damaged(folder / STORE_FILE, msgspec.json.Decoder(S3Store).decode)
     write_atomically(folder / STORE_FILE, msgspec.json.encode(store), mode=0o600)
 
 
 def read_store(folder: Path) -> S3Store | None:
-    with suppress(FileNotFoundError):
+    """Return the store of the recording's request, if it has one. Raise OSError, also for a damaged file."""
+    try:
         return msgspec.json.decode((folder / STORE_FILE).read_bytes(), type=S3Store)
-    return None
+    except FileNotFoundError:
+        return None
+    except ValueError as error:
+        raise OSError(errno.EBADMSG, f"{folder / STORE_FILE} is damaged: {error}") from error
 
 
 def write_status(folder: Path, mix: Mix) -> None:
+    check_format(folder)
+    set_aside_if_damaged(folder / STATUS_FILE, _decode_status)
     if mix.is_final:
         (folder / UNRELEASED_FILE).touch()
-    write_atomically(folder / STATUS_FILE, msgspec.json.format(msgspec.json.encode(mix), indent=2) + b"\n", mode=0o644)
+    content = msgspec.json.format(msgspec.json.encode(with_version(mix)), indent=2)
+    write_atomically(folder / STATUS_FILE, content + b"\n", mode=0o644)
 
 
 def read_status(folder: Path) -> Mix | None:
-    with suppress(OSError, msgspec.DecodeError):
-        return msgspec.json.decode((folder / STATUS_FILE).read_bytes(), type=Mix)
+    """Return the status of a recording, or None if it is missing, damaged or of a newer format."""
+    with suppress(OSError, ValueError):
+        return _load_status(folder)
     return None
+
+
+def _load_status(folder: Path) -> Mix:
+    check_format(folder)
+    return _decode_status((folder / STATUS_FILE).read_bytes())
+
+
+def _decode_status(content: bytes) -> Mix:
+    return msgspec.json.decode(content, type=Mix)
 
 
 def read_statuses(root: Path, max_finished: int) -> list[Mix]:
@@ -77,8 +111,12 @@ def read_statuses(root: Path, max_finished: int) -> list[Mix]:
     finished: list[Mix] = []
     with suppress(OSError):  # RecorderManager reports a folder that cannot be used
         for file in sorted(root.glob(f"*/{STATUS_FILE}"), reverse=True):
-            mix = read_status(file.parent)
-            if mix is None or mix.id != file.parent.name:  # a renamed folder is no longer the node's
+            try:
+                mix = _load_status(file.parent)
+            except (OSError, ValueError) as error:
+                log.warning("a recording is skipped, and its files are kept: %s cannot be used: %s", file, error)
+                continue
+            if mix.id != file.parent.name:  # a renamed folder is no longer the node's
                 continue
             if not mix.is_final:
                 unfinished.append(mix)
@@ -154,8 +192,10 @@ def write_receipt(folder: Path, draft: Path, path: Path) -> None:
 
 def discard_unstored_mix(folder: Path) -> None:
     """Delete the mix that the receipt names, for a part whose status names no mix. Raise OSError."""
-    with suppress(FileNotFoundError, NotADirectoryError, msgspec.DecodeError):
-        path, size, modified = msgspec.json.decode((folder / RECEIPT_FILE).read_bytes(), type=tuple[str, int, int])
+    decode = msgspec.json.Decoder(tuple[str, int, int]).decode
+    set_aside_if_damaged(folder / RECEIPT_FILE, decode)
+    with suppress(FileNotFoundError, NotADirectoryError):
+        path, size, modified = decode((folder / RECEIPT_FILE).read_bytes())
         stat = Path(path).stat()
         # An empty file reserves the name. Any other file belongs to a recording that has taken the name since.
         if not stat.st_size or (stat.st_size, stat.st_mtime_ns) == (size, modified):

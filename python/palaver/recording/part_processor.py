@@ -26,7 +26,7 @@ from palaver.protocol.object_store import S3Store
 from palaver.recording import part_folder
 from palaver.recording.lifecycle import Cause, StepFailed
 from palaver.recording.recording_result import MAX_MISSING, NEVER_BEGAN, part_spans
-from palaver.recording.upload import UploadJob, UploadResult
+from palaver.recording.upload import UploadJob, UploadResult, read_progress
 from palaver.recording.upload_scheduler import UPLOAD_WAITS, UploadScheduler
 from palaver.settings import LiveSettings
 
@@ -131,6 +131,7 @@ class PartProcessor:
     async def upload(self, mix: Mix, part: RecordingPart, folder: Path, report: Callable[[str], None]) -> None:
         """Upload a part if it has a store. `report` gets the cause of each failed attempt. Raise StepFailed or OSError."""
         requested = await asyncio.to_thread(part_folder.read_store, folder)
+        await asyncio.to_thread(read_progress, folder)  # logs a damaged file, because the uploader's process has no log
 
         def note(failure: UploadResult) -> None:
             part.objects = failure.objects

@@ -23,6 +23,9 @@ from msgspec import Struct
 from palaver.client.recording import RecordingError
 from palaver.protocol.mixes import LOCK_FILE, RESERVED_BYTES
 from palaver.recording.media_file import MediaFile
+from palaver.recording.part_folder import check_format
+from palaver.storage.documents import with_version
+from palaver.storage.unreadable import set_aside
 
 INDEX: Final = "recording.json"
 SCENES: Final = "scenes.jsonl"
@@ -84,7 +87,8 @@ class RecordingIndex(Struct, rename="camel"):
 
 
 def read_index(folder: Path) -> RecordingIndex:
-    """Return the index of a recording. Raise OSError or msgspec.DecodeError (a ValueError)."""
+    """Return the index of a recording. Raise OSError, also for a newer format, or msgspec.DecodeError (a ValueError)."""
+    check_format(folder)
     return msgspec.json.decode((folder / INDEX).read_bytes(), type=RecordingIndex)
 
 
@@ -214,14 +218,17 @@ class RecordingFolder:
         temporary = self.path / f".{INDEX}"
         with _lock(self.path):
             self._merge_stored_index()
-            temporary.write_bytes(msgspec.json.format(msgspec.json.encode(self.index), indent=2) + b"\n")
+            temporary.write_bytes(msgspec.json.format(msgspec.json.encode(with_version(self.index)), indent=2) + b"\n")
             temporary.replace(self.path / INDEX)
 
     def _merge_stored_index(self) -> None:
         """Merge the index on disk into the index in memory, to keep the entries of other recorders in the same folder."""
         try:
             stored = read_index(self.path)
-        except (FileNotFoundError, msgspec.DecodeError):
+        except FileNotFoundError:
+            return
+        except ValueError as error:
+            set_aside(self.path / INDEX, error)
             return
         own = [entry for entry, _ in self._open_files]
         own_names = {entry.file for entry in own}

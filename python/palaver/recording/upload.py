@@ -26,6 +26,7 @@ from palaver.protocol.mixes import RecordedObject
 from palaver.protocol.object_store import S3Store
 from palaver.recording import store_errors
 from palaver.storage.files import write_atomically
+from palaver.storage.unreadable import set_aside_if_damaged
 
 PROGRESS_FILE: Final = ".upload.json"
 CHUNK_BYTES: Final = 8 << 20
@@ -86,15 +87,22 @@ class _FileProgress(Struct):
     """Whether the store has rejected the condition that the key is free."""
 
 
+def read_progress(folder: Path) -> dict[str, _FileProgress]:
+    """Return the progress of a recording's uploads. A damaged file is set aside, so the uploads start anew. Raise OSError."""
+    decode = msgspec.json.Decoder(dict[str, _FileProgress]).decode
+    set_aside_if_damaged(folder / PROGRESS_FILE, decode)
+    with suppress(FileNotFoundError):
+        return decode((folder / PROGRESS_FILE).read_bytes())
+    return {}
+
+
 class Uploader:
     """One attempt at a job. Only one may run for a folder at a time."""
 
     def __init__(self, job: UploadJob, client: Any) -> None:
         self._store, self._client = job.store, client
         self._path = Path(job.folder, PROGRESS_FILE)
-        self._progress: dict[str, _FileProgress] = {}
-        with suppress(FileNotFoundError, msgspec.DecodeError):
-            self._progress = msgspec.json.decode(self._path.read_bytes(), type=dict[str, _FileProgress])
+        self._progress = read_progress(Path(job.folder))
 
     def upload(self, path: Path, key: str, fallback_key: str = "") -> RecordedObject:
         """Upload what the store lacks of a file. Raise OSError, or an exception of botocore.

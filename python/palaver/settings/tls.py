@@ -176,7 +176,9 @@ def self_signed_certificate(directory: Path, hosts: Sequence[str], now: datetime
     wanted = list(map(_general_name, hosts))
     path = directory / CERTIFICATE_FILE
     if not _is_reusable(path, wanted, now):
-        write_private(path, _create_certificate(wanted, now))
+        from cryptography import x509
+
+        write_private(path, _create_certificate(wanted, now), decode=x509.load_pem_x509_certificate)
     return path
 
 

@@ -1,1 +1,1 @@
-"""Files of a node's state directory: SQLite databases, files with secrets, and their permission errors."""
+"""Files of a node's state directory: SQLite databases, files with secrets, format versions, and unreadable files."""

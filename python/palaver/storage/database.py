@@ -10,16 +10,18 @@ from pathlib import Path
 from typing import Final
 
 from palaver.errors import StartError
+from palaver.storage.unreadable import NewerFormatError, check_version
 
 LOCKED_SECONDS: Final = 2.0
 """Time that a statement waits for a write lock of another process, in seconds. Workers hold it for milliseconds."""
 
 
-def open_database(path: Path | None, *, one_thread: bool = True) -> sqlite3.Connection:
+def open_database(path: Path | None, *, one_thread: bool = True, version: int | None = None) -> sqlite3.Connection:
     """Open or create a database (mode 0600) with its directory. Without a path, the database is in memory.
 
     Uses a WAL journal and synchronous FULL. Callers must use BEGIN and COMMIT, and create tables without STRICT, which needs
-    SQLite 3.37. Raises OSError, sqlite3.Error, and StartError if the file needs a newer SQLite.
+    SQLite 3.37. Raises OSError, sqlite3.Error, and StartError if the file needs a newer SQLite, or if its format
+    (PRAGMA user_version) is newer than `version`.
     """
     if path is not None:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -28,10 +30,15 @@ def open_database(path: Path | None, *, one_thread: bool = True) -> sqlite3.Conn
         path or ":memory:", isolation_level=None, timeout=LOCKED_SECONDS, check_same_thread=one_thread
     )
     try:
+        if path is not None and version is not None:
+            check_version(path, database.execute("PRAGMA user_version").fetchone()[0], version)
         database.execute("PRAGMA journal_mode=WAL")
         database.execute("PRAGMA synchronous=FULL")
         # This query makes SQLite parse all table definitions, so a file that needs a newer SQLite fails here.
         database.execute("SELECT count(*) FROM sqlite_master").fetchone()
+    except NewerFormatError:
+        database.close()
+        raise
     except UnicodeDecodeError as error:  # the message of SQLite quotes a damaged table definition
         database.close()
         raise sqlite3.DatabaseError(error.object.decode(errors="replace")) from error

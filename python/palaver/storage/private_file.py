@@ -5,7 +5,7 @@ from __future__ import annotations
 import fcntl
 import logging
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
@@ -14,6 +14,7 @@ from palaver.errors import SettingsError
 from palaver.forks import parent_only
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.files import write_atomically
+from palaver.storage.unreadable import set_aside_if_damaged
 
 _log = logging.getLogger("palaver.private_file")  # operators may filter on this name
 
@@ -21,15 +22,19 @@ MAX_BYTES: Final = 1 << 20
 """Default size limit of a file with secrets, in bytes. Keys and credentials need a few hundred."""
 
 
-def write_private(path: Path, data: bytes, bound: int = MAX_BYTES) -> None:
+def write_private(
+    path: Path, data: bytes, bound: int = MAX_BYTES, *, decode: Callable[[bytes], object] | None = None
+) -> None:
     """Replace a file atomically, with mode 0600, and create its directory with mode 0700 if necessary.
 
     Writes to a temporary file, then uses fsync, rename, and fsync of the directory. Raises SettingsError and changes nothing if
-    this fails or if the data is larger than `bound`.
+    this fails or if the data is larger than `bound`. An existing file for which `decode` raises ValueError is set aside first.
     """
     _check_size(path, data, bound)
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if decode is not None:
+            set_aside_if_damaged(path, decode)
         write_atomically(path, data)
     except OSError as error:
         raise SettingsError(f"{path}: cannot be written: {explain_file_error(path, error)}") from error

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import logging
 import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
 from typing import Final
@@ -39,4 +41,34 @@ def set_aside(path: Path, reason: object) -> None:
     for suffix in (*SQLITE_SUFFIXES, ""):
         if os.path.lexists(file := f"{path}{suffix}"):
             os.rename(file, f"{kept}{suffix}")
-    log.warning("%s is damaged (%s), and is kept as %s", path, reason, kept.name)
+    _log_kept(path, kept, reason)
+
+
+def set_aside_if_damaged(path: Path, decode: Callable[[bytes], object]) -> None:
+    """Set a file aside if it may not be read, or if `decode` raises ValueError for its content. Raise OSError."""
+    try:
+        if path.is_file():
+            decode(path.read_bytes())
+    except (PermissionError, ValueError) as error:
+        set_aside(path, error)
+
+
+@contextmanager
+def logging_set_aside(directory: Path | None) -> Iterator[None]:
+    """Log the files that the native core sets aside in a directory during the block, because the core has no logger."""
+
+    def list_kept() -> set[Path]:
+        with suppress(OSError):  # the core reports an unusable directory
+            return set(directory.glob("*.corrupt-*") if directory else ())
+        return set()
+
+    earlier = list_kept()
+    try:
+        yield
+    finally:
+        for kept in sorted(list_kept() - earlier):
+            _log_kept(kept.with_suffix(""), kept, "a checksum is wrong")
+
+
+def _log_kept(path: Path, kept: Path, reason: object) -> None:
+    log.warning("%s is damaged or unreadable (%s), and is kept as %s", path, reason, kept.name)

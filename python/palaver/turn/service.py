@@ -5,7 +5,6 @@
 | URLs, addresses and key of a TURN server | its node | all members | `NodeStatus.turn` |
 | addresses of a media engine | its node | all members | `NodeStatus.engine_addresses` |
 | a revocation | the room's owner | all members | a replicated record |
-| a revocation, and all of them over a new link | each member | members of release 0.6 | `TurnRevocations` |
 
 A node without a server of its own issues credentials for those of the others.
 """
@@ -18,7 +17,7 @@ import logging
 import secrets
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -35,10 +34,12 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.settings.addresses import host_addresses, split_host_and_port, url_host
 from palaver.sharing.clients.remote_clients import RemoteClient
-from palaver.sharing.wire import TURN_RECORDS, NodeStatus, TurnKey, TurnRevocation, TurnRevocations, TurnStatus
+from palaver.sharing.wire import NodeStatus, TurnKey, TurnRevocation, TurnStatus
 from palaver.signaling.record_kinds import TURN_REVOCATION_KIND
 from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
+from palaver.storage.documents import check_document, with_version
 from palaver.storage.private_file import read_private, write_private
+from palaver.storage.unreadable import set_aside
 from palaver.turn.addresses import (
     CLIENT_HOST,
     Address,
@@ -57,8 +58,6 @@ STATE_FILE: Final = "turn.state"
 MAX_STATE_BYTES: Final = 4 << 20
 LOST_NODE_SECONDS: Final = 60.0
 """Time for which packets still go to a node without a link, in seconds. Its event loop may be blocked while its threads run."""
-MAX_SENT_REVOCATIONS: Final = 16_384
-"""Number of revocations that a member of release 0.6 keeps."""
 MAX_FORMER_ADDRESSES: Final = 64
 MAX_DEPARTED: Final = 16_384
 """Number of identities whose recent rooms are remembered after they have left, for a later ban."""
@@ -96,16 +95,19 @@ class TurnService:
         live: LiveSettings,
         sessions: SessionManager,
         gateway: ClientGateway,
-        send: Callable[[NodeIncarnation, TurnRevocations], None],
+        send: object = None,
         store: ReplicatedEntryStore | None = None,
     ) -> None:
-        """Create the service. Without the node's `store`, revocations are neither stored nor replicated."""
+        """Create the service. Without the node's `store`, revocations are neither stored nor replicated.
+
+        `send` is never called, because all members read revocations from the store. Programs of earlier releases pass it.
+        """
         self.server: LocalTurnServer | None = None
         self.status: TurnStatus | None = None
         """Description of this node's server for the other members, as of the latest `update`."""
         self.is_drained = False
         """Whether a drain has ended all allocations, so that the server refuses new ones."""
-        self._live, self._sessions, self._gateway, self._send = live, sessions, gateway, send
+        self._live, self._sessions, self._gateway = live, sessions, gateway
         self._store = ReplicatedEntryStore(None, live, time.time) if store is None else store
         self._store.subscribe(TURN_REVOCATION_KIND, self._on_revocation)
         self._credentials = TurnCredentials(self._store)
@@ -116,8 +118,6 @@ class TurnService:
         """URLs and addresses of this machine's UDP port, which may belong to another worker."""
         self._bound: list[Address] = []
         self._engines: dict[Address, Address] = {}
-        self._earlier_members: set[NodeIncarnation] = set()
-        """Members whose release does not read revocations from its records."""
         self._saved_revocations: list[TurnRevocation] = []
         self._departed: OrderedDict[str, tuple[str, ...]] = OrderedDict()
         """Rooms that each identity has left with valid credentials, oldest departure first."""
@@ -218,12 +218,10 @@ class TurnService:
             self._revoke(room.id, None)
 
     def _revoke(self, room: str, identity: str | None) -> None:
-        revocation = self._credentials.revoke(room, identity, time.time(), self._live.media.turn_ttl_seconds)
-        for member in self._earlier_members:
-            self._send(member, TurnRevocations([revocation]))
+        self._credentials.revoke(room, identity, time.time(), self._live.media.turn_ttl_seconds)
 
     def add_revocations(self, revocations: Iterable[TurnRevocation]) -> None:
-        """Record revocations of release 0.6, which ends the allocations that they cover and refuses their credentials."""
+        """Record revocations that release 0.6 has saved. Their allocations end, and their credentials are refused."""
         self._store.apply_replicated(map(entry_of, revocations))
 
     def _on_revocation(self, entry: VersionedEntry) -> None:
@@ -248,12 +246,6 @@ class TurnService:
     ) -> None:
         """Apply the current settings and members. `engine` are this node's media addresses, and `public` its public IPs."""
         self._members = {member.incarnation: member for member in members}
-        announced = (member for member in members if member.status.features)
-        earlier = {member.incarnation for member in announced if TURN_RECORDS not in member.status.features}
-        newcomers, self._earlier_members = earlier - self._earlier_members, earlier
-        if newcomers and (revocations := self._credentials.list_revocations(time.time())):
-            for member in newcomers:
-                self._send(member, TurnRevocations(revocations[-MAX_SENT_REVOCATIONS:]))
         self.add_keys(member.status for member in members)
         if (server := self.server) is None:
             return
@@ -292,8 +284,7 @@ class TurnService:
         engines: dict[Address, Address] = {}
         servers: dict[str, Address] = {}
         for node, _ in self._recent.values():
-            # Releases 0.3 and 0.4 announce their addresses only for pipes.
-            addresses = parse_addresses(node.status.engine_addresses or node.status.pipe_addresses)
+            addresses = parse_addresses(node.status.engine_addresses)
             is_local = node.is_on_this_host
             engines |= route_to_local_engine(addresses) if is_local else route_to_remote(addresses, node.gossip_host)
             if (turn := node.status.turn) is None:
@@ -353,19 +344,27 @@ class TurnService:
         self._saving = asyncio.get_running_loop().run_in_executor(None, _write_state, self._file, state)
 
     def _load(self) -> _SavedState | None:
+        """Return the saved state, or None if it is missing or damaged. Raise StartError for a newer format."""
+        if (file := self._file) is None:
+            return None
         try:
-            data = None if self._file is None else read_private(self._file, MAX_STATE_BYTES)
-            return None if data is None else msgspec.msgpack.decode(data, type=_SavedState)
-        except (SettingsError, msgspec.DecodeError) as error:
-            log.warning(
-                "TURN credentials from before this start are refused: %s", error, extra={"file": str(self._file)}
-            )
+            if (data := read_private(file, MAX_STATE_BYTES)) is None:
+                return None
+            check_document(file, data)
+            return msgspec.msgpack.decode(data, type=_SavedState)
+        except (SettingsError, msgspec.DecodeError, UnicodeDecodeError) as error:
+            log.warning("TURN credentials from before this start are refused: %s", error, extra={"file": str(file)})
+            try:
+                set_aside(file, error)
+            except OSError as failure:
+                log.warning("the key of the TURN server will be lost at a restart: %s", failure)
+                self._file = None
             return None
 
 
 def _write_state(file: Path, state: _SavedState) -> None:
     try:
-        write_private(file, msgspec.msgpack.encode(state), MAX_STATE_BYTES)
+        write_private(file, msgspec.msgpack.encode(with_version(state)), MAX_STATE_BYTES)
     except SettingsError as error:
         log.warning("the key of the TURN server will be lost at a restart: %s", error)
 

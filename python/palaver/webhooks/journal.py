@@ -26,6 +26,8 @@ from palaver.webhooks.event_encoder import JournalRecord
 
 log = logging.getLogger(__name__)
 
+VERSION: Final = 1
+"""Version of the file format (PRAGMA user_version). Releases up to 0.7 write the same format with the number 0."""
 SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS events (number INTEGER PRIMARY KEY, life TEXT NOT NULL, created REAL NOT NULL,
                                    body BLOB NOT NULL);
@@ -56,7 +58,7 @@ def has_pending(path: Path) -> bool:
     if not path.exists():
         return False
     try:
-        with closing(open_database(path)) as database:
+        with closing(open_database(path, version=VERSION)) as database:
             return database.execute("SELECT 1 FROM pending LIMIT 1").fetchone() is not None
     except (OSError, sqlite3.Error, StartError) as error:
         log.warning("events of a former worker cannot be read: %s", error, extra={"file": str(path)})
@@ -75,9 +77,11 @@ class Journal:
         self._urls = tuple(dict.fromkeys(urls))
         self._keep = keep
         try:
-            self._database = open_database(path, one_thread=False)
+            self._database = open_database(path, one_thread=False, version=VERSION)
             with closing_on_error(self._database):
                 self._database.executescript(SCHEMA)
+                if self._database.execute("PRAGMA user_version").fetchone() != (VERSION,):
+                    self._database.execute(f"PRAGMA user_version = {VERSION}")
                 stored_urls = {url for (url,) in self._database.execute("SELECT DISTINCT url FROM pending")}
                 for url in stored_urls - set(self._urls):
                     self._database.execute("DELETE FROM pending WHERE url = ?", (url,))
