@@ -1,4 +1,7 @@
-"""State directories that an earlier release wrote open whole: `state-N/` has one of each format, write_state.py made them."""
+"""State directories that an earlier release wrote open whole: `state-N/` has one of each format, write_state.py made them.
+
+`STORED_FILES` has a row for each kind of file, with what happens to one of a newer release and to a damaged one.
+"""
 
 from __future__ import annotations
 
@@ -6,27 +9,53 @@ import errno
 import json
 import shutil
 import socket
+import sqlite3
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+from fnmatch import fnmatch
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal, NamedTuple
+from unittest.mock import Mock
 
 import jwt
+import msgspec
 import pytest
 from typer.testing import CliRunner
 
+from compat import write_state
 from harness.cluster import ClusterNode, process_cluster
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
+from harness.settings import node_settings
 from harness.suites import for_release
-from harness.waiting import TIMEOUT_SECONDS, poll_until
+from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
+from palaver.certificates.manager import CertificateManager
+from palaver.certificates.schedule import OrderHistory
+from palaver.certificates.store import CertificateStore, PendingOrder, create_key, encode_key
 from palaver.cli.app import build_app
+from palaver.cli.local_node import running_nodes, store_connection_info
 from palaver.client import connect
+from palaver.errors import PalaverError, StartError
+from palaver.gossip.authority import Authority
+from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.ledger import SqliteLedger
+from palaver.links.nats.member import AuthorityNoticeReceiver
+from palaver.recording import part_folder
+from palaver.recording.recording_folder import RecordingFolder, read_index, read_scenes
+from palaver.recording.retention import sweep
+from palaver.recording.upload import read_progress
+from palaver.settings import ClusterSettings, RecordingSettings
+from palaver.settings.domain import SECRET_PATHS, read_or_create_secret
+from palaver.settings.keys import dev_keys
+from palaver.settings.tls import self_signed_certificate
 
 HERE = Path(__file__).parent
 FORMATS = sorted(HERE.glob("state-*"))
 FORMATS_WITH_PREPARED_ROOMS = [each for each in FORMATS if each.name not in ("state-1", "state-2")]
 FORMATS_WITH_VOTERS_LOG = [each for each in FORMATS if (each / "cluster").exists()]
+FORMATS_WITH_ALL_FILES = [each for each in FORMATS if (each / "files").exists()]
+GARBAGE = b"\xc1 is neither text, nor MessagePack, nor a database\n" * 20
 
 
 @pytest.fixture(params=FORMATS, ids=lambda each: each.name)
@@ -117,6 +146,7 @@ async def test_two_of_three_voters_continue_their_log_and_grant_leases(written: 
         assert cluster.start("b").view()["voters"] == ["a", "b", "c"]
         assert {node.name: node.node_id for node in cluster.alive} == expected["members"]
         assert [node.get("/v1/bans")["bans"] for node in cluster.alive] == [expected["bans"]] * 3
+        assert unlisted_files(tmp_path / "a" / "state") == []
 
 
 @pytest.mark.slow
@@ -131,3 +161,301 @@ def test_workers_come_back_as_who_they_were(written: Any, tmp_path: Path) -> Non
         workers = [ClusterNode(str(one["worker"]), running, one) for one in running.where["workers"]]
         assert [each.node_id for each in workers] == expected["members"]
         assert [each.get("/v1/bans")["bans"] for each in workers] == [expected["bans"]] * 2
+        assert unlisted_files(tmp_path / "state") == []
+
+
+# --- readers: each does with a state directory what the product does with some of its files ---
+
+
+def invitation_of(state: Path) -> str:
+    return json.loads((state.parent / "expected.json").read_text("utf-8"))["files"]["invitation"]
+
+
+async def run_node(state: Path) -> None:
+    async with running_node(
+        state_dir=str(state),
+        http={"admin_token": ADMIN_TOKEN},
+        cluster={"enabled": True, "host": "127.0.0.1", "invitation": invitation_of(state)},
+        turn={"enabled": True, "port": 0},
+    ):
+        addresses = state / "cluster/addresses"
+        await wait_until(lambda: addresses.exists() and addresses.read_bytes().startswith(b"127.0.0.1:"))
+
+
+async def publish_connection_info(state: Path) -> None:
+    with store_connection_info(str(state), "http://127.0.0.1:0", ADMIN_TOKEN):
+        pass
+
+
+async def read_secrets(state: Path) -> None:
+    dev_keys(state)
+    for name in SECRET_PATHS.values():
+        read_or_create_secret(state / "secrets" / name)
+
+
+async def invite_node(state: Path) -> None:
+    Authority.open(state / "authority").invite(name="b", ttl_seconds=60)
+
+
+async def read_nats_bans(state: Path) -> None:
+    keeper = NodeCredentialManager(ClusterSettings(invitation=invitation_of(state)), state / "cluster")
+    assert [*AuthorityNoticeReceiver(keeper, state / "cluster").bans] == [write_state.BANNED_NODE]
+
+
+async def prepare_lan_certificate(state: Path) -> None:
+    self_signed_certificate(state, [write_state.ACME.domain])
+
+
+async def renew_certificate(state: Path) -> None:
+    """Read and write the files as the start of a node and an order do, without a certificate authority."""
+    CertificateManager(node_settings(state_dir=str(state), acme=msgspec.structs.asdict(write_state.ACME)), None, Mock())
+    store = CertificateStore(state, write_state.ACME)
+    store.load_or_create_account_key()
+    store.write_history(OrderHistory())
+    store.write_order(store.read_order() or PendingOrder("", encode_key(create_key())))
+    store.write_certificate(store.encode_certificate((state / "lan.pem").read_bytes()))
+
+
+async def list_recordings(state: Path) -> None:
+    """Load the recordings as a node does at its start, and delete all that the node knows."""
+    part_folder.read_statuses(state / "recordings", 1)
+    sweep(RecordingSettings(folder=str(state / "recordings"), retention_seconds=0), float("inf"), 0)
+
+
+async def continue_recording(state: Path) -> None:
+    RecordingFolder(state / "recordings" / write_state.RECORDING, "demo", now=0.0).close()
+
+
+async def prepare_upload(state: Path) -> None:
+    folder = state / "recordings" / write_state.RECORDING
+    part_folder.read_store(folder)
+    read_progress(folder)
+    part_folder.discard_unstored_mix(folder)
+
+
+# --- changes that make a file look like one of a newer release ---
+
+
+def raise_user_version(file: Path) -> None:
+    with closing(sqlite3.connect(file)) as database:
+        database.execute("PRAGMA user_version = 99")
+
+
+def raise_version_field(file: Path) -> None:
+    """Leave only the version, because a newer format may have none of today's fields."""
+    file.write_bytes((msgspec.json if file.suffix == ".json" else msgspec.msgpack).encode({"formatVersion": 99}))
+
+
+def raise_version_byte(file: Path) -> None:
+    file.write_bytes(file.read_bytes()[:7] + bytes([99]) + bytes(64))
+
+
+class StoredFile(NamedTuple):
+    pattern: str
+    """Path below the state directory, or below that of a worker."""
+    read: Callable[[Path], Awaitable[None]] | None = None
+    """None for a file that has no content to decode, or whose standard format other tests cover."""
+    damaged: Literal["refused", "set aside", "skipped"] | None = None
+    make_newer: Callable[[Path], None] | None = None
+    """None if the format has no room for a version, so that a new format needs a new name."""
+
+
+STORED_FILES = [
+    StoredFile("rulings.sqlite", run_node, "refused", raise_user_version),
+    StoredFile("events.sqlite", run_node, "refused", raise_user_version),
+    StoredFile("turn.state", run_node, "set aside", raise_version_field),
+    StoredFile("running.json", publish_connection_info, "set aside", raise_version_field),
+    StoredFile("devkey", read_secrets, "refused"),
+    StoredFile("secrets/*", read_secrets, "refused"),
+    StoredFile("lan.pem", prepare_lan_certificate, "set aside"),
+    StoredFile("requires-app"),
+    StoredFile("twin-seen"),
+    StoredFile("cluster/identity", run_node, "refused"),
+    StoredFile("cluster/credentials", run_node, "set aside", raise_version_field),
+    StoredFile("cluster/addresses", run_node, "set aside"),
+    StoredFile("cluster/nats-bans", read_nats_bans, "refused"),
+    StoredFile("cluster/consensus.sqlite", run_node, "set aside", raise_user_version),
+    StoredFile("cluster/view/incarnation", run_node, "refused"),
+    StoredFile("cluster/view/membership.log", run_node, "set aside", raise_version_byte),
+    StoredFile("cluster/view/state", run_node, "set aside", raise_version_byte),
+    StoredFile("cluster/view/state.previous", run_node, "set aside", raise_version_byte),
+    StoredFile("authority/authority.json", invite_node, "refused", raise_version_field),
+    StoredFile("authority/*.key", invite_node, "refused"),
+    StoredFile("acme/account.pem", renew_certificate, "set aside"),
+    StoredFile("acme/certificate.pem", renew_certificate, "set aside"),
+    StoredFile("acme/challenge.pem"),
+    StoredFile("acme/order.json", renew_certificate, "set aside", raise_version_field),
+    StoredFile("acme/orders.json", renew_certificate, "set aside", raise_version_field),
+    StoredFile("recordings/*/mix.json", list_recordings, "skipped", raise_version_field),
+    StoredFile("recordings/*/recording.json", continue_recording, "refused", raise_version_field),
+    StoredFile("recordings/*/.store.json", prepare_upload, "refused"),
+    StoredFile("recordings/*/.upload.json", prepare_upload, "set aside"),
+    StoredFile("recordings/*/.mixed", prepare_upload, "set aside"),
+    StoredFile("recordings/*/scenes.jsonl"),
+    StoredFile("recordings/*/.part"),
+    StoredFile("recordings/*/.unreleased"),
+    StoredFile("recordings/*/*.webm"),
+]
+TRANSIENT_FILES = ("*lock", "*.sqlite-wal", "*.sqlite-shm", "*.sqlite-journal", "*.new", ".*.[0-9]*", "*/.*.[0-9]*")
+"""Patterns of locks, of the companions of databases, and of files that are being written under a temporary name."""
+FILES_OF_0_6 = ("voters", "machine-id")
+
+
+def unlisted_files(state: Path) -> list[str]:
+    """Return the files of a state directory that `STORED_FILES` lacks."""
+    patterns = (*(row.pattern for row in STORED_FILES), *TRANSIENT_FILES, *FILES_OF_0_6)
+    names = (str(file.relative_to(state)) for file in state.rglob("*") if file.is_file())
+    return [
+        name for name in names if not any(fnmatch(name, path) or fnmatch(name, f"node-*/{path}") for path in patterns)
+    ]
+
+
+def for_rows(rows: list[StoredFile]) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("row", rows, ids=lambda row: row.pattern)
+
+
+with_all_files = pytest.mark.parametrize("written", FORMATS_WITH_ALL_FILES, ids=lambda each: each.name, indirect=True)
+with_latest_files = pytest.mark.parametrize("written", FORMATS_WITH_ALL_FILES[-1:], ids=["latest"], indirect=True)
+
+
+@pytest.fixture
+def state(written: Any, tmp_path: Path) -> Path:
+    """State directory with all kinds of files. The node has no earlier address, at which it would look for a twin."""
+    (tmp_path / "files/cluster/addresses").write_bytes(b"")
+    return tmp_path / "files"
+
+
+def file_of(row: StoredFile, state: Path) -> Path:
+    return min(state.glob(row.pattern))
+
+
+async def refusal_of(row: StoredFile, state: Path, caplog: pytest.LogCaptureFixture) -> str:
+    """Run the reader of a file that it cannot use, and return what the operator is told."""
+    assert row.read is not None
+    if row.damaged == "skipped":
+        await row.read(state)
+        return caplog.text
+    with pytest.raises((PalaverError, OSError)) as refusal:
+        await row.read(state)
+    return str(refusal.value)
+
+
+@with_all_files
+async def test_every_kind_of_file_has_a_fixture_that_opens(
+    written: Any, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    state = tmp_path / "files"
+    assert [row.pattern for row in STORED_FILES if not any(state.glob(row.pattern))] == []
+    recording = state / "recordings" / write_state.RECORDING
+    assert [mix.id for mix in part_folder.read_statuses(recording.parent, 1)] == [recording.name]
+    assert [entry.identity for entry in read_index(recording).files] == ["ada"]
+    assert [stream.identity for scene in read_scenes(recording) for stream in scene.streams] == ["ada"]
+    assert [progress.is_complete for progress in read_progress(recording).values()] == [True]
+
+    host, _, port = (state / "cluster/addresses").read_text().strip().rpartition(":")
+    with socket.socket() as earlier_address:  # refuses the node's search for a twin
+        poll_until(lambda: try_bind(earlier_address, (host, int(port))))
+        readers = {row.read: None for row in STORED_FILES if row.read not in (None, list_recordings)}
+        for read in readers:
+            await read(state)
+    assert [*state.rglob("*.corrupt-*")] == []
+    assert "damaged" not in caplog.text
+
+
+@with_latest_files
+@for_rows([row for row in STORED_FILES if row.make_newer])
+async def test_file_of_a_newer_release_is_refused_and_unchanged(
+    row: StoredFile, state: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    row.make_newer(file := file_of(row, state))
+    content = file.read_bytes()
+    refusal = await refusal_of(row, state, caplog)
+    assert str(file) in refusal
+    assert "written by a newer release of palaver (format 99," in refusal
+    assert file.read_bytes() == content
+
+
+@with_latest_files
+@for_rows([row for row in STORED_FILES if row.damaged])
+async def test_damaged_file_is_kept_and_reported(
+    row: StoredFile, state: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    file = file_of(row, state)
+    file.write_bytes(GARBAGE)
+    file.with_name(f"{file.name}-wal").unlink(missing_ok=True)  # SQLite would read the pages from there
+    if row.damaged == "set aside":
+        earlier = file.with_name(f"{file.name}.corrupt-1")
+        earlier.write_bytes(b"earlier damage")
+        await row.read(state)
+        assert file.with_name(f"{file.name}.corrupt-2").read_bytes() == GARBAGE
+        assert earlier.read_bytes() == b"earlier damage"
+        assert any(str(file) in line and f"kept as {file.name}.corrupt-2" in line for line in caplog.messages)
+    else:
+        refusal = await refusal_of(row, state, caplog)
+        assert str(file.parent) in refusal
+        assert file.name in refusal
+        assert file.read_bytes() == GARBAGE
+
+
+@with_latest_files
+async def test_flipped_version_byte_of_a_file_with_a_checksum_counts_as_damage(state: Path) -> None:
+    for name in ("state", "membership.log"):
+        content = (file := state / "cluster/view" / name).read_bytes()
+        file.write_bytes(content[:7] + bytes([3]) + content[8:])
+    await run_node(state)
+    assert sorted(file.name for file in state.rglob("*.corrupt-1")) == ["membership.log.corrupt-1", "state.corrupt-1"]
+
+
+@with_latest_files
+@pytest.mark.parametrize("name", ["mix.json", "recording.json"])
+async def test_recording_of_a_newer_release_is_neither_changed_nor_deleted(state: Path, name: str) -> None:
+    folder = state / "recordings" / write_state.RECORDING
+    mix, file = part_folder.read_status(folder), folder / name
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"formatVersion": 2}))
+    contents = {file: file.read_bytes() for file in folder.iterdir()}
+    await list_recordings(state)
+    with pytest.raises(OSError, match="newer release"):
+        part_folder.write_status(folder, mix)
+    assert {file: file.read_bytes() for file in folder.iterdir()} == contents
+
+
+@with_latest_files
+def test_running_recorder_and_node_set_aside_the_damaged_files_that_they_replace(state: Path) -> None:
+    folder = state / "recordings" / write_state.RECORDING
+    mix, store = part_folder.read_status(folder), part_folder.read_store(folder)
+    names = ("recording.json", "mix.json", ".store.json")
+    with closing(RecordingFolder(folder, "demo", now=0.0)) as recorder:
+        for name in names:
+            (folder / name).write_bytes(GARBAGE)
+        recorder.save(1.0)
+    part_folder.write_status(folder, mix)
+    part_folder.write_store(folder, store)
+    assert [(folder / f"{name}.corrupt-1").read_bytes() for name in names] == [GARBAGE] * 3
+    assert (part_folder.read_status(folder), part_folder.read_store(folder)) == (mix, store)
+
+
+@with_latest_files
+def test_commands_refuse_the_connection_info_of_a_newer_node(state: Path) -> None:
+    raise_version_field(state / "running.json")
+    with pytest.raises(StartError, match="newer release"):
+        list(running_nodes(state))
+
+
+@pytest.mark.slow
+def test_this_release_writes_only_listed_files_and_stores_their_versions(tmp_path: Path) -> None:
+    write_state.files(state := tmp_path / "files")
+    assert unlisted_files(state) == []
+    for row in STORED_FILES:
+        file = file_of(row, state)
+        if row.make_newer is raise_user_version:
+            with closing(sqlite3.connect(file)) as database:
+                assert database.execute("PRAGMA user_version").fetchone()[0] >= 1, file
+        elif row.make_newer is raise_version_field and file.parent.name != "acme":  # 0.7 allows no field in those
+            assert b"formatVersion" in file.read_bytes(), file
+
+
+def test_manual_lists_every_stored_file() -> None:
+    manual = (HERE.parents[1] / "docs/operations.md").read_text("utf-8")
+    table = "".join(line for line in manual.splitlines() if line.startswith("| `"))
+    names = [row.pattern.removesuffix("*").removeprefix("recordings/*/") for row in STORED_FILES]
+    assert [name for name in names if f"`{name}`" not in table] == []

@@ -1,7 +1,8 @@
 """Writes a small state directory as an operator's node leaves it, and what must be found in it.
 
 `PYTHONPATH=…/python:tests python tests/compat/write_state.py FOLDER` does so with that path's palaver. `state-1/` beside this
-file is what the first release wrote; test_state.py opens a copy.
+file is what the first release wrote; test_state.py opens a copy. Further arguments select parts of `PARTS`, to add them to an
+existing folder.
 """
 
 from __future__ import annotations
@@ -14,16 +15,35 @@ import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
+from unittest.mock import Mock
 
 from harness.cluster import ClusterNode, kill_together, process_cluster
 from harness.command import palaver
 from harness.operator import ADMIN_TOKEN
 from harness.process import serving_process
 from harness.waiting import poll_until
+from palaver.certificates.schedule import OrderHistory
+from palaver.certificates.store import CertificateStore, PendingOrder, create_key, encode_key
 from palaver.client import connect
+from palaver.core import MembershipTable, StateStore
+from palaver.gossip.authority import Authority
+from palaver.gossip.credential_keeper import NodeCredentialManager
+from palaver.links.nats.member import AuthorityNoticeReceiver
+from palaver.protocol.mixes import Mix, Mp4Options
+from palaver.protocol.object_store import S3Store
+from palaver.recording import part_folder
+from palaver.recording.recording_folder import LiveStream, RecordingFolder
+from palaver.recording.upload import Uploader, UploadJob
+from palaver.settings import AcmeSettings, ClusterSettings
+from palaver.settings.domain import SECRET_PATHS, read_or_create_secret
+from palaver.settings.tls import self_signed_certificate
+from palaver.storage.private_file import write_private
 
 ALWAYS = "36500d"
 """A ticket ends when the machine of this test will have gone; a shorter one would end the test."""
+ACME = AcmeSettings(domain="calls.example.test", directory="https://acme.example.test/directory")
+BANNED_NODE = "ab" * 16
+RECORDING = "20270102-120000-demo"
 
 
 async def _meet(node: ClusterNode) -> None:
@@ -111,10 +131,80 @@ def cluster(folder: Path) -> dict[str, Any]:
     return expected
 
 
-def write(folder: Path) -> None:
-    expected = {each.__name__: each(folder / each.__name__) for each in (node, workers, cluster)}
-    (folder / "expected.json").write_text(json.dumps(expected, indent=1, ensure_ascii=False) + "\n")
+def files(folder: Path) -> dict[str, Any]:
+    """Write the state of a lone node with one of each kind of file, and a recording in its folder `recordings`.
+
+    Files that would need a certificate authority, NATS, an object store or a huge cluster come from the release's own writers.
+    """
+    with TemporaryDirectory() as place:
+        state = Path(place) / "state"
+        palaver("token", "--state-dir", str(state), "--room", "demo", "--identity", "ada")
+        palaver("cluster", "init", "--name", "compat", "--state-dir", str(state))
+        invitation = palaver("cluster", "invite", "--state-dir", str(state), "--ttl", ALWAYS, "--name", "a").strip()
+        settings = (
+            f"[cluster]\nenabled = true\nhost = '127.0.0.2'\nport = 0\ninvitation = '{invitation}'\n"
+            f"[turn]\nenabled = true\nport = 0\n[http]\nadmin_token = '{ADMIN_TOKEN}'\n"
+        )
+        with serving_process(Path(place), settings):
+            poll_until(lambda: (state / "turn.state").exists() and (state / "cluster/addresses").exists())
+            connection_info = (state / "running.json").read_bytes()
+        _left(state, folder)
+    write_private(folder / "running.json", connection_info)  # a node that is killed leaves this file
+    for marker in ("requires-app", "twin-seen"):
+        (folder / marker).touch()
+    for name in SECRET_PATHS.values():
+        read_or_create_secret(folder / "secrets" / name)
+    _write_certificates(folder)
+    _write_cluster_files(folder, invitation)
+    _write_recording(folder / "recordings" / RECORDING)
+    return {"invitation": invitation}
+
+
+def _write_certificates(state: Path) -> None:
+    key_and_chain = self_signed_certificate(state, [ACME.domain]).read_bytes()
+    store = CertificateStore(state, ACME)
+    store.load_or_create_account_key()
+    write_private(store.certificate_file, store.encode_certificate(key_and_chain))
+    write_private(store.challenge_file, key_and_chain)
+    store.write_order(PendingOrder("https://acme.example.test/order/1", encode_key(create_key())))
+    store.write_history(OrderHistory().with_order(time.time()))
+
+
+def _write_cluster_files(state: Path, invitation: str) -> None:
+    keeper = NodeCredentialManager(ClusterSettings(invitation=invitation), state / "cluster")
+    AuthorityNoticeReceiver(keeper, state / "cluster").apply(Authority.open(state / "authority").ban(BANNED_NODE))
+    view = StateStore(state / "cluster/view")
+    for _ in ("state.previous", "state"):
+        view.save_membership(MembershipTable(keeper.keys.node_id))
+    view.close()
+
+
+def _write_recording(folder: Path) -> None:
+    recorder = RecordingFolder(folder, "demo", now=0.0)
+    media = recorder.open_file("ada", "Ada", ["camera", "microphone"], 0.0, "", (0, 0), "s1")
+    recorder.add_scene(0.0, [LiveStream("s1", "ada", "Ada", "camera", has_video=False)])
+    media.close()
+    recorder.index.ended = "stopped"
+    recorder.save(1.0)
+    recorder.close()
+    now, store = time.time(), S3Store("bucket", endpoint="https://s3.example.test", access_key="key", secret="secret")
+    mix = Mix(folder.name, "demo", 1, "grid", Mp4Options(), "failed", started=now, updated=now, ended=now)
+    part_folder.accept(folder, mix)
+    part_folder.write_store(folder, store)
+    part_folder.write_receipt(folder, media.path, Path("/nonexistent/room.mp4"))
+    client = Mock(generate_presigned_url=lambda *_: f"{store.endpoint}/bucket/ada.webm")
+    Uploader(UploadJob(store, str(folder), {}), client).upload(media.path, "ada.webm")
+
+
+PARTS = {part.__name__: part for part in (node, workers, cluster, files)}
+
+
+def write(folder: Path, *parts: str) -> None:
+    file = folder / "expected.json"
+    expected = json.loads(file.read_text()) if parts else {}
+    expected |= {name: PARTS[name](folder / name) for name in parts or PARTS}
+    file.write_text(json.dumps(expected, indent=1, ensure_ascii=False) + "\n")
 
 
 if __name__ == "__main__":
-    write(Path(sys.argv[1]))
+    write(Path(sys.argv[1]), *sys.argv[2:])

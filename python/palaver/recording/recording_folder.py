@@ -127,8 +127,10 @@ class RecordingFolder:
             self.index = read_index(path)
         except FileNotFoundError:
             self.index = RecordingIndex(room, started)
-        except (OSError, msgspec.DecodeError) as error:
+        except OSError as error:
             raise RecordingError(f"{path} cannot be used for a recording: {error}") from error
+        except ValueError as error:
+            raise RecordingError(f"{path} cannot be used for a recording: {INDEX} is damaged: {error}") from error
         if self.index.room != room:
             raise RecordingError(f"{path} contains a recording of room {self.index.room}: choose another directory")
         self.was_interrupted = bool(self.index.files) and not self.index.ended
