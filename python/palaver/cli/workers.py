@@ -40,6 +40,8 @@ from palaver.timeouts import timeout_after
 
 log = logging.getLogger(__name__)
 
+WORKER_LISTS: Final = 7
+"""Number of lists in the value of --worker since release 0.7. A later release may append more."""
 MIN_RESTART_SECONDS: Final = 0.5
 """Initial delay before a crashed worker is restarted, in seconds. Doubles with each crash until a worker runs stably."""
 MAX_RESTART_SECONDS: Final = 30.0
@@ -404,11 +406,15 @@ def _worker_argument(worker: Worker, ticket_secrets: Sequence[int]) -> str:
 
 
 def parse_worker(text: str) -> Worker:
-    """Decode the value of --worker, which `_worker_argument` has encoded."""
+    """Decode the value of --worker, which `_worker_argument` has encoded. Raise StartError if the supervisor is too old."""
     number, port, *lists = text.split(":")
-    own, side, *more = (tuple(map(int, filter(None, numbers.split(",")))) for numbers in lists)
-    # Supervisors of earlier releases send fewer lists.
-    gossip, inboxes, listeners, shared, secrets = (*more, (), (), (), (), ())[:5]
+    if (
+        len(lists) < WORKER_LISTS
+    ):  # this worker would share the port with the other workers, but refuse to share their rooms
+        raise StartError("the supervisor runs a release before 0.7, whose files were replaced: restart the whole node")
+    own, side, gossip, inboxes, listeners, shared, secrets = (
+        tuple(map(int, filter(None, numbers.split(",")))) for numbers in lists[:WORKER_LISTS]
+    )
     return Worker(
         int(number),
         int(port),
