@@ -24,7 +24,7 @@ from harness.settings import node_settings
 from harness.suites import seeds
 from palaver.links.port import NodeIncarnation
 from palaver.rooms.room import Room
-from palaver.sharing import census, wire
+from palaver.sharing import census
 from palaver.sharing.replica.replica_store import Replica
 
 ROOMS = [f"room {number}" for number in range(12)]
@@ -224,12 +224,6 @@ class History(Cluster):
             for room in filter(node.router.ownership.owns, rooms):
                 node.router.ownership.closed(room)
 
-    def downgrade(self) -> None:
-        roster = self.random_node().router.roster
-        roster.set_status(features=wire.FEATURES - {wire.CENSUS})
-        self.run_clients(0.5)
-        roster.set_status(features=wire.FEATURES)
-
     def restart(self) -> None:
         name, with_machine = self.random_node().name, self.rng.random() < 0.3
         self.forget_recent_closings()
@@ -303,7 +297,6 @@ class History(Cluster):
             self.move_quiet_rooms: 2,
             self.race_for_new_names: 2,
             self.pause: 2,
-            self.downgrade: 1,
             self.stall: 1,
             self.split: 1,
             self.form_chain: 1,

@@ -10,6 +10,7 @@ import pytest
 from harness.nodes import Cluster
 from harness.settings import node_settings
 from palaver.links.indirect import IndirectLinks
+from palaver.rooms.event_ids import EventIdAllocator
 from palaver.rooms.room import DepartedPeers, Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import local_rooms, wire
@@ -99,9 +100,9 @@ def the_owner_is_killed_as_soon_as_it_has_another_successor() -> None:
 
 
 def three_sides_go_on_from_one_owner() -> None:
-    """Run without slots, as beside an earlier release, so that two sides use the same numbers."""
+    """Run without slots, so that two sides use the same numbers."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(NodeRoster, "id_slot", None)
+        patch.setattr(EventIdAllocator, "slot", property(lambda ids: None, lambda ids, slot: None), raising=False)
         for seed in range(3):
             talks.history(seed, talks.cut_twice)
 

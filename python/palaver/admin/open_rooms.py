@@ -78,7 +78,7 @@ class OpenRoomsApi:
 
     async def _moving_rooms(self, node: NodeRef | None) -> set[str]:
         reply = decode_response(await self._ask(node, AdminRequest("listMovingRooms", {}, {})), RoomNames)
-        return set() if reply is None else set(reply.names)  # releases before 0.7 lack the operation
+        return set() if reply is None else set(reply.names)
 
     async def _ask(self, node: NodeRef | None, request: AdminRequest) -> AdminResponse:
         if node is None or self._nodes is None:

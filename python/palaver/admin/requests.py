@@ -26,8 +26,8 @@ T = TypeVar("T")
 MAX_RESPONSE_BYTES: Final = 2 << 20
 """Maximum size of a reply to another node, in bytes. Half of the maximum message size of a link."""
 CALLER_PREFIX: Final = "caller:"
-"""Prefix of the operation in a forwarded request that has a caller. A node of an earlier release ignores the field `caller`, and
-would act as the operator. With the prefix, that node finds no such operation and refuses the request."""
+"""Prefix of the operation in a forwarded request that has a caller. Release 0.7 sends it. A node that is too old to know the
+field `caller`, and is not refused yet, finds no such operation instead of acting as the operator."""
 
 
 class AdminRequest(Struct, frozen=True):

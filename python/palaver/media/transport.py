@@ -62,7 +62,7 @@ class Transport:
         self.lock = asyncio.Lock()
         self.connection: MediaConnection | None = None
         self.identity = handle.peer
-        """Identity of the participant. The peer id stands in for it if the room's owner runs a release before 0.5."""
+        """Identity of the participant. The peer id stands in for it until the room's owner has sent the identity."""
         self.address = ""
         """IP address of the participant's signaling connection, or an empty string."""
         self.closed = False

@@ -27,7 +27,7 @@ class SharedPort:
         """Listeners of the absent workers, by their numbers."""
 
     def listen(self, number: int) -> list[socket.socket]:
-        """Return new sockets for the listeners of a worker. The list is empty with a supervisor of release 0.5 or earlier."""
+        """Return new sockets for the listeners of a worker."""
         listeners = []
         for descriptor in self._worker.shared_sockets[number - 1 :: len(self._worker.own_ports) or 1]:
             listener = socket.socket(fileno=socket.dup(descriptor))

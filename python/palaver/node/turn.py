@@ -9,11 +9,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from palaver.cluster import ClusterMember
-from palaver.links.port import NodeIncarnation
 from palaver.node.membership import machines_of
 from palaver.protocol.types import IceServer
 from palaver.settings.addresses import can_bind
-from palaver.sharing import wire
 
 if TYPE_CHECKING:
     from palaver.core._native import TurnStats
@@ -50,9 +48,8 @@ class TurnDriver:
             self._update()
 
     def join_cluster(self) -> None:
-        """Receive the keys and revocations of other nodes. Must be called in the turn in which the rooms' router starts."""
+        """Receive the keys of other nodes. Must be called in the turn in which the rooms' router starts."""
         assert self._rooms is not None, "only a node in a cluster has a router"
-        self._rooms.router.on_turn_revocations = self._add_revocations
         self._rooms.router.on_status_change = self._accept_keys
         self._node.plane.streams.turn_server = self._find_ice_server
         self._update()
@@ -66,10 +63,6 @@ class TurnDriver:
             self._update_service()  # a member has come or gone since the last tick
         return None if self._service is None else self._service.ice_server(room, identity, client)
 
-    def _add_revocations(self, revocations: list[wire.TurnRevocation]) -> None:
-        if not self._is_closed:
-            self._require_service().add_revocations(revocations)
-
     def _accept_keys(self) -> None:
         """Accept the members' keys without waiting for a tick, because a client may already have credentials of a member."""
         if self._service is not None and self._rooms is not None and not self._is_closed:
@@ -80,13 +73,8 @@ class TurnDriver:
             from palaver.turn import TurnService
 
             node = self._node
-            self._service = TurnService(node.live, node.plane.sessions, node.gateway, self._send, node.plane.register)
+            self._service = TurnService(node.live, node.plane.sessions, node.gateway, store=node.plane.register)
         return self._service
-
-    def _send(self, member: NodeIncarnation, message: wire.TurnRevocations) -> None:
-        assert self._rooms is not None, "only a node in a cluster has members"
-        if member in self._rooms.router.client_links:
-            wire.send(self._rooms.router.links, member, message)
 
     @property
     def _engine(self) -> tuple[str, ...]:

@@ -90,15 +90,13 @@ class WorkerAnnouncement(Struct, frozen=True, tag="Hello", array_like=True):
     member: NodeIncarnation
     is_answer: bool
     accepts_steered: bool = False
-    """Whether the worker understands `SteeredSockets`. During an upgrade, a restarted worker is newer than the rest."""
+    """Always true, like `accepts_tls`. A worker of release 0.7 otherwise sends no `SteeredSockets`."""
     drain: DrainReport | None = None
-    """State of the worker's drain; None from release 0.3 and earlier."""
     accepts_tls: bool = False
-    """Whether the worker starts TLS on `SteeredSockets` if its gateway has a certificate."""
     tls_format: int = 0
     """Format of the TLS states that the worker can continue; 0 if there is none."""
     accepts_rings: bool = False
-    """Whether the worker understands `RingOffer`."""
+    """Whether the worker has links that can use a `RingOffer`."""
     crowded_rooms: frozenset[str] = frozenset()
     """Rooms of the worker whose clients should stay at the workers that have accepted them."""
 
@@ -244,7 +242,7 @@ class WorkerHandoff:
     ) -> bool:
         """Pass a new socket to the worker `owner_of(room)`. Return False if the socket must stay with this worker."""
         worker = self._workers.get(owner_of(room))
-        if worker is None or not worker.accepts_steered or room in worker.crowded_rooms:
+        if worker is None or room in worker.crowded_rooms:
             return False
         if tls is not None and worker.tls_format != TLS_STATE_FORMAT:
             return False
@@ -253,9 +251,7 @@ class WorkerHandoff:
 
     def divert(self, serving: Callable[[], Container[str]], client: socket.socket, peer: str) -> bool:
         """Pass an unread socket to any worker whose node id is in `serving()`. Return False if there is no such worker."""
-        workers = [
-            worker for member, worker in self._workers.items() if worker.accepts_tls and member.node in serving()
-        ]
+        workers = [worker for member, worker in self._workers.items() if member.node in serving()]
         if workers:
             self._queue_steered(random.choice(workers), _SteeredSocket(client, peer))
         return bool(workers)

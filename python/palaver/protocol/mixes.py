@@ -50,7 +50,7 @@ Pixels = Annotated[int, Meta(ge=MIN_PIXELS, le=MAX_PIXELS, multiple_of=2)]
 class Mp4Options(Result, forbid_unknown_fields=True):
     """Name and encoding of the mix of a recording."""
 
-    # Nodes of release 0.3 reject a replica with an unknown field here, so further options are fields of `Mix`.
+    # Nodes of the previous release reject a replica with an unknown field here, so further options are fields of `Mix`.
 
     file: Annotated[
         str,

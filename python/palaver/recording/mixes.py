@@ -412,7 +412,7 @@ class MixManager:
     def _own_part(self, recording: _Recording) -> RecordingPart:
         """Return a copy of the entry of this node's part, or a new entry if the status has none."""
         mix, now = recording.mix, time.time()
-        # An owner of release 0.3.0 forgets the list, and a second part with the number 1 would overwrite the first in the store.
+        # A status of release 0.3.0 has no parts, and a second part with the number 1 would overwrite the first in the store.
         number = max(len(mix.parts), mix.state != "starting") + 1
         new = RecordingPart(recording.part, number, self.cluster.name, "pending", now, 0.0)
         return next((copy(part) for part in mix.parts if part.id == recording.part), new)

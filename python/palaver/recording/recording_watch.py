@@ -104,7 +104,6 @@ class RecordingWatch:
             log.warning("a recording has a problem", extra=details)
         if (status := copy(recording.status)) is not None:
             status.problem = problem
-        # Neither this event nor that for moderators is replicated, because a node of release 0.3.0 could not take them over.
         self._sessions.observe(
             RoomChangeEvent("recording_problem", room.id, 0, reason=problem, details=status, is_independent=True)
         )
@@ -136,4 +135,4 @@ def _worked_at(room: Room, now: float) -> float:
     recorder = room.find_participant(recording.requested_id)
     if recorder is None or recorder.session.sink is None:
         return -math.inf
-    return recording.reports.get(recorder.peer, ("", now))[1]  # a recorder of release 0.3.0 sends no reports
+    return recording.reports.get(recorder.peer, ("", now))[1]  # a recorder that has just joined has sent no report

@@ -32,7 +32,7 @@ class ChatRules(Struct, frozen=True):
 
     mode: ChatMode = "participants"
     mode_changed_at: float = 0.0
-    """Time of the last change of `mode` in the open room, in seconds since the Unix epoch. For merges with release 0.5."""
+    """Time of the last change of `mode`, in seconds since the Unix epoch. Only in rooms that releases up to 0.6 have saved."""
     deletions: list[Deletion] = []
     """Tombstones of deleted messages, for copies in the event log, at disconnected clients, and beyond a partition."""
 

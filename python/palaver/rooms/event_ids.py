@@ -27,7 +27,7 @@ class EventIdAllocator:
 
     def __init__(self, wall: Callable[[], float]) -> None:
         self.slot: int | None = None
-        """Number below SLOTS that no member has. None before the first link, and beside releases before 0.6."""
+        """Number below SLOTS that no member has. None before the first link."""
         self._wall = wall
         self._generations: dict[int, int] = {}
         """Generation of the last block that was handed out, by the room's epoch."""
@@ -48,7 +48,7 @@ class EventIdAllocator:
 
 
 def fencing_floor(epoch: int, seq: int) -> int:
-    """Return the number that a room's next fencing token must exceed, as releases before 0.6 expect.
+    """Return the number that a room's next fencing token must exceed.
 
     The numbers of later generations do not count: tokens would overtake the clock, and so the epoch of the room's next opening.
     """

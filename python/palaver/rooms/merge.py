@@ -30,10 +30,8 @@ from palaver.rooms.replica import (
     fields,
     messages_after,
 )
-from palaver.rooms.rights import OWNER_ENABLED_SOURCES, RANK, RoleAssignment
+from palaver.rooms.rights import OWNER_ENABLED_SOURCES
 from palaver.rooms.room import LeaseTable, Room
-from palaver.rooms.rule_values import RECORDING
-from palaver.rooms.rules.earlier_releases import complete_table
 from palaver.rooms.session import REJOINED
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.standings import RETURN_SECONDS, Standings
@@ -71,14 +69,7 @@ def merge_rooms(
     whose media differ between the copies. Size limits do not apply, so that nobody has to leave.
     """
     common_seq = last_common_seq(room.term_history, remote.room.term_history)
-    merger = _RoomMerger(
-        room,
-        manager,
-        RoomRestorer(room, manager, clock_offset),
-        common_seq,
-        _sent_messages(room),
-        remote.decisions is None,
-    )
+    merger = _RoomMerger(room, manager, RoomRestorer(room, manager, clock_offset), common_seq, _sent_messages(room))
     manager.raise_epoch(remote.room.epoch)
     room.version = max(room.version, remote.room.version) + 1
     incarnation = remote.room.incarnation
@@ -131,13 +122,13 @@ def merge_rooms(
 
 def merge_decisions(room: Room, remote: Snapshot, manager: SessionManager) -> None:
     """Give a room the decisions of another copy, with the promotions and admissions that belong to them."""
-    table, theirs = complete_table(remote), Standings({**remote.room.standings.by_identity})
+    table, theirs = remote.decisions.table, Standings({**remote.room.standings.by_identity})
     for record in remote.participants:  # a standing does not expire while its identity is in the room
         if (standing := theirs.by_identity.get(record.identity)) is not None:
             theirs.by_identity[record.identity] = replace(standing, until=manager.wall() + RETURN_SECONDS)
-    room.rules.merge_standings(theirs, table, {} if remote.decisions else remote.departed)
+    room.rules.merge_standings(theirs, table)
     room.rules.merge(table, remote)
-    for peer, profile in remote.decisions.of_absent.items() if remote.decisions else ():
+    for peer, profile in remote.decisions.of_absent.items():
         if peer in room.participants:
             room.rules.merge(profile, remote, room.participants[peer])
 
@@ -165,20 +156,14 @@ class _RoomMerger(Struct, frozen=True):
     """Last sequence number of the event log that both sides of the partition have in common."""
     known_messages: frozenset[str]
     """Ids of the chat messages that the local participants have already received."""
-    is_without_history: bool
-    """Whether the remote copy is of release 0.5 or earlier, so that only its state shows what was decided."""
 
     # --- recording, jobs and participants ---
 
     def merge_recording(self, remote: Snapshot) -> None:
-        """Adopt the files that the remote copy knows of the local recording, or its stop by release 0.5 or earlier."""
-        room, status = self.room, remote.room.recording_status or remote.room.mix
-        recorder = room.find_participant(room.recording.requested_id)
+        """Adopt the files that the remote copy knows of the local recording."""
+        room, status = self.room, remote.room.recording_status
         if status is not None and room.recording.status is not None and status.id == room.recording.requested_id:
             room.recording.merge_parts(room.recording.status, status.parts)
-        elif self.is_without_history and recorder is not None and remote.departed.get(recorder.peer) == "kicked":
-            room.recording.request("")
-            room.rules.decide({RECORDING: None}, "", by=None)
 
     def merge_jobs(self, remote: Snapshot) -> None:
         """Adopt the agent jobs of the remote copy, except for jobs that have ended in the local room."""
@@ -199,13 +184,9 @@ class _RoomMerger(Struct, frozen=True):
         if ("kick", record.peer, "") in room.rules.table:
             return None
         if existing is None:
-            return None if record.peer in room.departed.reasons else self._add_participant(record, record.role)
+            return None if record.peer in room.departed.reasons else self._add_participant(record)
         if existing.identity in room.jobs and existing.session.sink is not None:
             return None  # Both sides may have had an agent for the same job.
-        role = min(existing.role, record.role, key=RANK.__getitem__) if self.is_without_history else None
-        if role is not None and role != existing.role:  # the merge must not repeat a local promotion
-            assigned = RoleAssignment.of(role, "", room.role_revocations.role_cutoff(record.identity))
-            room.rules.decide({("role", record.identity, ""): assigned}, "", by=None)
         remote, local = record.session, existing.session
         remote_connected_at = remote.connected_at + self.restorer.clock_offset
         is_newer = local.connected_at >= remote_connected_at
@@ -217,19 +198,17 @@ class _RoomMerger(Struct, frozen=True):
             if existing.peer == record.peer:  # the client may repeat requests that the other side has handled
                 existing.reply_cache.merge(self._read_participant(record).reply_cache)
                 room.mark_changed(existing.peer)
-            self._merge_role(existing, role)
             return None
         if existing.peer != record.peer:
             self.manager.replace_session(existing, is_own=remote.previous_ticket == REJOINED + local.ticket)
-            return self._add_participant(record, role or record.role)
+            return self._add_participant(record)
         self._update_participant(existing, record)
-        self._merge_role(existing, role)
         if record.is_unlisted:
             room.return_to_audience(existing)
         return existing
 
-    def _merge_role(self, participant: Participant, role: Role | None) -> None:
-        if role is not None and self.room.set_role(participant, role, by=EXTERNAL_ACTOR) and role == "observer":
+    def _merge_role(self, participant: Participant, role: Role) -> None:
+        if self.room.set_role(participant, role, by=EXTERNAL_ACTOR) and role == "observer":
             self.room.return_to_audience(participant)
 
     def _read_participant(self, record: ParticipantRecord) -> Participant:
@@ -238,12 +217,11 @@ class _RoomMerger(Struct, frozen=True):
         participant.session.room = participant.session.participant = None  # avoids a reference cycle
         return participant
 
-    def _add_participant(self, record: ParticipantRecord, role: Role) -> Participant:
+    def _add_participant(self, record: ParticipantRecord) -> Participant:
         room = self.room
         participant = self.restorer.restore_participant(record)
         session = participant.session
         session.joined_seq = session.seq_seen = session.seq_done = self.common_seq
-        participant.role = role
         room.cancel_timer("empty")
         room.add(participant)
         if session.suspended_shown:
@@ -373,9 +351,11 @@ class _RoomMerger(Struct, frozen=True):
             and not is_unreplicated(history, last_seq)
         }
         logged = {message.id for _, message, _ in sent}
+        resent: dict[str, tuple[Message, int]] = {}
         for message in retained:  # first, because the log has the newer messages
             if message.id not in delivered and message.id not in logged:
-                room.messages.send(_as_delayed(message))
+                delayed = _as_delayed(message)
+                resent[message.id] = delayed, room.messages.send(delayed)
         # A stalled node may have accepted a request long after its repetition. The sender's next messages must not seem older.
         local_times = {message.id: message.first_at or message.at for message in room.messages.logged()}
         earliest: dict[str, int] = {}
@@ -387,11 +367,13 @@ class _RoomMerger(Struct, frozen=True):
                 to = frozenset({record.to}) if isinstance(record.to, str) else record.to
                 if informed := {peer for peer, last_seq in received.items() if last_seq >= seq}:
                     to = (frozenset(room.participants) if to is None else to) - informed
-                room.messages.send(_as_delayed(message, earliest.get(message.identity, 0)), to)
+                delayed = _as_delayed(message, earliest.get(message.identity, 0))
+                resent[message.id] = delayed, room.messages.send(delayed, to)
         local = {message.id for message in room.messages.retained.messages.values()}
         for message in retained:
             if message.id not in local:
-                room.messages.retain(message, self.manager.settings.limits)
+                # The other copy's `seq` may belong to another epoch, so the history gets the event of this copy.
+                room.messages.retain(*resent.get(message.id, (message, 0)), self.manager.settings.limits)
 
     def _retained_by_other_side(
         self, remote: Snapshot, sent: list[tuple[int, Message, EventRecord]] | None

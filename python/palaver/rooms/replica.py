@@ -42,8 +42,6 @@ from palaver.rooms.peer_to_peer import FilteredSdp, Key, PeerConnection, Reopeni
 from palaver.rooms.rights import ClaimOverrides, Claims, Grants, ModeratorMutes, RoleDemotions
 from palaver.rooms.room import KnockThrottle, LeaseTable, LeaveReason, Room, RoomTimer
 from palaver.rooms.rule_values import PreparedRoomSettings, RoomLock
-from palaver.rooms.rules.earlier_releases import complete_table, record_fields
-from palaver.rooms.rules.room_rules import RuleViews
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession, State
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.speakers import SpeakerTracker
@@ -118,7 +116,7 @@ class ProducerRecord(Record, frozen=True):
     creation_number: int
     encrypted: bool = False
     encrypted_allow: frozenset[str] | None = None
-    """Allow-list of an encrypted producer, whose `allow` is empty in the record. Releases 0.3 and 0.4 read the list here."""
+    """Allow-list of an encrypted producer, whose `allow` is empty in the record. Release 0.7 reads the list here."""
     codec: str = ""
     backup_codec: str = ""
     backup_mid: str | None = None
@@ -201,8 +199,8 @@ class ParticipantRecord(Record, frozen=True):
     traits: dict[str, str] = {}
     data_client: DataClient | None = None
     media_session: bytes = b""
-    media_at: str | None = None
-    """Id of the participant's media node. None in records of release 0.2, where all use `RoomRecord.media_at`."""
+    media_at: str = ""
+    """Id of the participant's media node."""
     is_listed_for_chat: bool = False
     decisions: Table | None = None
 
@@ -232,7 +230,7 @@ class EventRecord(Record, frozen=True):
 class RoomRecord(Record, frozen=True):
     """Replicated properties of a room, without its participants and events.
 
-    The fields of RULE_FIELDS repeat the room's rules for earlier releases. A successor of this release gets them empty.
+    The fields of UNUSED_FIELDS keep their places, because fields are encoded by position. The rules are in the DecisionsRecord.
     """
 
     id: str
@@ -256,11 +254,9 @@ class RoomRecord(Record, frozen=True):
     plan: PreparedRoomSettings | None = None
     recording: str = ""
     media_at: str = ""
-    """Id of the media node with the most participants."""
     jobs: dict[str, Job] = {}
     listed_peers: int | None = None
     mix: Mix | None = None
-    """Status of a recording with a mixed file, for nodes of release 0.3.0, which cannot decode any other."""
     recording_status: Mix | None = None
     recording_store: S3Store | None = None
     recording_problem: str = ""
@@ -269,7 +265,21 @@ class RoomRecord(Record, frozen=True):
     standings: Standings = field(default_factory=Standings)
 
 
-RULE_FIELDS: Final = record_fields(RuleViews(is_ordered=False))
+UNUSED_FIELDS: Final[dict[str, Any]] = {
+    "attributes": {},
+    "lock": None,
+    "mutes": ModeratorMutes(),
+    "role_revocations": RoleDemotions(),
+    "max_peers": None,
+    "plan": None,
+    "media_at": "",
+    "listed_peers": None,
+    "mix": None,
+    "chat_rules": ChatRules(),
+}
+"""Empty values for the fields of a RoomRecord that release 0.7 decodes, but does not need."""
+NO_STANDINGS: Final[dict[str, Any]] = {"standings": Standings(), "returning": {}}
+"""Empty values for the fields of a RoomRecord that a successor gets in the RulesRecord."""
 
 
 class RulesRecord(Record, frozen=True):
@@ -277,15 +287,14 @@ class RulesRecord(Record, frozen=True):
 
     clock_base: float
     is_ordered: bool
+    """Field that only release 0.7 reads."""
     standings: Standings
     returning: dict[str, float]
 
     def complete(self, room: RoomRecord, table: Table) -> tuple[RoomRecord, DecisionsRecord]:
-        """Return the records of a snapshot, which any release can read."""
-        rules = RuleViews(self.is_ordered)
-        rules.standings, rules.returning = self.standings, self.returning
-        rules.load(table)
-        return replace(room, **record_fields(rules)), DecisionsRecord(self.clock_base, table)
+        """Return the records of a snapshot."""
+        room = replace(room, standings=self.standings, returning=self.returning)
+        return room, DecisionsRecord(self.clock_base, table)
 
 
 class DecisionsRecord(Record, frozen=True):
@@ -305,16 +314,22 @@ class Snapshot(Record, frozen=True):
     old: int
     events: list[EventRecord]
     """Newest entries of the room's event log. The last one has the sequence number `seq`."""
-    departed: dict[str, str] = {}
+    departed: dict[str, str]
     """Leave reason of recently departed participants by peer id. Only used to merge rooms after a partition."""
-    messages: dict[int, Message] = {}
+    messages: dict[int, Message]
     """Retained chat messages by number."""
-    undelivered_events: dict[int, bytes] = {}
+    undelivered_events: dict[int, bytes]
     """Encoded webhook events that the room's owner had not delivered yet, by their number."""
-    decisions: DecisionsRecord | None = None
-    """None in a copy from a node of release 0.5 or earlier."""
+    decisions: DecisionsRecord
     last_epoch: int = 0
     """If not 0, only the decisions of this copy count, and only for a room whose epoch is not greater."""
+    message_seqs: dict[int, int] = {}
+    """`seq` of the event of each retained message, by the message's number."""
+
+    @classmethod
+    def of_decisions(cls, room: RoomRecord, decisions: DecisionsRecord, last_epoch: int) -> Snapshot:
+        """Return a snapshot without participants, events and messages."""
+        return cls(room, [], [], 0, 0, [], {}, {}, {}, decisions, last_epoch)
 
 
 def known_events(events: list[EventRecord]) -> list[EventRecord]:
@@ -351,11 +366,13 @@ def take_snapshot(room: Room) -> Snapshot:
         event_records(room, len(log)),
         room.departed.reasons,
         room.messages.retained.messages,
+        undelivered_events={},
         decisions=DecisionsRecord(room.rules.clock_base, room.rules.table, room.departed.decisions),
+        message_seqs=room.messages.retained.seqs,
     )
 
 
-def room_record(room: Room, *, with_rules: bool = True) -> RoomRecord:
+def room_record(room: Room, *, with_standings: bool = True) -> RoomRecord:
     deadlines = {kind: timer.when for kind, timer in room.timers.items()}
     return record_of(
         RoomRecord,
@@ -364,12 +381,11 @@ def room_record(room: Room, *, with_rules: bool = True) -> RoomRecord:
         closed=list(room.media.producers.closed),
         timer_deadlines=deadlines,
         recording=room.recording.requested_id,
-        mix=room.recording.mix,
         recording_status=room.recording.status,
         recording_store=room.recording.store,
         recording_problem=room.recording.problem,
-        media_at=room.media.media_at,
-        **({} if with_rules else RULE_FIELDS),
+        **UNUSED_FIELDS,
+        **({} if with_standings else NO_STANDINGS),
     )
 
 
@@ -447,21 +463,20 @@ def restore_in_steps(
     restorer = RoomRestorer(room, manager, clock_offset, fell_silent=fell_silent)
     room.version, room.call, room.jobs = record.version, record.call, record.jobs
     room.last_leave_reason = record.last_leave_reason
-    if snapshot.decisions is not None:
-        room.rules.clock_base = snapshot.decisions.clock_base - clock_offset
+    room.rules.clock_base = snapshot.decisions.clock_base - clock_offset
     room.rules.standings, room.rules.returning = record.standings, record.returning
-    room.rules.load(complete_table(snapshot, room.rules.time))
+    room.rules.load(snapshot.decisions.table)
     room.media.producers = ProducerRegistry(record.closed)
     room.term_history = add_takeover(record.term_history, manager.new_id("n"), snapshot.seq)
     room.log.gaps = replayable_gaps(room.term_history)
     room.log.old = max(snapshot.old, room.log.seq)
     for event in events:
         _append_event(event, room.log)
-    yield from restorer.restore_participants(participants, record.media_at)
+    yield from restorer.restore_participants(participants)
     yield from in_steps(snapshot.connections, restorer.restore_connection)
     manager.add_room(room)
     if record.recording:
-        manager.index.record(room, record.recording, record.recording_status or record.mix, record.recording_store)
+        manager.index.record(room, record.recording, record.recording_status, record.recording_store)
     room.recording.problem = record.recording_problem
     if record.jobs:
         manager.index.staffed[room.id] = room
@@ -474,7 +489,7 @@ def restore_in_steps(
     )
     room.speakers = record.speakers.after_takeover(room.opened_at, _latest_speakers(events), room.dispatcher.listed)
     room.leases = record.leases.shift_clock(clock_offset)
-    room.messages.retained = RetainedMessages(snapshot.messages)
+    room.messages.retained = RetainedMessages(snapshot.messages, snapshot.message_seqs)
     restorer.register_sessions()
     for kind, when in record.timer_deadlines.items():
         manager.room_timers.set(room, kind, when + clock_offset)
@@ -511,11 +526,8 @@ class RoomRestorer:
         self.manager = manager
         self.clock_offset = clock_offset
 
-    def restore_participants(self, records: Iterable[ParticipantRecord], media_at: str) -> Steps:
-        """Add participants with their media to a room that is not open yet. Their sessions keep the replicated state.
-
-        `media_at` is the media node for records that name none.
-        """
+    def restore_participants(self, records: Iterable[ParticipantRecord]) -> Steps:
+        """Add participants with their media to a room that is not open yet. Their sessions keep the replicated state."""
         room = self.room
         producers: dict[tuple[str, str], Producer] = {}
         consumers: list[tuple[Participant, ConsumerRecord]] = []
@@ -524,10 +536,7 @@ class RoomRestorer:
             participant = self.restore_participant(record)
             participant.session.state = record.session.state
             room.dispatcher.add(participant)
-            if record.media_at is not None:
-                room.media.restore_node(participant, record.media_at)
-            elif record.transports:
-                room.media.restore_node(participant, media_at)
+            room.media.restore_node(participant, record.media_at)
             for producer_record in record.producers:
                 producer = producer_record.restore(record.peer, record.identity)
                 producers[record.peer, producer.id] = participant.producers[producer.id] = producer

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable
 from typing import Final
 
 from msgspec import Struct
@@ -125,18 +125,14 @@ class Standings(Struct):
             if identity in self.by_identity and self.by_identity[identity].peer:
                 del self.by_identity[identity]
 
-    def merge(self, other: Standings, other_departed: Mapping[str, str]) -> None:
-        """Add the standings from the other side of a partition. Where the sides differ, the lesser rights apply.
-
-        `other_departed` has the peer ids that the other side has seen leave, if its release may record no withdrawals.
-        """
+    def merge(self, other: Standings) -> None:
+        """Add the standings from the other side of a partition. Where the sides differ, the lesser rights apply."""
         for identity in self.by_identity | other.by_identity:
             local, remote = self.by_identity.get(identity), other.by_identity.get(identity)
             if local is not None and remote is not None:
                 self.by_identity[identity] = _lesser(local, remote)
             elif (standing := local or remote) is not None:
-                is_unconfirmed = local is not None and standing.peer in other_departed
-                self.by_identity[identity] = Standing(standing.peer, standing.until) if is_unconfirmed else standing
+                self.by_identity[identity] = standing
 
     def trim(self, present: Container[str], now: float) -> None:
         """Drop expired standings and, beyond MAX_STANDINGS, the oldest. Promotions are dropped last.

@@ -1,7 +1,7 @@
 """Changes to the ICE candidates in a media node's SDP: addresses that are new since its start, and local ones for recorders.
 
 Behind NAT, the announced addresses may not work for the recorders of nodes. The room's owner marks a recorder's offer with a last
-line, which a media node of an earlier release ignores.
+line.
 """
 
 from __future__ import annotations

@@ -131,11 +131,10 @@ class RoomCensus:
     def set_view(self, members: frozenset[NodeIncarnation], weights: Mapping[str, int], may_own: bool) -> bool:
         """Discard the census and start a round if the view has changed. Return whether the view has changed."""
         # Without weights, every node is its own first member.
-        can_complete = may_own and weights and all(self.roster.supports(member, wire.CENSUS) for member in members)
+        can_complete = may_own and weights and all(map(self.roster.has_status, members))
         digest = _digest(members | {self.links.me}, weights) if can_complete else b""
-        statuses = self.roster.statuses.values()
-        self._uses_tally = len(members) > FEW_MEMBERS and all(wire.CENSUS_TALLY in node.features for node in statuses)
-        if digest and self._uses_tally:  # a tally needs the summaries of all members
+        self._uses_tally = len(members) > FEW_MEMBERS
+        if digest and self._uses_tally:  # release 0.7 agrees to a tally only with this suffix
             digest += b"+"
         if (members, digest) == (self._members, self._digest):
             return False
@@ -230,9 +229,8 @@ class RoomCensus:
     def _send_markers(self) -> None:
         self._round.is_announced, self._claims_to_all = True, 0
         marker = wire.encode(wire.CensusMarker(self._round.number, self._digest))
-        for member in self._members:
-            if self.roster.supports(member, wire.CENSUS):
-                self.links.send(member, marker)
+        for member in filter(self.roster.has_status, self._members):
+            self.links.send(member, marker)
 
     def _report_slice(self) -> None:
         current, me = self._round, self.links.me

@@ -98,7 +98,7 @@ class LocalRooms:
     def open_replica(self, replica: Replica, is_handover: bool) -> None:
         snapshot, reason = replica.snapshot(with_participants=False), self._takeover_reason(replica.owner)
         room, ids = snapshot.room.id, self.plane.sessions.event_ids
-        if not (is_handover or reason == "cut" or has_final_gap(snapshot.room.term_history) or ids.slot is None):
+        if not (is_handover or reason == "cut" or has_final_gap(snapshot.room.term_history)):
             # A proxy can close the links of an owner that keeps running.
             snapshot = with_gap(snapshot, self.links.me, ids, KEEPS_NUMBERS)
         if reason != "lost":  # The old owner is still running and delivers its events to observers itself.
@@ -235,13 +235,11 @@ class LocalRooms:
 
     def request_saves(self) -> None:
         """Ask for the rules of all rooms, so that this stopping node has them on its disk. Siblings share that disk."""
-        if self.roster.has_member_without(wire.RULES):  # such a node would not end the record when a room closes
-            return
         if self.roster.members:
             self.awaited_saves.add(self.links.me)
             self._save_rooms(partial(self.awaited_saves.discard, self.links.me))
         for member in sorted(self.roster.members):
-            if self.roster.supports(member, wire.RULES) and not self.is_sibling(member):
+            if self.roster.has_status(member) and not self.is_sibling(member):
                 self.awaited_saves.add(member)
                 wire.send(self.links, member, wire.SaveRoomsRequest())
 
@@ -294,11 +292,9 @@ class LocalRooms:
         ):
             self.replica_sender.begin_in_background(room)  # a failed move may have taken the replica to a worse place
             self.ownership.end_move(room)
-        elif self.roster.statuses[target.node].max_spare_sessions:
+        else:
             self._asked[room] = target, places
             wire.send(self.links, target, wire.PlacesRequest(room, places))
-        else:  # a release before 0.6, whose `spare_sessions` has to do
-            self._move(room, target, places)
 
     def handle_places_request(self, member: NodeIncarnation, request: wire.PlacesRequest) -> None:
         if self._reserved_for.get(room := request.room) == member:

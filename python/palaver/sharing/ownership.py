@@ -448,7 +448,7 @@ class Ownership:
         self.sessions.raise_epoch(reply.epoch)
         for room, known in reply.rooms.items():
             claim = self._claims.get(room)
-            if claim is None or reply.number not in (0, claim.number):
+            if claim is None or reply.number != claim.number:
                 continue
             if known.owner == member and not known.term:  # a rival claimant
                 self._yield_claim(room, member)

@@ -52,7 +52,7 @@ def takeover_candidates(nodes: Statuses, region: str) -> Candidates:
 
 def relocation_candidates(others: Statuses, region: str, sessions: int) -> Candidates:
     """Return the best nodes for a room that needs more places than its owner in `region` has. Each may hold `sessions` more."""
-    spacious = {id: node for id, node in others.items() if (node.max_spare_sessions or node.spare_sessions) >= sessions}
+    spacious = {id: node for id, node in others.items() if node.max_spare_sessions >= sessions}
     return _best(spacious, lambda _, node: (node.region != region, node.is_full))
 
 

@@ -201,11 +201,11 @@ class PartitionMerger:
                 self._deliver(Offer(snapshot, replica.clock_offset, replica.release))
                 return
             absent = {record.peer: record.decisions for record in snapshot.participants if record.decisions}
-            if snapshot.decisions is None or not (absent or is_decided(*snapshot.decisions.table.values())):
+            if not (absent or is_decided(*snapshot.decisions.table.values())):
                 replica.release()
                 return
             decisions = replace(snapshot.decisions, of_absent=absent)
-            same_room = Snapshot(snapshot.room, [], [], 0, 0, [], decisions=decisions, last_epoch=snapshot.room.epoch)
+            same_room = Snapshot.of_decisions(snapshot.room, decisions, snapshot.room.epoch)
             self._deliver(Offer(same_room, replica.clock_offset, replica.release))
             self.ownership.later(REREPLICATION_SECONDS, partial(offer_to_reopened, same_room))
 
@@ -224,9 +224,7 @@ class PartitionMerger:
         if (room.departed.decisions or (table and is_decided(*table.values()))) and self._may_be_split:
             decisions = DecisionsRecord(room.rules.clock_base, table, room.departed.decisions)
             epoch = max(room.log.epoch, int(self.ownership.sessions.wall() * 1e6) - 1)
-            self._parked.append(
-                Offer(Snapshot(room_record(room), [], [], 0, 0, [], decisions=decisions, last_epoch=epoch))
-            )
+            self._parked.append(Offer(Snapshot.of_decisions(room_record(room), decisions, epoch)))
 
     @property
     def _may_be_split(self) -> bool:
@@ -249,15 +247,11 @@ class PartitionMerger:
             if self._may_be_split:
                 self._parked.append(Offer(offer.snapshot, offer.clock_offset))
             offer.on_merged()
-        elif not offer.snapshot.last_epoch or self.ownership.roster.supports(owner, wire.DECISIONS):
-            self.send(owner, offer)
         else:
-            offer.on_merged()
+            self.send(owner, offer)
 
     def confirmed(self, member: NodeIncarnation, message: wire.MergeDone) -> None:
-        offers = self._unconfirmed.get(member, {})
-        oldest = next((number for number, offer in offers.items() if offer.snapshot.room.id == message.room), 0)
-        if (offer := offers.pop(message.number or oldest, None)) is not None:
+        if (offer := self._unconfirmed.get(member, {}).pop(message.number, None)) is not None:
             offer.on_merged()
 
     def link_lost(self, member: NodeIncarnation) -> None:

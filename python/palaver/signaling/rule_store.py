@@ -161,7 +161,7 @@ class RuleStore:
         table = _table_of(record, has_prepared_lock=room.lock is not None and not _lock_decisions(room.rules))
         if not _covers(rules.table, table):
             if record.saved is not None:
-                rules.merge_standings(record.saved.standings, table, {})
+                rules.merge_standings(record.saved.standings, table)
             absent = sorted(identity for identity in record.members if _is_awaited(room, identity))
             rules.returning.update(dict.fromkeys(absent, self._return_deadline(room.id, record)))
             self._schedule_of(room).may_have_copy |= self._has_lost_node()
@@ -215,7 +215,7 @@ class RuleStore:
         is_known = _covers(newer.table, saved.table) and saved.standings.removed <= newer.standings.removed
         if record is not NO_RECORD and not is_known:
             rules = self.load(entry.id, replace(record, saved=saved), has_prepared_lock=False)
-            rules.merge_standings(newer.standings, newer.table, {})
+            rules.merge_standings(newer.standings, newer.table)
             merged = replace(saved, table=merge_tables(newer.table, saved.table), standings=rules.standings)
             self._put(entry.id, replace(record, saved=merged), max(entry.end, saved.until))
 

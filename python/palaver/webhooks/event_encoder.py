@@ -123,8 +123,8 @@ class EventEncoder:
     ) -> JournalRecord:
         """Return a journal record for an event taken over from a room's former owner, which may not have delivered the event.
 
-        The event keeps its id and its sequence number `seq` in the room, and gets this node's next event number. An event of
-        release 0.3.0 gets the room's current state from `read_state`, because the room would seem empty otherwise.
+        The event keeps its id and its sequence number `seq` in the room, and gets this node's next event number. An event of a
+        node without LiveKit's format gets the room's current state from `read_state`, or the room would seem empty.
         """
         webhook_event = msgspec.json.decode(event, type=WebhookEvent)
         self.last += 1

@@ -147,7 +147,7 @@ async def test_accepting_worker_keeps_a_socket_if_the_handoff_queue_of_the_room_
             assert (await client.message(), workers.upgrades) == (b"hello", [1, 0])
 
 
-async def test_tls_sockets_move_in_a_burst_with_large_requests_but_not_to_a_worker_of_an_earlier_release(
+async def test_tls_sockets_move_in_a_burst_with_large_requests_but_not_to_a_worker_with_another_tls_format(
     tmp_path: Path,
 ) -> None:
     head, tls = request("/v1?room=far", extra=[("Cookie", "c" * 12_000)]), trusting_anybody()
@@ -188,14 +188,6 @@ async def test_sockets_of_a_crowded_room_stay_at_any_worker_until_the_room_has_s
             assert (first.hand_over(SECOND, attached, connection, []), workers.upgrades) == (False, [1, 1])
         del workers.rooms["far"]
         await wait_until(lambda: not first._workers[SECOND].crowded_rooms)
-
-
-async def test_no_client_socket_is_passed_to_a_worker_process_of_an_earlier_release() -> None:
-    async with two_workers() as workers:
-        workers.handoffs[1]._inboxes[1].send(msgspec.msgpack.encode(["Hello", 2, SECOND, True]))
-        await wait_until(lambda: not workers.handoffs[0]._workers[SECOND].accepts_steered)
-        async with RawWebSocket.open(workers.gateways[0], request("/v1?room=far")):
-            assert workers.upgrades == [1, 0]
 
 
 async def test_announcement_is_repeated_until_it_fits_into_the_inbox_of_a_stalled_worker() -> None:

@@ -219,7 +219,7 @@ async def test_admin_api_takes_the_format_channels_and_labels_of_a_mix(tmp_path:
                 await asyncio.to_thread(admin.start_recording, "a", **options)
         audio = (await asyncio.to_thread(admin.start_recording, "a", format="mp3", channels="agent"))["mix"]
         video = (await asyncio.to_thread(admin.start_recording, "b", mix="grid", labels=False))["mix"]
-    # Nodes of release 0.3 reject new fields in `mp4`.
+    # Nodes of the previous release reject new fields in `mp4`.
     assert (audio["layout"], audio["channels"], audio["mp4"]) == ("audio", "agent", {"file": f"{audio['id']}/room.mp3"})
     assert (video["labels"], video["mp4"]) == (False, {})
 

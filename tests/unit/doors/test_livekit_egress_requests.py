@@ -127,7 +127,7 @@ def test_format_of_an_audio_egress_follows_the_file_type_then_the_suffix_then_th
     output: dict[str, Any], fields: dict[str, Any], file: str
 ) -> None:
     body = body_of(output, audio_only=True, **fields)
-    assert body == {"mix": "audio", "mp4": body["mp4"] | {"file": file}}
+    assert body == {"mix": "audio", "channels": "mixed", "mp4": body["mp4"] | {"file": file}}
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ class LiveKitCluster(WebhookCluster, MediaCluster):
 
 @pytest.mark.parametrize(("nodes", "counts"), [(("a", "b"), [1, 2, 3, 2]), (("b",), [2, 2, 2, 2])])
 def test_livekit_webhooks_count_the_participants_after_a_takeover(nodes: tuple[str, ...], counts: list[int]) -> None:
-    """A node with Palaver's format stores no counts, like one of release 0.3.0."""
+    """A node with Palaver's format stores no counts."""
     cluster = type("Mixed", (LiveKitCluster,), {"livekit_nodes": nodes})("a", "b")
     cluster.enter_at("a", "alice")
     cluster.enter_at("b", "bob")

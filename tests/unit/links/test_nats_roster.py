@@ -65,7 +65,7 @@ def test_only_the_majority_side_of_a_partitioned_nats_cluster_forgets_unreachabl
     assert smaller.standing() == {"a": "unreachable", "b": "unreachable"}
 
 
-def test_nats_member_of_an_earlier_release_counts_as_a_machine_of_its_own() -> None:
+def test_nats_member_without_a_machine_id_counts_as_a_machine_of_its_own() -> None:
     roll = roll_with("ab")
     roll.linked(NodeIncarnation("c", 1), "c", "machine")
     assert roll.machines() == {"a": "a", "b": "b", "c": "machine"}

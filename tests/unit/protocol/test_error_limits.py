@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import msgspec
 import pytest
 
 import palaver
@@ -16,7 +15,6 @@ from harness.nodes import Cluster, MediaCluster
 from harness.plane import SDP, Client, Refusal, Stage
 from harness.settings import node_settings
 from palaver.protocol.errors import LIMITS, ExceededLimit
-from palaver.sharing import wire
 from palaver.signaling.ports import BadSdp
 
 SOURCE = Path(palaver.__file__).parent
@@ -107,18 +105,3 @@ def test_limit_of_a_remote_media_node_reaches_the_client(monkeypatch: pytest.Mon
     with pytest.raises(Refusal, match="bad_sdp") as refused:
         alice.result(request)
     assert (refused.value.data["line"], refused.value.data["limit"]) == (7, {"name": "sdpSections", "max": 64})
-
-
-def test_media_node_and_owner_decode_the_errors_of_each_other_if_one_runs_release_0_4() -> None:
-    class EarlierReply(msgspec.Struct, tag="MediaAnswer", array_like=True):
-        number: int
-        result: bytes
-        error: str = ""
-        error_message: str = ""
-        line: int | None = None
-
-    fields = 1, b"", "BadSdp", "more than 64 media sections", 7
-    current = wire.encode(wire.MediaRpcReply(*fields, ExceededLimit("sdpSections", 64)))
-    assert msgspec.msgpack.decode(current, type=EarlierReply) == EarlierReply(*fields)
-    earlier = msgspec.msgpack.encode(EarlierReply(*fields))
-    assert msgspec.msgpack.decode(earlier, type=wire.MediaRpcReply) == wire.MediaRpcReply(*fields)

@@ -46,18 +46,6 @@ def test_query_for_a_missing_room_asks_one_member_and_leaves_the_name_unused() -
     assert (owners, claims(cluster)) == ([NO_OWNER], {"one": 2})
 
 
-def test_claims_ask_all_members_until_a_node_of_an_earlier_release_has_left() -> None:
-    cluster = Cluster("a", "b", "c")
-    cluster.nodes["c"].router.roster.set_status(features=wire.FEATURES - {wire.CENSUS})
-    cluster.advance(1.0)
-    cluster.enter_at("a", "alice", room_of(cluster, "a"))
-    assert claims(cluster) == {"all": 1}
-    cluster.kill("c")
-    cluster.advance(1.0)
-    cluster.enter_at("a", "alice", "next")
-    assert claims(cluster) == {"all": 1, "one": 1}
-
-
 def test_load_reports_keep_the_census_complete() -> None:
     cluster = Cluster("a", "b")
     cluster.nodes["b"].router.roster.set_status(load=90, is_full=True, spare_sessions=5)
@@ -78,9 +66,10 @@ def test_periodic_round_forgets_only_closed_rooms_and_never_interrupts_the_censu
     assert names.is_unused(closed) and not names.is_unused(kept)
 
 
-def test_census_that_cannot_complete_does_not_accumulate_names() -> None:
+def test_census_that_cannot_complete_does_not_accumulate_names(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster("a", "b")
-    cluster.nodes["b"].router.roster.set_status(features=wire.FEATURES - {wire.CENSUS})
+    monkeypatch.setitem(cluster.nodes["a"].router._handlers, wire.CensusMarker, lambda member, marker: None)
+    start_round(cluster.nodes["a"])
     cluster.enter_at("a", "alice").call("leave")
     assert len(cluster.nodes["a"].router.ownership.census) == 1
     cluster.advance(census.REFRESH_SECONDS + 1)
@@ -116,14 +105,10 @@ def start_round(node: Node) -> None:
         node.router.roster.set_status(weight=weight)
 
 
-@pytest.mark.parametrize("features", [wire.FEATURES, wire.FEATURES - {wire.CENSUS_TALLY}], ids=["tally", "with 0.6"])
-def test_round_of_a_large_cluster_spreads_names_and_the_highest_epoch(
-    features: frozenset[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_round_of_a_large_cluster_spreads_names_and_the_highest_epoch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(census, "FEW_MEMBERS", 0)
     cluster = Cluster("a", "b", "c", "d")
     _, middle, *_ = sorted(cluster.nodes.values(), key=lambda node: node.member)
-    middle.router.roster.set_status(features=features)
     cluster.enter_at("a", "alice", room := room_of(cluster, "a"))
     assert cluster.nodes["a"].router.rooms.hand_over(room)
     cluster.advance(1.0)

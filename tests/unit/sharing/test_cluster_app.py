@@ -131,8 +131,8 @@ def test_app_is_removed_by_a_rolling_restart_with_the_setting_none_and_no_room_i
     assert not any(node.router.roster.own_status.requires_app for node in cluster.nodes.values())
 
 
-def test_node_of_release_0_5_keeps_its_rooms_although_it_announces_no_app() -> None:
-    cluster = cluster_of("a", "b", "m", apps="a", b="none")  # b announces and heeds nothing, like that release
+def test_node_that_is_set_to_run_without_the_app_keeps_its_rooms() -> None:
+    cluster = cluster_of("a", "b", "m", apps="a", b="none")
     assert open_rooms(cluster, "m") == {"a", "b"}
     cluster.advance(1.0)
     cluster.kill("a")

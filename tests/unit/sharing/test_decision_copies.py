@@ -195,13 +195,9 @@ def test_a_suspended_room_that_another_owners_replica_displaces_is_merged_whole(
     assert {"ben", "carol"} <= cluster.nodes[cluster.owner()].plane.sessions.rooms["room"].peer_of.keys()
 
 
-@pytest.mark.parametrize("is_current", [True, False])
-def test_only_a_successor_that_can_decode_it_gets_an_undelivered_decision_overruled(is_current: bool) -> None:
+def test_successor_gets_an_undelivered_decision_overruled() -> None:
     cluster = Cluster("a", "b")
     _, owner, successor = with_host(cluster)
-    if not is_current:
-        cluster.nodes[successor].router.roster.set_status(features=wire.FEATURES - {wire.DECISIONS})
-        cluster.pump()
     event = RoomChangeEvent(
         "decision_overruled", "room", 1, details=WebhookDecision("attribute", "yes", None, key="consent")
     )
@@ -209,7 +205,7 @@ def test_only_a_successor_that_can_decode_it_gets_an_undelivered_decision_overru
     assert json.loads(body)["decision"] == {"kind": "attribute", "value": "yes", "kept": None, "key": "consent"}
     cluster.nodes[owner].plane.sessions.rooms["room"].undelivered_events.add(1, body)
     cluster.advance(0.2)
-    assert cluster.nodes[successor].router.replicas["room"].undelivered_events == ({1: body} if is_current else {})
+    assert cluster.nodes[successor].router.replicas["room"].undelivered_events == {1: body}
 
 
 def test_successor_that_has_given_its_replica_away_confirms_nothing_until_it_has_a_new_one() -> None:

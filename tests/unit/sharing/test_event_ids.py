@@ -219,20 +219,6 @@ def test_fencing_numbers_rise_after_a_takeover_from_an_outdated_replica_and_afte
     assert numbers == sorted({*numbers})
 
 
-def test_takeover_beside_a_node_of_an_earlier_release_leaves_the_gap_that_its_fencing_numbers_can_bear() -> None:
-    cluster = Witnessed("a", "b", "c")
-    cluster.talk("a")
-    owner, successor = cluster.owner(), cluster.successor()
-    (old,) = cluster.others(owner, successor)
-    cluster.nodes[old].router.roster.set_status(id_slot=None)
-    cluster.advance(0.1)
-    cluster.kill(old, with_machine=True)
-    cluster.advance(2.0)
-    cluster.kill(owner, with_machine=True)
-    cluster.advance(3.0)
-    assert TAKEOVER_SEQ_GAP < cluster.room_at(successor).log.seq < 2 * TAKEOVER_SEQ_GAP
-
-
 def test_numbers_rise_and_stay_exact_in_javascript_after_any_number_of_takeovers() -> None:
     ids, seq, epoch = EventIdAllocator(lambda: 4e9), 0, 4 * 10**15
     ids.slot = SLOTS - 1

@@ -223,15 +223,6 @@ def test_media_node_without_pipes_shares_no_room_with_another_media_node(old: st
     assert (meeting.video_pairs, meeting.cuts) == (meeting.all_pairs, 0)
 
 
-def test_room_snapshot_of_the_previous_release_assigns_all_transports_to_the_rooms_media_node(meeting: Meeting) -> None:
-    snapshot = msgspec.msgpack.decode(msgspec.msgpack.encode(take_snapshot(meeting.room)), type=Snapshot)
-    records = [replace(record, media_at=None) for record in snapshot.participants]
-    plane = meeting.cluster.nodes["asia"].plane
-    plane.continue_room(replace(snapshot, participants=records), 0.0)
-    room = plane.sessions.rooms["room"]
-    assert (room.media.media_node, [*room.media.nodes().values()]) == ("eu", [4])
-
-
 def test_active_speakers_of_all_media_nodes_are_announced_together(meeting: Meeting) -> None:
     alice, carol = meeting.alice.peer, meeting.carol.peer
 

@@ -353,18 +353,6 @@ def test_large_room_moves_in_slices_to_a_node_without_its_replica_which_keeps_th
     assert all(person.closed is None for person in large.people)
 
 
-def test_room_moves_to_a_node_of_an_earlier_release_by_its_announced_places(monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster, owner, other = room_of_ten()
-    router = cluster.nodes[other].router
-    monkeypatch.setattr(router.roster, "set_spare_sessions", lambda spare, is_exact: None)
-    monkeypatch.setitem(router._handlers, wire.PlacesRequest, lambda member, request: None)
-    router.roster.set_status(spare_sessions=11, max_spare_sessions=0)
-    cluster.set_limits(owner, sessions=10)
-    cluster.advance(0.1)
-    cluster.enter_at(owner, "eve")
-    assert cluster.owner() == other
-
-
 def test_join_at_a_full_node_goes_to_the_next_node_if_the_asked_one_is_silent() -> None:
     cluster = DelayedCluster("a", "b", "c")
     cluster.enter_at("a", "alice")

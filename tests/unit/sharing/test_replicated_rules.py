@@ -1,18 +1,16 @@
-"""A successor gets only the changed keys of a room's rules, unless it is of an earlier release."""
+"""A successor gets only the changed keys of a room's rules."""
 
 from __future__ import annotations
 
-import msgspec
 import pytest
 
 from harness.nodes import Cluster
-from palaver.rooms.replica import DecisionsRecord, RoomRecord, room_record
+from palaver.rooms.replica import room_record
 from palaver.rooms.rights import RoleAssignment
 from palaver.rooms.rule_values import LOCK, RoomLock, Values
 from palaver.rooms.rules.room_rules import KEPT_DELETED_KEYS
 from palaver.sharing import wire
 from palaver.sharing.replica.replica_store import Replica
-from palaver.sharing.roster import NodeRoster
 
 NAMES = [f"name{number}" for number in range(2 * KEPT_DELETED_KEYS)]
 HISTORIES: dict[str, Values] = {
@@ -45,18 +43,3 @@ def test_one_attribute_costs_the_same_whatever_other_rules_a_room_has(
     assert sizes[-1] <= 1.1 * in_new_room
     snapshot = cluster.nodes[cluster.successor()].router.replicas["room"].snapshot()
     assert (snapshot.room, snapshot.decisions.table) == (room_record(room), room.rules.table)
-
-
-def test_successor_of_an_earlier_release_gets_all_values_and_the_whole_table(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(NodeRoster, "supports", lambda roster, member, feature: feature != wire.RULES)
-    cluster = Cluster(*"ab")
-    otto = cluster.enter_at("a", "otto", role="owner")
-    otto.call("lockRoom")
-    otto.call("updateRoom", attributes={"title": "Plenum"})
-    replica = cluster.nodes[cluster.successor()].router.replicas["room"]
-    record = msgspec.msgpack.decode(replica.room, type=RoomRecord)
-    assert (record.lock, record.attributes) == (RoomLock("closed"), {"title": "Plenum"})
-    assert [*msgspec.msgpack.decode(replica.decisions, type=DecisionsRecord).table] == [
-        LOCK,
-        ("attribute", "", "title"),
-    ]

@@ -7,9 +7,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from msgspec.structs import replace
 
-from harness.plane import Refusal, Stage
+from harness.plane import Stage
 from harness.settings import node_settings
 from harness.slow_media import SlowMedia
 from palaver.admin.room_state import MAX_STATE_BYTES, StateBlock, read_state, write_state
@@ -19,7 +18,7 @@ from palaver.protocol.methods.conversation import UpdatePeer, UpdateRoom
 from palaver.protocol.methods.media_control import MuteTarget
 from palaver.protocol.methods.room_admin import KickUser, SetRole
 from palaver.rooms.observer import RoomChangeEvent
-from palaver.rooms.replica import RULE_FIELDS, ParticipantRecord, RoomRecord, Snapshot, room_record
+from palaver.rooms.replica import NO_STANDINGS, UNUSED_FIELDS, ParticipantRecord, RoomRecord, Snapshot, room_record
 from palaver.rooms.rule_values import PreparedRoomSettings, RoomLock
 from palaver.rooms.rules.kinds import KINDS
 from palaver.rooms.rules.room_rules import KEPT_DELETED_KEYS, KEPT_DELETED_PARTICIPANT_KEYS
@@ -117,8 +116,8 @@ def test_every_field_of_a_room_and_a_participant_has_a_kind_of_decision_or_is_no
         changed unreported_changes encodings is_unlisted joined_at traits data_client media_session is_listed_for_chat decisions
     """
     fields = {*RoomRecord.__struct_fields__, *ParticipantRecord.__struct_fields__}
-    effects = {"name", "role", "grants", "recording", "recording_status", "recording_store", "mix"}
-    assert fields - {*others.split()} == RULE_FIELDS.keys() | effects
+    effects = {"name", "role", "grants", "recording", "recording_status", "recording_store"}
+    assert fields - {*others.split(), *UNUSED_FIELDS} == NO_STANDINGS.keys() | effects
     assert KINDS.keys() - CASES.keys() == {"kick", "removal", "deletion", "plan", "state"}
 
 
@@ -274,27 +273,6 @@ def test_own_attributes_stay_out_of_the_rooms_records_and_their_history_is_bound
     assert len(side.ben.decisions) == KEPT_DELETED_PARTICIPANT_KEYS + 1
     assert side.room.rules.table == {}
     assert len(msgspec.msgpack.encode(room_record(side.room))) < size + 10
-
-
-@pytest.mark.parametrize("partition", ["serve", "refuse"])
-@pytest.mark.parametrize("is_restored", [False, True])
-def test_rights_of_a_copy_from_an_earlier_release_count_as_decided(partition: str, is_restored: bool) -> None:
-    new = Side(partition=partition)
-    for kind in "lock", "role", "mute":
-        CASES[kind][0](new, CASES[kind][3], ADA)
-    old = new.fork()
-    for kind in "lock", "role", "mute", "grant", "recording":
-        CASES[kind][0](old, CASES[kind][2], EVE)
-    old.admin.update_room(old.room, UpdateRoom(chat="moderators"), EVE)
-    snapshot = replace(copy_of(old.stage), decisions=None)
-    if is_restored:
-        new.merge(Side(snapshot, partition))
-    else:
-        new.plane.merge_rooms(snapshot, 0.0)
-    assert (new.ben.role, new.ben.grants.can_publish, new.room.chat) == ("observer", False, "moderators")
-    assert (new.room.mutes.covers("ben", "camera"), new.room.recording.requested_id) == (True, snapshot.room.recording)
-    with pytest.raises(Refusal, match="room_locked"):
-        new.stage.enter("stranger")
 
 
 def test_a_merge_keeps_attributes_beyond_the_limit() -> None:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from msgspec.structs import replace
 
 from harness.nodes import Cluster
 from harness.plane import Client, Refusal, Stage
 from palaver.rooms.replica import Snapshot, take_snapshot
-from palaver.rooms.standings import MAX_STANDINGS, RETURN_SECONDS, Standings
+from palaver.rooms.standings import MAX_STANDINGS, RETURN_SECONDS
 from palaver.signaling.administration import OPERATOR
 from unit.signaling.test_changed_grants import set_grants
 from unit.signaling.test_saved_rooms import assert_locked_out, restart
@@ -167,16 +166,13 @@ def test_merge_adopts_the_standings_of_the_other_side(stage: Stage) -> None:
     assert role_at_join(stage) == "presenter"
 
 
-@pytest.mark.parametrize("has_standings", [True, False], ids=["current release", "release 0.4"])
-def test_kick_on_the_other_side_of_a_partition_wins(stage: Stage, has_standings: bool) -> None:
+def test_kick_on_the_other_side_of_a_partition_wins(stage: Stage) -> None:
     _, alice = promote_and_lock(stage, "moderator")
     other = Stage(stage.settings)
     other_host = other.enter("otto", role="owner")
     other.plane.merge_rooms(copy_of(stage), 0.0)
     other_host.call("kickUser", peer=alice.peer)
     remote = copy_of(other)
-    if not has_standings:
-        remote = replace(remote, room=replace(remote.room, standings=Standings()), decisions=None)
     alice.call("leave")
     stage.plane.merge_rooms(remote, 0.0)
     assert_locked_out(stage, "alice")

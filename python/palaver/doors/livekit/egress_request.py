@@ -126,11 +126,8 @@ def recording_request(
     channels = CHANNELS[request.audio_mixing]
     if problem := encoding_problem(format, layout, options, channels):
         _refuse(f"{FIELDS[problem[0]]} is not supported: {problem[1]}")
-    body: dict[str, Any] = {"mix": layout, "mp4": mp4, **_store(request)}
-    # The room's owner may be a node of release 0.3, which refuses `channels` and `format`.
-    if channels != "mixed":
-        body["channels"] = channels
-    if not file:
+    body: dict[str, Any] = {"mix": layout, "mp4": mp4, "channels": channels, **_store(request)}
+    if not file:  # otherwise the suffix of the file selects the format
         body["format"] = format
     return RecordingRequest(body, key)
 

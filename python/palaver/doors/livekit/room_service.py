@@ -345,8 +345,7 @@ def _require_room(room: str, is_granted: bool) -> None:
 def person_of(claims: Claims) -> Claims | None:
     """Return the `caller` for an admin operation that affects only one room: the claims of a person, or None for a server.
 
-    An application's server has the operator's rights in its room. Without a caller, its requests also work at an owner of an
-    earlier release.
+    An application's server has the operator's rights in its room.
     """
     return claims if is_person(claims) else None
 

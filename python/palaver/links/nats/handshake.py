@@ -40,7 +40,7 @@ class HandshakeProof(Struct, frozen=True):
     """Random id of the new link, chosen by the node that requests the link. Packets with another link id are ignored."""
     name: str = ""
     machine: str = ""
-    """Sender's `machine_id`; empty from release 0.3 and earlier."""
+    """Sender's `machine_id`; empty if its kernel has none."""
 
 
 @cache

@@ -24,7 +24,7 @@ SEAL_BYTES: Final = 64
 MAX_SEALED_BYTES: Final = 1 << 20
 """Maximum number of bytes that PairwiseLinks encrypts in one call."""
 WINDOW_BYTES: Final = 1 << 20
-"""Maximum number of unacknowledged bytes per link. Earlier releases acknowledge only after receiving this many."""
+"""Maximum number of unacknowledged bytes per link."""
 MAX_UNACKNOWLEDGED_BYTES: Final = 32 << 20
 """Maximum number of unacknowledged bytes to one member from all others. Half of the 64 MiB that a NATS server buffers per client
 by default (max_pending), because headers can double the size of small packets."""

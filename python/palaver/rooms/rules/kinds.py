@@ -289,8 +289,7 @@ class Recording(Kind):
             recorders = (record.peer for record in remote.participants if record.identity == wanted)
             if not room.departed.reasons.keys().isdisjoint(recorders):
                 return
-            status = remote.room.recording_status or remote.room.mix
-            change.manager.index.record(room, wanted, status, remote.room.recording_store)
+            change.manager.index.record(room, wanted, remote.room.recording_status, remote.room.recording_store)
         for session in [room.participants[peer].session for peer in sorted(room.recorders)]:
             if (claims := session.claims) and claims.identity != wanted and is_node_recorder(claims, room.id):
                 change.manager.kick(session)
@@ -315,8 +314,7 @@ class Option(Setting):
         if name in OPTION_KEYS:
             rules.options = replace(rules.options, **{OPTION_KEYS[name]: value})
         if name == "chat":
-            changed_at = rules.table["option", who, name][-1].stamp.at / 1e6
-            rules.chat_rules = replace(rules.chat_rules, mode=value or "participants", mode_changed_at=changed_at)
+            rules.chat_rules = replace(rules.chat_rules, mode=value or "participants")
 
 
 class Attribute(Setting):

@@ -165,7 +165,7 @@ class RoomRules(RuleViews):
         for key, value in values.items():
             self._report_overruled(key, value, merged[key], [ours.get(key, ()), theirs.get(key, ())])
 
-    def merge_standings(self, theirs: Standings, their_table: Table, their_departed: dict[str, str]) -> None:
+    def merge_standings(self, theirs: Standings, their_table: Table) -> None:
         """Take the standings of another copy, before `merge` takes its table. Those that come from an outdated role end."""
         merged = merge_tables(self.table, their_table)
         for standings, table in (self.standings, self.table), (theirs, their_table):
@@ -174,7 +174,7 @@ class RoomRules(RuleViews):
                 for key, register in table.items()
                 if key[0] == "role" and self.resolve(key, register).role != self.resolve(key, merged[key]).role
             )
-        self.standings.merge(theirs, their_departed)
+        self.standings.merge(theirs)
         if (room := self._room) is not None:
             room.trim_standings(self._manager.wall())
             self._manager.index.note_standings(room)

@@ -23,7 +23,6 @@ from msgspec.structs import replace
 from palaver.links.port import MAX_MESSAGE_BYTES, CallLater, CallSoon, Links, NodeIncarnation
 from palaver.native import RelayReplicationQueue
 from palaver.rooms import replica
-from palaver.rooms.decisions import Key
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import placement, wire
@@ -138,7 +137,7 @@ class _ReplicationState(Struct):
     room: bytes = b""
     """Encoded RoomRecord that was sent last, for detecting changes."""
     rules: bytes = b""
-    """Encoded RulesRecord that was sent last. Empty for a successor of an earlier release, which needs whole tables."""
+    """Encoded RulesRecord that was sent last."""
     is_accepted: bool = True
     """Whether the successor accepts the replica. After a partition, it may prefer another owner's replica."""
 
@@ -195,7 +194,6 @@ class ReplicaSender:
         later: CallLater,
         term_of: Callable[[str], int],
         is_sibling: Callable[[NodeIncarnation], bool],
-        supports: Callable[[NodeIncarnation, str], bool],
     ) -> None:
         self._links = links
         self._client_links = client_links
@@ -205,7 +203,6 @@ class ReplicaSender:
         self._later = later
         self._term_of = term_of
         self._is_sibling = is_sibling
-        self._supports = supports
         self.confirmations = PendingReplicationAcks(links, self._send_soon)
         self._members: frozenset[NodeIncarnation] = frozenset()
         self._candidates: placement.Candidates = {}
@@ -599,7 +596,7 @@ class ReplicaSender:
             connections = list(room.negotiation.connections.values())
             message_numbers = list(retained)
         messages: list[wire.ReplicaUpdate] = []
-        if peers or is_new or not state.rules:  # earlier releases take the speakers from the room's record
+        if peers or is_new:
             messages += self._room_updates(room, state, is_new, follows_slices)
         for peer in filter(None, peers):
             messages.append(wire.ReplicatedParticipant(room.id, peer, _encode_participant(room, peer)))
@@ -607,14 +604,12 @@ class ReplicaSender:
             encoded = None if connection.is_over else wire.encode(replica.connection_record(connection))
             messages.append(wire.ReplicatedPeerConnection(room.id, connection.key, encoded))
         for number in message_numbers:
-            message = retained.get(number)
-            messages.append(wire.ReplicatedMessage(room.id, number, None if message is None else wire.encode(message)))
+            encoded = wire.encode(retained[number]) if number in retained else None
+            messages.append(wire.ReplicatedMessage(room.id, number, encoded, room.messages.retained.seqs.get(number, 0)))
         messages += _events(room, log.copied or 0)
         added, delivered = room.undelivered_events.changes()
         if is_new:
             added, delivered = room.undelivered_events.events, []
-        if added and not self._supports(state.successor, wire.DECISIONS):  # its takeover would fail on this event
-            added = {seq: body for seq, body in added.items() if not body.startswith(b'{"event":"decision_overruled"')}
         replies = [reply for reply in replies if reply[0] not in peers]
         if added or delivered or replies:
             last = messages.pop() if messages and isinstance(messages[-1], wire.ReplicatedEvents) else None
@@ -638,18 +633,12 @@ class ReplicaSender:
         assert room.dirty_records is not None, "changes are tracked since `begin`"
         rules, table = room.rules, room.rules.table
         keys, room.dirty_records.rules = table if is_new else room.dirty_records.rules or {}, None
-        registers: dict[Key, bytes | None] | None = None
+        registers = {key: wire.encode(table[key]) if key in table else None for key in keys} if keys else {}
+        rest = wire.encode(replica.RulesRecord(rules.clock_base, rules.is_ordered, rules.standings, rules.returning))
         decisions = b""
-        if state.rules or (is_new and self._supports(state.successor, wire.RULES)):
-            registers = {key: wire.encode(table[key]) if key in table else None for key in keys} if keys else {}
-            rest = wire.encode(
-                replica.RulesRecord(rules.clock_base, rules.is_ordered, rules.standings, rules.returning)
-            )
-            if is_new or rest != state.rules:
-                decisions = state.rules = rest
-        elif is_new or keys:
-            decisions = wire.encode(replica.DecisionsRecord(rules.clock_base, table))
-        record = wire.encode(replica.room_record(room, with_rules=registers is None))
+        if is_new or rest != state.rules:
+            decisions = state.rules = rest
+        record = wire.encode(replica.room_record(room, with_standings=False))
         if not (decisions or registers or record != state.room):
             return []
         state.room, term, now = record, self._term_of(room.id), self._clock()

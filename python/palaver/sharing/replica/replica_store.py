@@ -62,6 +62,7 @@ class Replica:
         """Encoded registers by key, and None if `decisions` has the whole table; see `wire.ReplicatedRoom`."""
         self.participants: dict[str, bytes] = {}
         self.messages: dict[int, bytes] = {}
+        self.message_seqs: dict[int, int] = {}
         self.peer_connections: dict[Key, bytes] = {}
         self.progress: dict[str, bytes] = {}
         """Offer/answer state of peer-to-peer connections, where newer than their records in `peer_connections`. Written by the
@@ -119,6 +120,13 @@ class Replica:
         self.replies.pop(peer, None)
         _put(self.participants, peer, record)
 
+    def put_message(self, update: wire.ReplicatedMessage) -> None:
+        _put(self.messages, update.number, update.record)
+        if update.record is None:
+            self.message_seqs.pop(update.number, None)
+        else:
+            self.message_seqs[update.number] = update.seq
+
     def put_peer_connection(self, key: Key, record: bytes | None) -> None:
         self.progress.pop("\n".join(key), None)
         _put(self.peer_connections, key, record)
@@ -160,14 +168,14 @@ class Replica:
 
         `now` is this node's monotonic time.
         """
-        record, decisions = (b"" if part is None else wire.encode(part) for part in self._room_records())
+        record, decisions = map(wire.encode, self._room_records())
         yield wire.ReplicatedRoom(
             room, self.term, now - self.clock_offset, True, record, bool(self.participants), decisions
         )
         for peer in filter(self.participants.__contains__, self.replies):
             yield wire.ReplicatedParticipant(room, peer, wire.encode(self._participant(peer)))
         for number, message in self.messages.items():
-            yield wire.ReplicatedMessage(room, number, message)
+            yield wire.ReplicatedMessage(room, number, message, self.message_seqs.get(number, 0))
         for connection in self._peer_connections():
             yield wire.ReplicatedPeerConnection(room, connection.key, wire.encode(connection))
         for number, event in enumerate(self._events(), self.seq - len(self.log) + 1):
@@ -187,17 +195,19 @@ class Replica:
             self.seq,
             self.old,
             [*self._events()],
+            departed={},
             messages={
                 number: msgspec.msgpack.decode(message, type=Message) for number, message in self.messages.items()
             },
             undelivered_events=self.undelivered_events,
             decisions=decisions,
+            message_seqs=self.message_seqs,
         )
 
-    def _room_records(self) -> tuple[RoomRecord, DecisionsRecord | None]:
+    def _room_records(self) -> tuple[RoomRecord, DecisionsRecord]:
         room = msgspec.msgpack.decode(self.room, type=RoomRecord)
         if self.rules is None:
-            return room, msgspec.msgpack.decode(self.decisions, type=DecisionsRecord) if self.decisions else None
+            return room, msgspec.msgpack.decode(self.decisions, type=DecisionsRecord)
         table = {key: msgspec.msgpack.decode(register, type=Register) for key, register in self.rules.items()}
         return msgspec.msgpack.decode(self.decisions, type=RulesRecord).complete(room, table)
 
@@ -246,6 +256,7 @@ class ReplicaStore(dict[str, Replica]):
         replica.region, replica.decisions = region, wire.encode(snapshot.decisions)
         replica.participants = {participant.peer: wire.encode(participant) for participant in snapshot.participants}
         replica.messages = {number: wire.encode(message) for number, message in snapshot.messages.items()}
+        replica.message_seqs = {**snapshot.message_seqs}
         replica.peer_connections = {connection.key: wire.encode(connection) for connection in snapshot.connections}
         events = [wire.encode(event) for event in snapshot.events]
         replica.add_events(wire.ReplicatedEvents(snapshot.room.id, snapshot.seq, snapshot.old, events))
@@ -303,7 +314,7 @@ class ReplicaStore(dict[str, Replica]):
             case wire.ReplicatedParticipant():
                 replica.put_participant(message.peer, message.record)
             case wire.ReplicatedMessage():
-                _put(replica.messages, message.number, message.record)
+                replica.put_message(message)
             case wire.ReplicatedPeerConnection():
                 replica.put_peer_connection(message.link, message.record)
             case wire.ReplicatedEvents():
@@ -348,8 +359,7 @@ def _skip_numbers(
     gap_end = ids.skip(room.epoch, max(seq, room.incarnation.seq if room.incarnation else 0))
     if room.incarnation is not None:
         room.incarnation.seq = gap_end
-    floor = room.epoch + seq if ids.slot is None else fencing_floor(room.epoch, seq)  # the owner may be of release 0.5
-    room.leases.last = max(room.leases.last, floor)
+    room.leases.last = max(room.leases.last, fencing_floor(room.epoch, seq))
     if kind == REPEATS_LOG:  # an immediate takeover would put fencing numbers ahead of the clock
         room.leases.last += TAKEOVER_SEQ_GAP
     term_history = add_takeover(room.term_history, f"{me.node}/{me.life}/{seq}{kind}", seq)
