@@ -16,7 +16,7 @@ from urllib.parse import quote, urlsplit
 
 import typer
 
-from palaver.cli.native_build import BackgroundEngineBuild, can_be_built
+from palaver.cli.native_build import BackgroundEngineBuild, can_be_built, ensure_consensus
 from palaver.cli.node_process import gateway_url, gossip_information, local_address, run_node, side_port_url
 from palaver.cli.options import (
     AppName,
@@ -106,6 +106,7 @@ def dev(
     settings = dev_settings(state=state_dir, environ=os.environ, overrides=flags, lan=lan)
     if settings.gateway.workers > 1:
         raise SettingsError("gateway.workers is for `palaver serve`; `palaver dev` is one process")
+    ensure_consensus(settings.cluster)
     # The system selects a free port when the socket is bound, which avoids a race with other processes.
     if http_port == 0 and not lan:
         settings = replace(settings, http=replace(settings.http, port=0))

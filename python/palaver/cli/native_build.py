@@ -1,4 +1,4 @@
-"""On-demand builds of the native parts that `make run` skips to save minutes: load generator, simulator and media engine.
+"""On-demand builds of the native parts that `make run` skips to save minutes: load generator, simulator, consensus, media engine.
 
 These builds only run in a source tree. A wheel contains all parts.
 """
@@ -20,7 +20,7 @@ from palaver.net.platform import is_running
 
 if TYPE_CHECKING:
     from palaver.node.engine_switch import BuildStatus
-    from palaver.settings import MediaSettings
+    from palaver.settings import ClusterSettings, MediaSettings
 
 INSTALL: Final = Path(palaver.__file__).parents[2] / "tools/install.py"
 ENGINE: Final = Path(palaver.__file__).parent / "media/_engine.abi3.so"
@@ -49,12 +49,28 @@ def ensure_complete_core() -> None:
 
     Does nothing outside of a source tree, where the core raises an explanatory error on first use.
     """
-    if is_core_complete() or not INSTALL.exists():
+    if not is_core_complete():
+        _build_and_restart("this command needs the load client and the simulator, which are now built once")
+
+
+def ensure_consensus(cluster: ClusterSettings) -> None:
+    """Build the full core if a cluster extends beyond this machine and the core cannot vote, and then restart this process.
+
+    Does nothing outside of a source tree, where the start of the node raises an explanatory error.
+    """
+    from palaver.native import HAS_CONSENSUS
+
+    if not HAS_CONSENSUS:
+        from palaver.node.voter import needs_consensus  # a supervisor of workers otherwise never imports the node
+
+        if needs_consensus(cluster):
+            _build_and_restart("a cluster beyond loopback needs the full native core, which is now built once")
+
+
+def _build_and_restart(reason: str) -> None:
+    if not INSTALL.exists():
         return
-    print_error(
-        "palaver: this command needs the load client and the simulator, which are now built once; this takes some "
-        "minutes"
-    )
+    print_error(f"palaver: {reason}; this takes some minutes")
     built = subprocess.run([sys.executable, INSTALL, sys.prefix, "--core", "whole"], stdout=sys.stderr)
     if built.returncode:
         sys.exit(built.returncode)

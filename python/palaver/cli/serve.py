@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from palaver.cli.native_build import ensure_consensus
 from palaver.cli.node_process import gateway_url, gossip_information, run_node, side_port_url
 from palaver.cli.options import (
     AppName,
@@ -119,6 +120,8 @@ def serve(
         return settings if this_worker is None else sources.worker_settings(settings, this_worker)
 
     settings = load_settings()
+    if this_worker is None and not listeners:  # a restart would lose the sockets of systemd
+        ensure_consensus(settings.cluster)
     if listeners and this_worker is None:
         warn_of_unused_port(listeners, given_values(config, flags, os.environ).get("gateway.port", 0))
     public_url = settings.node.domain and settings.gateway.url

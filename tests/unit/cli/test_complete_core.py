@@ -11,8 +11,10 @@ from typing import Any
 import pytest
 
 import palaver.core
-from palaver.cli.native_build import ensure_complete_core
+import palaver.native
+from palaver.cli.native_build import ensure_complete_core, ensure_consensus
 from palaver.core import CoreError
+from palaver.settings import ClusterSettings
 
 
 @pytest.fixture
@@ -47,3 +49,22 @@ def test_cli_rebuilds_a_native_extension_that_lacks_the_simulator_and_restarts_t
     assert Path(build[1]).is_file()
     assert build[2:] == [sys.prefix, "--core", "whole"]
     assert again == (sys.executable, [sys.executable, "-m", "palaver", "simulate", "list"])
+
+
+@pytest.mark.parametrize(
+    ("has_consensus", "cluster", "builds"),
+    [
+        (False, ClusterSettings(enabled=True, host="192.0.2.1"), True),
+        (False, ClusterSettings(enabled=True, nats="nats://127.0.0.1:4222"), True),
+        (False, ClusterSettings(enabled=True, expected_machines=3), True),
+        (False, ClusterSettings(enabled=True), False),
+        (False, ClusterSettings(host="192.0.2.1"), False),
+        (True, ClusterSettings(enabled=True, host="192.0.2.1"), False),
+    ],
+)
+def test_cli_builds_the_full_core_only_for_a_cluster_that_the_first_core_cannot_join(
+    started: list[Any], monkeypatch: pytest.MonkeyPatch, has_consensus: bool, cluster: ClusterSettings, builds: bool
+) -> None:
+    monkeypatch.setattr(palaver.native, "HAS_CONSENSUS", has_consensus)
+    ensure_consensus(cluster)
+    assert [command[-1] for command in started[:1]] == ["whole"] * builds

@@ -1,0 +1,63 @@
+"""After the first `make run`, a node of a cluster beyond loopback builds the full core, and then starts.
+
+The commands and tools/install.py are the real ones. A script replaces cargo, and delivers the libraries of this source tree.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from harness.command import clean_environ
+from harness.first_run import FreshClone
+from harness.operator import ask
+from harness.ports import free_port
+from harness.process import TOLERATES_STALLS, NodeProcess, dev_command, write_settings
+from harness.suites import for_release
+from palaver.cli.native_build import ENGINE
+from palaver.core import _native
+
+CARGO = f"""#!/bin/sh
+[ "$1" = --version ] && exec echo cargo 1.999
+echo "$3" >> cargo.log
+mkdir -p "$5/$3/examples"
+ln -s "{_native.__file__}" "$5/$3/lib_native.so"
+ln -s "{ENGINE}" "$5/$3/examples/lib_engine.so"
+"""
+WITHOUT_CONSENSUS = """
+import os, palaver.core._native as core
+core.HAS_CONSENSUS = not os.path.islink(core.__file__)
+"""
+"""Start-up module that makes the core lack consensus, until the installer has replaced the link to the core by a copy."""
+
+
+@pytest.mark.parametrize("command", ["dev", *for_release("serve")])
+def test_node_of_a_cluster_beyond_loopback_builds_the_full_core_once_and_starts(tmp_path: Path, command: str) -> None:
+    clone = FreshClone(tmp_path)
+    (tmp_path / "bin/cargo").write_text(CARGO)
+    (tmp_path / "python/first_core.py").write_text(WITHOUT_CONSENSUS)
+    (paths,) = tmp_path.glob(".venv/lib/python*/site-packages/palaver.pth")
+    paths.write_text(f"{paths.read_text()}import first_core\n")
+    # The installer must replace a link in the clone, and not the core of this source tree.
+    core = tmp_path / "python/palaver/core"
+    entries = [*core.resolve().iterdir()]
+    core.unlink()
+    core.mkdir()
+    for entry in entries:
+        (core / entry.name).symlink_to(entry)
+
+    # A wildcard address counts as beyond loopback.
+    settings = ("enabled=true", "host=0.0.0.0", "advertise=127.0.0.1", f"secret={'a secret of the cluster ' * 2}")
+    flags = [part for setting in settings for part in ("--set", f"cluster.{setting}")]
+    flags += ("--gossip-port", str(free_port()))
+    line = dev_command(tmp_path / "state", *flags, "--set", "media.embedded=false", python=clone.python)
+    if command == "serve":
+        line[line.index("dev") : line.index("dev") + 1] = "serve", "--config", write_settings(tmp_path)
+    environment = clean_environ(PATH=f"{tmp_path / 'bin'}:{os.environ['PATH']}", PYTHONPATH="", **TOLERATES_STALLS)
+    with NodeProcess(line, environment=environment) as node:
+        assert ask(node.http, "/readyz") == (200, "ok\n")
+        node.stop()
+        assert "needs the full native core" in node.ended()[1]
+    assert (tmp_path / "cargo.log").read_text() == "release\n"
