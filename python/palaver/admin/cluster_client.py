@@ -51,7 +51,7 @@ class ClusterAdminClient(Protocol):
         """
 
     def other_nodes(self) -> list[NodeRef]:
-        """Return the other nodes that may own rooms. A majority omits unreachable nodes, whose rooms it has taken over."""
+        """Return the other nodes that may own rooms. Omit unreachable nodes if their rooms have been taken over."""
 
     def moving_rooms(self) -> list[str]:
         """Return the rooms that this node has just handed over, is restoring, or has a lost owner's replica of."""

@@ -87,7 +87,10 @@ class LinkedClusterAdminClient:
         if not self._rooms.has_started:
             return []
         router = self._rooms.router
-        statuses = LINKABLE_STATUSES if router.majority.is_minority else LINKABLE_STATUSES - {"unreachable"}
+        # With `serve`, a node takes rooms over without a majority, too, but only after the wait that follows a start or stall.
+        serves_anyway = self._sessions.settings.rooms.partition == "serve" and router.roster.is_settled
+        has_taken_over = serves_anyway or not router.majority.is_minority
+        statuses = LINKABLE_STATUSES - {"unreachable"} if has_taken_over else LINKABLE_STATUSES
         nodes = {member.node_id for member in self._membership.members() if member.status in statuses}
         nodes.update(member.node for member in router.roster.members)
         return [self._ref(node) for node in sorted(nodes) if node != self._membership.node_id]

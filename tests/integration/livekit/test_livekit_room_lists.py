@@ -11,9 +11,10 @@ import pytest
 from livekit.protocol.egress import ListEgressRequest
 from livekit.protocol.room import CreateRoomRequest, ListRoomsRequest, ListRoomsResponse
 
-from harness.cluster import process_cluster
+from harness.cluster import open_room_at, process_cluster
 from harness.livekit.server_api import call_api, server_token, two_nodes
 from harness.node import RunningNode
+from harness.suites import for_release
 from harness.waiting import poll_until
 from palaver.admin import open_rooms
 from palaver.admin.requests import AdminRequest, decode_response
@@ -89,3 +90,22 @@ def test_lists_work_again_once_the_majority_has_given_up_a_killed_node(tmp_path:
         node = cluster.nodes["a"].running
         poll_until(lambda: asyncio.run(call_api(node, token, "ListRooms", ListRoomsRequest())).code == "ok")
         assert asyncio.run(call_api(node, token, "ListEgress", ListEgressRequest())).code == "ok"
+
+
+@pytest.mark.parametrize("partition", ["serve", *for_release("refuse")])
+def test_lists_omit_the_killed_voter_of_two_machines_only_if_its_rooms_were_taken_over(
+    tmp_path: Path, partition: str
+) -> None:
+    token = server_token(roomList=True, roomRecord=True)
+    flags = ("--set", "doors.livekit=true", "--set", f"rooms.partition={partition}")
+    with process_cluster(tmp_path, "ab", *flags) as cluster:
+        voter = cluster.nodes.pop(*cluster.nodes["a"].view()["voters"])
+        (survivor,) = cluster.nodes.values()
+        room = open_room_at(voter)
+        voter.running.kill()
+        poll_until(lambda: survivor.statuses()[voter.name] == "unreachable")
+        code, body = asyncio.run(call_api(survivor.running, token, "ListRooms", ListRoomsRequest()))
+        egress_code = asyncio.run(call_api(survivor.running, token, "ListEgress", ListEgressRequest())).code
+        assert code == egress_code == ("ok" if partition == "serve" else "unavailable")
+        if partition == "serve":
+            assert room in [listed.name for listed in ListRoomsResponse.FromString(body).rooms]
