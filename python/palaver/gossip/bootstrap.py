@@ -19,6 +19,8 @@ MAX_FILE_BYTES: Final = 1 << 16
 """Maximum size of a seed file, in bytes. Three times as much as 64 host names of 253 characters need."""
 GOSSIP_INTERVAL: Final = 0.2
 """Default interval at which a node gossips its pending updates, in seconds."""
+NO_SUCH_NAME: Final = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
+"""Errors of `getaddrinfo` for a name server's answer that a name has no address. A timeout or SERVFAIL is EAI_AGAIN."""
 
 Address = tuple[str, int]
 Resolver = Callable[[str, int], Iterable[Address]]
@@ -60,6 +62,8 @@ class BootstrapConfig:
         """Messages about the seeds that the last `get_seed_nodes` skipped."""
         self.failures: tuple[str, ...] = ()
         """Entries of `problems` that concern a name or a file that could not be resolved."""
+        self.has_only_unknown_names = False
+        """Whether there are `failures`, and each is a name server's answer that a name has no address."""
         for entry in self.entries:
             if not entry.startswith("file:"):
                 try:
@@ -75,13 +79,16 @@ class BootstrapConfig:
         """Return the distinct addresses of all seeds, at most MAX_SEEDS. Uses DNS and files, so call it in a thread."""
         problems: list[str] = []
         addresses: dict[Address, None] = {}
+        unknown_names = 0
         for entry in self._expand_files(problems):
             try:
                 addresses |= dict.fromkeys(self._resolve(*parse_seed(entry)))
             except (ValueError, OSError) as error:
                 reason = getattr(error, "strerror", None) or error
                 problems.append(f"seed {entry}: {reason}")
+                unknown_names += isinstance(error, socket.gaierror) and error.errno in NO_SUCH_NAME
         self.failures = tuple(problems)
+        self.has_only_unknown_names = 0 < unknown_names == len(problems)
         if len(addresses) > MAX_SEEDS:
             problems.append(f"there are {len(addresses)} seeds; the first {MAX_SEEDS} are used")
         self.problems = tuple(problems)

@@ -1,11 +1,12 @@
 """Query by which a process finds a twin (another process with its key), or learns which node runs at an address.
 
-Members prefer the later of two processes with one key, so a starting node must ask without announcing itself. A query changes no
-state at its receiver. Over TCP, a query takes the place of a link's Greeting, and releases before 0.7 close the connection.
+Members prefer the later of two processes with one key, so a starting node must ask without announcing itself. A plain query
+changes nothing at its receiver. Over TCP, a query takes the place of a link's Greeting; releases before 0.7 close the connection.
 
 | message | from | to | purpose |
 |---|---|---|---|
 | query | any process | a gossip port, or the NATS subject of the sender's node id | shows the sender's key and ticket |
+| drain request | a process with cluster.start_before_stop | its twin | a query that makes the twin drain and leave |
 | answer | a twin, or a node that admits the sender | the sender | shows key and ticket, and where the sender's key runs |
 | refusal | a node that does not admit the sender | the sender, over TCP | has the reason; unsigned, like gossip's notice |
 """
@@ -18,6 +19,7 @@ import secrets
 import socket
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from msgspec import DecodeError, Struct
@@ -29,6 +31,7 @@ from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.links.admission import Greeting, MemberAdmission
 from palaver.links.handshake import QUERY_PREFIX, configure_socket, exchange_query
 from palaver.links.port import NodeIncarnation
+from palaver.settings.groups import ClusterSettings
 from palaver.timeouts import timeout_after
 
 ANSWER_PREFIX: Final = b"palaver identity answer v1\0"
@@ -38,6 +41,8 @@ CONNECT_SECONDS: Final = 0.5
 """Timeout for a TCP connection, in seconds. An earlier address that drops packets delays a node's start by this time."""
 ANSWER_SECONDS: Final = 1.0
 """Timeout for an answer, in seconds."""
+REPLACED: Final = "this process has drained for a new one with the same key"
+"""Cause of the displacement of a process that has obeyed a drain request."""
 
 
 class _Message(Struct, frozen=True):
@@ -46,6 +51,8 @@ class _Message(Struct, frozen=True):
     """Random bytes of a query, which the answer repeats to rule out a replay."""
     known_address: str = ""
     is_running: bool = False
+    drain_token: bytes = b""
+    """Random id of the process that sends an answer, or that a query asks to drain. No later process obeys a replayed request."""
 
 
 class IdentityAnswer(Struct, frozen=True):
@@ -56,26 +63,55 @@ class IdentityAnswer(Struct, frozen=True):
     """Address as `host:port` that the sender knows for the asking node, or empty."""
     is_running: bool
     """Whether the sender gets signs of life from a process with the asking node's key."""
+    drain_token: bytes
+    """Argument of `new_query` that makes a twin drain. Empty if the sender knows no drain requests, as in release 0.7."""
+
+
+class TwinReplacement:
+    """State of a process in a deployment that starts a node's new process before it stops the old one.
+
+    Only a process that has never run in a cluster may ask its twin to drain. A copied disk has old votes, and a process that has
+    given way must not take its place back, so two processes never fight over a key.
+    """
+
+    def __init__(self, settings: ClusterSettings, directory: Path | None) -> None:
+        self.has_empty_state = directory is None or not (directory / "view").exists()
+        """Whether no process had been a member with this state directory when this process started."""
+        self.replaces_twin = settings.start_before_stop and self.has_empty_state
+        self.is_drain_requested = False
+        """Whether a twin has asked this process to drain and leave."""
+
+    def request_drain(self) -> None:
+        self.is_drain_requested = True
 
 
 class IdentityQueries:
     """Both sides of the query. A process that only asks needs no `life`, which is its incarnation."""
 
-    def __init__(self, keeper: NodeCredentialManager, life: int = 1) -> None:
+    def __init__(
+        self, keeper: NodeCredentialManager, life: int = 1, on_drain_request: Callable[[], None] | None = None
+    ) -> None:
         self._keeper = keeper
+        self._on_drain_request = on_drain_request
+        self._drain_token = b"" if on_drain_request is None else secrets.token_bytes(16)
         self._admission = MemberAdmission(keeper, life)
 
-    def new_query(self) -> tuple[bytes, bytes]:
-        """Return a query, and the nonce for `read_answer`."""
+    def new_query(self, drain_token: bytes = b"") -> tuple[bytes, bytes]:
+        """Return a query, and the nonce for `read_answer`. With a twin's `drain_token`, the query is a drain request."""
         nonce = secrets.token_bytes(16)
-        return self._sign(QUERY_PREFIX, _Message(self._admission.greeting, nonce)), nonce
+        return self._sign(QUERY_PREFIX, _Message(self._admission.greeting, nonce, drain_token=drain_token)), nonce
 
     def answer(self, query: bytes, locate: Callable[[str], tuple[str, bool]] = lambda node: ("", False)) -> bytes:
         """Return the answer to a query, or b"" for an invalid one. `locate` returns a node's address and whether it runs."""
         if (message := self._verify(QUERY_PREFIX, query)) is None:
             return b""
-        address, is_running = locate(self._admission.sender_of(message.greeting).node)
-        return self._sign(ANSWER_PREFIX, _Message(self._admission.greeting, message.nonce, address, is_running))
+        node = self._admission.sender_of(message.greeting).node
+        is_twin = node == self._keeper.keys.node_id
+        if is_twin and self._on_drain_request is not None and message.drain_token == self._drain_token:
+            self._on_drain_request()
+        address, is_running = locate(node)
+        answer = _Message(self._admission.greeting, message.nonce, address, is_running, self._drain_token)
+        return self._sign(ANSWER_PREFIX, answer)
 
     def refuse(self, query: bytes) -> bytes:
         """Return the refusal of a query whose sender has this cluster's name but is not admitted, or else b""."""
@@ -91,20 +127,21 @@ class IdentityQueries:
         message = self._verify(ANSWER_PREFIX, data)
         if message is None or message.nonce != nonce:
             return None
-        return IdentityAnswer(self._admission.sender_of(message.greeting), message.known_address, message.is_running)
+        sender = self._admission.sender_of(message.greeting)
+        return IdentityAnswer(sender, message.known_address, message.is_running, message.drain_token)
 
-    async def ask(self, address: Address) -> IdentityAnswer | None:
+    async def ask(self, address: Address, drain_token: bytes = b"") -> IdentityAnswer | None:
         """Query a gossip port. Return None without a valid answer in time."""
-        return (await self.ask_with_refusal(address))[0]
+        return (await self.ask_with_refusal(address, drain_token))[0]
 
-    async def ask_with_refusal(self, address: Address) -> tuple[IdentityAnswer | None, str]:
+    async def ask_with_refusal(self, address: Address, drain_token: bytes = b"") -> tuple[IdentityAnswer | None, str]:
         """Return the result of `ask`, and the reason of a refusal or "". The reason is unverified, but short and printable."""
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
         with suppress(OSError, CoreError), socket.socket(family) as connection:  # TimeoutError is an OSError
             configure_socket(connection)
             async with timeout_after(CONNECT_SECONDS):
                 await asyncio.get_running_loop().sock_connect(connection, address)
-            query, nonce = self.new_query()
+            query, nonce = self.new_query(drain_token)
             async with timeout_after(ANSWER_SECONDS):
                 data = await exchange_query(connection, query)
             refusal = re.fullmatch(REFUSAL_PREFIX + rb"([ -~]{1,100})", data)

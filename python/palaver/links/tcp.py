@@ -71,11 +71,13 @@ class ClusterLinks(OpenLinks[Link]):
         max_waiting: int = MAX_QUEUED_BYTES,
         pings_quiet_members: bool = False,
         allows_dormancy: bool = False,
+        on_drain_request: Callable[[], None] | None = None,
     ) -> None:
         """Create the links of a member.
 
         `pings_quiet_members` keeps `is_running` up to date, with empty gossip messages that the members see as events.
         `allows_dormancy` saves most heartbeats of a large cluster. No message of the caller may then start with the byte 4.
+        `on_drain_request` is called when a new process with this node's key asks to replace this process.
         """
         super().__init__(NodeIncarnation(cluster.node_id, cluster.driver.incarnation), max_waiting)
         self._cluster = cluster
@@ -92,7 +94,7 @@ class ClusterLinks(OpenLinks[Link]):
         self._answered: dict[str, float] = {}
         """Time of the last acknowledged ping, by node id."""
         self._monitor = LinkMonitor(self.me.node, time.monotonic)
-        queries = IdentityQueries(cluster.keeper, self.me.life)
+        queries = IdentityQueries(cluster.keeper, self.me.life, on_drain_request)
         self.handshaker = Handshaker(
             cluster.keeper.keys,
             cluster.keeper.cluster,

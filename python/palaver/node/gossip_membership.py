@@ -22,7 +22,7 @@ from palaver.gossip.bootstrap import Address
 from palaver.gossip.manager import format_address
 from palaver.gossip.member import ClusterMember, Vitals
 from palaver.gossip.seed_filter import other_nodes
-from palaver.links.identity_query import IdentityAnswer, IdentityQueries
+from palaver.links.identity_query import REPLACED, IdentityAnswer, IdentityQueries, TwinReplacement
 from palaver.links.port import NodeIncarnation
 from palaver.settings import ClusterSettings
 from palaver.settings.cluster_rules import parse_advertised
@@ -37,6 +37,8 @@ SEARCH_SECONDS: Final = 1.0
 """Interval of lookups and of queries to missing seeds, in seconds."""
 LISTEN_SECONDS: Final = 2.5
 """Time for which a new seed waits for members before it may found a cluster, in seconds: two of their searches."""
+UNKNOWN_NAME_SECONDS: Final = 30.0
+"""Time for which the names of the seeds must have no address before a node may found a cluster, in seconds."""
 MAX_CALLS: Final = 3
 """Maximum number of joins through one process that answers queries but does not become a living member, as without UDP."""
 ADDRESSES_FILE: Final = "addresses"
@@ -51,6 +53,31 @@ IGNORED_SECONDS: Final = 2.0
 """Silence of all members after which a node has lost an identity conflict, in seconds."""
 OTHER_CLUSTER: Final = "it has another cluster name"
 """Text of a JoinProblem with a seed that belongs to another cluster (rust/gossip/src/engine/join_diagnosis.rs)."""
+
+
+class UnknownSeedNames:
+    """Decision whether a node is the first replica of a cluster whose seed name lists only ready replicas.
+
+    Such a name has no address until a node has founded the cluster. Only a name server's "no such name" counts, because a timeout
+    or a silent seed may hide a running cluster.
+    """
+
+    def __init__(self, expected_machines: int) -> None:
+        self._is_enabled = expected_machines == 0
+        self._since: float | None = None
+        self.allows_founding = False
+
+    @property
+    def is_waiting(self) -> bool:
+        return self._since is not None and not self.allows_founding
+
+    def record_lookup(self, *, has_only_unknown_names: bool, has_other_seeds: bool, now: float) -> None:
+        """Record the result of a lookup of all seeds. Any other result than "no such name" restarts the wait."""
+        if not (self._is_enabled and has_only_unknown_names) or has_other_seeds:
+            self._since = None
+        elif self._since is None:
+            self._since = now
+        self.allows_founding = self._since is not None and now >= self._since + UNKNOWN_NAME_SECONDS
 
 
 class GossipMembership(ClusterMember):
@@ -82,11 +109,13 @@ class GossipMembership(ClusterMember):
         self._looked_up = asyncio.Event()
         self._listens_since: float | None = None
         """Time from which all lookups have worked and have shown this machine among the seeds."""
+        self._unknown_names = UnknownSeedNames(settings.expected_machines)
         self._join_problems: dict[str, str] = {}
         """Description of each running seed through which this node cannot join, by address."""
         self._refusals: dict[Address, str] = {}
         """Description of each seed that has refused the latest query. The engine's diagnosis ends when two workers meet."""
         self._calls = Counter[NodeIncarnation]()
+        self.replacement = TwinReplacement(settings, directory)
         self._displacement: str | None = None
         self._conflict: asyncio.Task[None] | None = None
 
@@ -146,8 +175,12 @@ class GossipMembership(ClusterMember):
     # --- founding ---
 
     @property
+    def may_know_others(self) -> bool:
+        return super().may_know_others and not self._unknown_names.allows_founding
+
+    @property
     def may_found_soon(self) -> bool:
-        if self._has_seed_without_rooms():
+        if self._unknown_names.allows_founding or self._has_seed_without_rooms():
             return True
         return not self._has_seeds or (self._listens_since is not None and not (self._join_problems or self._refusals))
 
@@ -159,6 +192,11 @@ class GossipMembership(ClusterMember):
     def why_not_founding(self) -> str | None:
         if not self.is_member:
             return self._displacement or "this node is not a member"
+        if self._unknown_names.is_waiting:
+            return (
+                f"a lookup has failed ({'; '.join(self.bootstrap.failures[:1])}), and this node founds a cluster if the "
+                f"name has no address for {UNKNOWN_NAME_SECONDS:g} s"
+            )
         if not self.may_found_soon:
             failures = (f"a lookup has failed ({failure})" for failure in self.bootstrap.failures)
             causes = (*self._join_problems.values(), *self._refusals.values(), *failures)
@@ -180,7 +218,13 @@ class GossipMembership(ClusterMember):
         self._join_problems = {seed: text for seed, text in self._join_problems.items() if seed in current}
         self._looked_up.set()
         expected_others = self.may_know_others
+        self._unknown_names.record_lookup(
+            has_only_unknown_names=self.bootstrap.has_only_unknown_names,
+            has_other_seeds=bool(others or self._refusals),
+            now=time.monotonic(),
+        )
         has_changed = super()._set_seeds(sorted(seeds))  # name servers rotate their answers
+        # The engine keeps the last addresses of a name that has lost them all, and reports the silence of those itself.
         if expected_others and not (self.may_know_others or self.manager.seeds):
             for watcher in self._watchers:  # the engine has had no address to try, so it reports nothing
                 watcher(events.Alone())
@@ -203,6 +247,11 @@ class GossipMembership(ClusterMember):
         return [seed for seed in self.manager.seeds if seed not in occupied and seed not in self._sibling_seeds]
 
     @property
+    def has_missing_seed(self) -> bool:
+        """Whether a seed cannot be resolved, or no living member has its address."""
+        return bool(self.bootstrap.failures or self._missing_seeds(self.members()))
+
+    @property
     def _is_searcher(self) -> bool:
         """Whether this process searches for the seeds. A supervisor's other workers learn of them from the first one."""
         return self._has_seeds and (self._worker is None or self._worker.is_first or self._worker.in_web_server)
@@ -214,7 +263,7 @@ class GossipMembership(ClusterMember):
             if self._is_searcher:
                 members = self.members()
                 is_complete = self._has_other_machine(members) and all(map(self._is_living, members))
-                if not is_complete or self.bootstrap.failures or self._missing_seeds(members):
+                if not is_complete or self.has_missing_seed:
                     return
 
     async def _search_seeds(self) -> None:
@@ -273,7 +322,12 @@ class GossipMembership(ClusterMember):
         deadline = time.monotonic() + HEARSAY_SECONDS
         while (found := await self._locate(_parse(self._stored[:1]), {*seeds, *_parse(self._stored[1:])})) is not None:
             address, answer = found
-            if answer.sender.node == self.node_id or time.monotonic() >= deadline:
+            is_twin = answer.sender.node == self.node_id
+            if is_twin and self.replacement.replaces_twin:
+                if not answer.drain_token:  # release 0.7 gives way when the members accept the later process
+                    return False
+                await asyncio.gather(*(self._queries.ask(twin, answer.drain_token) for twin in _parse([address])))
+            if is_twin or time.monotonic() >= deadline:
                 self._displacement = f"a process with the same key runs at {address}"
                 return True
             await asyncio.sleep(POLL_SECONDS)
@@ -318,7 +372,12 @@ class GossipMembership(ClusterMember):
 
     def _write_addresses(self) -> None:
         if self._file is not None and self._file.parent.exists():  # a deleted state directory must not reappear
-            write_private(self._file, "".join(f"{address}\n" for address in self._stored).encode())
+            content = "".join(f"{address}\n" for address in self._stored).encode()
+            write_private(self._file, content, decode=_check_addresses)
+
+    async def leave_for_twin(self) -> None:
+        self._displacement = REPLACED
+        await self.leave()
 
     async def _resolve_conflict(self) -> None:
         """Give way if the members now ignore this process. The engine may report a conflict to the winner, too."""
@@ -333,6 +392,12 @@ class GossipMembership(ClusterMember):
                 self._handle_events()
                 return
             await asyncio.sleep(POLL_SECONDS)
+
+
+def _check_addresses(content: bytes) -> None:
+    """Raise ValueError unless the content of ADDRESSES_FILE consists of addresses with ports."""
+    if not all(address.rpartition(":")[2].isdecimal() for address in content.decode().split()):
+        raise ValueError("a line is not an address")
 
 
 def _parse(addresses: Iterable[str]) -> set[Address]:

@@ -12,6 +12,7 @@ from palaver.cluster import ClusterMember, Vitals
 from palaver.core import events
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.gossip.identity import IdentityStore, workers_share_invitation
+from palaver.links.identity_query import TwinReplacement
 from palaver.links.nats.client import require_client
 from palaver.links.port import Links, LinkTrafficStats, NodeIncarnation
 from palaver.links.tcp import ClusterLinks
@@ -30,6 +31,7 @@ class Membership(Protocol):
     node_id: str
     name: str
     keeper: NodeCredentialManager
+    replacement: TwinReplacement
 
     @property
     def address(self) -> str:
@@ -49,6 +51,9 @@ class Membership(Protocol):
 
     async def find_twin(self) -> bool:
         """Return whether another process runs with this node's key. If so, the node is displaced until `start` is called."""
+
+    async def leave_for_twin(self) -> None:
+        """Leave the cluster, so that the twin that has requested a drain can join. The node is displaced from then on."""
 
     async def start(self) -> None: ...
     async def close(self) -> None: ...
@@ -117,7 +122,8 @@ def create_membership(
 def links_of(membership: Membership) -> InterNodeLinks:
     """Return the TCP or NATS links that belong to a started membership."""
     if isinstance(membership, ClusterMember):
-        return ClusterLinks(membership, pings_quiet_members=True, allows_dormancy=True)
+        on_request = membership.replacement.request_drain
+        return ClusterLinks(membership, pings_quiet_members=True, allows_dormancy=True, on_drain_request=on_request)
     return _over_nats(membership).open_links()
 
 

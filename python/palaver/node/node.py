@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Final
 from palaver.admin import AdminApi
 from palaver.errors import StartError
 from palaver.ledger import SqliteBanStorage
+from palaver.node.cluster_rooms import hand_over_vote
+from palaver.node.cluster_size import warn_of_two_machines
 from palaver.node.engine_switch import EngineBuild
 from palaver.node.event_delivery import start_event_delivery
 from palaver.node.load_sampler import LoadSampler
@@ -39,6 +41,8 @@ QUICK_CLOSE_SECONDS: Final = 0.2
 """Timeout for closing handshakes after a drain or a second stop signal, in seconds."""
 RESTART_SECONDS: Final = 1.0
 """Minimum time from a displacement to the restart, in seconds, which bounds the rate of restarts."""
+REPLACEMENT_SECONDS: Final = 30.0
+"""Time that a new process gets to join after this one has drained for it, in seconds. This node then restarts as a standby."""
 ERROR_LOG_SECONDS: Final = 60.0
 """Interval at which a lasting error of a part is logged, in seconds."""
 
@@ -218,6 +222,7 @@ class SignalingNode:
             self.rooms.start(self.cluster, self.plane, self.gateway, parts.admin.handle_request, voter)
             parts.turn.join_cluster()
             parts.tasks.start(self._give_way_to_twin(self.cluster), "displacement")
+            parts.tasks.start(warn_of_two_machines(parts.live, self.cluster, self.rooms), "cluster size")
         if self.webhooks is not None:
             await start_event_delivery(self.webhooks, parts.admin.events, self.rooms)
         parts.tasks.start(self._run_timers(LoadSampler(parts, TICK_SECONDS)), "session timers")
@@ -242,11 +247,27 @@ class SignalingNode:
 
     async def _give_way_to_twin(self, cluster: Membership) -> None:
         """Send the clients elsewhere once a twin has taken this node's place. Members never accept this incarnation again."""
-        while cluster.why_displaced() is None:  # noqa: ASYNC110
-            await asyncio.sleep(CATCH_UP_SECONDS)
+        restart_seconds = RESTART_SECONDS
+        while cluster.why_displaced() is None:
+            if cluster.replacement.is_drain_requested and not self._stop.is_set():
+                await self._drain_for_twin(cluster)
+                restart_seconds = REPLACEMENT_SECONDS
+            else:
+                await asyncio.sleep(CATCH_UP_SECONDS)
         self.health.log_issues()
-        await asyncio.gather(self.gateway.drain(0.0), asyncio.sleep(RESTART_SECONDS))
+        await asyncio.gather(self.gateway.drain(0.0), asyncio.sleep(restart_seconds))
         self.on_restart_needed()
+
+    async def _drain_for_twin(self, cluster: Membership) -> None:
+        """Hand over rooms, clients and the vote, and leave the cluster.
+
+        The process must not exit: a platform would restart it with an empty state directory, and it would replace its successor.
+        """
+        assert self.rooms is not None, "a node in a cluster has a router"
+        log.info("a new process with the same key replaces this one (cluster.start_before_stop)")
+        await self._drain_before_shutdown()
+        await hand_over_vote(self.rooms.router.majority)
+        await cluster.leave_for_twin()
 
     @contextmanager
     def _isolate(self, part: str) -> Iterator[None]:

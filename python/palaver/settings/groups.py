@@ -651,6 +651,11 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Random secret of at least 32 bytes that admits every node that has it, with any number of workers. Replaces "
         "cluster.invitation, cluster.keys and cluster.authorities.",
     ] = ""
+    start_before_stop: Annotated[
+        bool,
+        "With an empty state directory, replace a running process that has the same invitation: that process drains, and this one "
+        "joins. false: stay unready until that process is stopped.",
+    ] = False
 
 
 class LogSettings(Struct, frozen=True, forbid_unknown_fields=True):

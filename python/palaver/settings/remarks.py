@@ -36,6 +36,12 @@ _PLACEHOLDER: Final = re.compile(r"\$\{[^}]*\}|\$\([^)]*\)|\{\{.*\}\}|\$[A-Z_][A
 MIN_DISTINCT_CHARACTERS: Final = 8
 """Number of distinct characters below which a secret counts as guessable. One random hex secret in 10 million has fewer."""
 
+TWO_MACHINES_REFUSE: Final = (
+    "of two machines only one votes, and with rooms.partition = refuse the other ends its calls and refuses clients when the "
+    "voter fails: add a third machine, which may have cluster.weight = 0, and set cluster.expected_machines = 3; or set "
+    "rooms.partition = serve"
+)
+
 
 def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iterator[str]:
     """Yield warnings about valid but probably unintended settings, for `palaver check-config` and the log at startup."""
@@ -48,6 +54,8 @@ def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iter
     if settings.node.domain:
         yield from _domain_remarks(settings)
     yield from _cluster_remarks(settings.cluster)
+    if settings.cluster.expected_machines == 2 and settings.rooms.partition == "refuse":
+        yield TWO_MACHINES_REFUSE
     yield from _webhook_remarks("webhooks.urls", settings.webhooks.urls)
     yield from _webhook_remarks("auth.ask", [settings.auth.ask] if settings.auth.ask else ())
     yield from proxy_warnings(environ)

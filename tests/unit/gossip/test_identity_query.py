@@ -45,3 +45,21 @@ def test_only_a_well_formed_query_of_a_stranger_gets_the_reason_of_its_refusal()
     assert member.refuse(query).endswith(b"not signed by a known authority")
     assert not member.refuse(queries().new_query()[0])
     assert not any(member.refuse(query[:size]) for size in range(len(query)))
+
+
+def test_only_a_twin_with_the_token_of_this_very_process_can_request_a_drain(tmp_path: Path) -> None:
+    drained = []
+
+    def process(name: str) -> IdentityQueries:
+        keeper = NodeCredentialManager(ClusterSettings(secret="a" * 32), tmp_path)
+        return IdentityQueries(keeper, on_drain_request=lambda: drained.append(name))
+
+    old, twin = process("old"), queries(directory=tmp_path)
+    query, nonce = twin.new_query()
+    token = twin.read_answer(old.answer(query), nonce).drain_token
+    request, _ = twin.new_query(token)
+    assert old.answer(queries().new_query(token)[0]), "another member gets only an answer"
+    assert process("successor").answer(request)
+    assert drained == []
+    old.answer(request)
+    assert drained == ["old"]

@@ -19,6 +19,7 @@ from palaver.core import CoreError, PairwiseLinks, StateStore, events
 from palaver.errors import SettingsError, StartError
 from palaver.gossip.credential_keeper import NodeCredentialManager, log_notice_error
 from palaver.gossip.notice import NoticeError, is_notice
+from palaver.links.identity_query import REPLACED, TwinReplacement
 from palaver.links.nats.client import NatsConnectionError
 from palaver.links.nats.handshake import machine_id
 from palaver.links.nats.links import NatsLinks
@@ -125,7 +126,8 @@ class NatsMembership:
         self._roster = NatsMemberList(self._notify_watchers)
         self._notices = AuthorityNoticeReceiver(self.keeper, directory)
         self._links: NatsLinks | None = None
-        self._twins = NatsTwinSearch(settings, self.keeper, name)
+        self.replacement = TwinReplacement(settings, directory)
+        self._twins = NatsTwinSearch(settings, self.keeper, name, self.replacement)
         self._has_lasting_key = bool(directory or settings.invitation)
         self._displacement: str | None = None
         self._stopping: asyncio.Task[None] | None = None
@@ -174,6 +176,9 @@ class NatsMembership:
             self._give_way(TWIN_RUNS)
             raise NatsConnectionError(TWIN_RUNS)
         await self._twins.answer_queries(client)
+
+    async def leave_for_twin(self) -> None:
+        self._give_way(REPLACED)
 
     def _give_way(self, reason: str) -> None:
         if self._stopping is None:

@@ -11,7 +11,7 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 
 from palaver.gossip.credential_keeper import NodeCredentialManager
-from palaver.links.identity_query import ANSWER_SECONDS, IdentityQueries
+from palaver.links.identity_query import ANSWER_SECONDS, IdentityAnswer, IdentityQueries, TwinReplacement
 from palaver.links.nats.client import ConnectionEnd, stay_connected
 from palaver.links.nats.discovery import NatsSubjects
 from palaver.settings.groups import ClusterSettings
@@ -25,11 +25,14 @@ NO_RESPONDERS: Final = "503"
 
 
 class NatsTwinSearch:
-    def __init__(self, settings: ClusterSettings, keeper: NodeCredentialManager, name: str) -> None:
+    def __init__(
+        self, settings: ClusterSettings, keeper: NodeCredentialManager, name: str, replacement: TwinReplacement
+    ) -> None:
         self._settings = settings
         self._name = name
         self._node = keeper.keys.node_id
-        self._queries = IdentityQueries(keeper)
+        self._replacement = replacement
+        self._queries = IdentityQueries(keeper, on_drain_request=replacement.request_drain)
         self._subject = f"{NatsSubjects(keeper.cluster).prefix}.{self._node}.identity"
         self.has_twin: bool | None = None
         """Result of the latest search that has reached NATS; None before the first one."""
@@ -53,22 +56,31 @@ class NatsTwinSearch:
             await cancel_and_wait(task)
 
     async def search(self, client: Client) -> None:
-        """Update `has_twin`. Must not be called after `answer_queries`."""
-        query, nonce = self._queries.new_query()
-        found: asyncio.Future[bool] = asyncio.Future()
+        """Update `has_twin`, and ask a twin to drain if this process replaces it. Must not be called after `answer_queries`."""
+        twin = await self._ask_twin(client)
+        if twin is not None and self._replacement.replaces_twin:
+            if twin.drain_token:
+                await self._ask_twin(client, twin.drain_token)
+            else:  # release 0.7 gives way when the members accept the later process
+                twin = None
+        self.has_twin = twin is not None
+
+    async def _ask_twin(self, client: Client, drain_token: bytes = b"") -> IdentityAnswer | None:
+        query, nonce = self._queries.new_query(drain_token)
+        found: asyncio.Future[IdentityAnswer | None] = asyncio.Future()
 
         async def receive(message: Msg) -> None:
             answer = self._queries.read_answer(message.data, nonce)
             is_twin = answer is not None and answer.sender.node == self._node
             if not found.done() and (is_twin or (message.headers or {}).get("Status") == NO_RESPONDERS):
-                found.set_result(is_twin)
+                found.set_result(answer if is_twin else None)
 
         inbox = f"{self._subject}.{secrets.token_hex(8)}"  # a node may be restricted to the subjects of its cluster
         subscription = await client.subscribe(inbox, cb=receive)
         await client.publish(self._subject, query, reply=inbox)
         await asyncio.wait({found}, timeout=ANSWER_SECONDS)
         await subscription.unsubscribe()
-        self.has_twin = found.done() and found.result()
+        return found.result() if found.done() else None
 
     async def answer_queries(self, client: Client) -> None:
         """Answer the searches of twins for as long as the connection lasts."""

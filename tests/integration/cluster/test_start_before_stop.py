@@ -1,0 +1,127 @@
+"""A node's new process, with the old one's invitation and an empty state directory, starts before the old one is stopped."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import AsyncExitStack, ExitStack
+from pathlib import Path
+
+import nats
+import pytest
+
+from harness.cluster import ClusterNode, ProcessCluster, process_cluster
+from harness.earlier_release import RELEASE_0_7, earlier_python, missing_history
+from harness.formation import poll_until_formed
+from harness.nats import nats_server, needs_nats
+from harness.operator import ask
+from harness.ports import free_port
+from harness.process import TOLERATES_STALLS
+from harness.waiting import poll_until
+from integration.cluster.test_copied_disks import DISPLACED, advice_of, copy_disk, readiness
+from palaver.client import connect
+from palaver.gossip.authority import Authority
+
+pytestmark = pytest.mark.timeout(300)
+REPLACES = ("--set", "cluster.start_before_stop=true")
+
+
+class Deployment:
+    """Cluster whose nodes have their invitations in secrets. The processes of one node differ in their state directories."""
+
+    def __init__(self, cluster: ProcessCluster) -> None:
+        self.cluster = cluster
+        authority = Authority.create(cluster.directory / "authority", "palaver")
+        self._invitations = {name: authority.invite(name=name, ttl_seconds=365 * 86_400).token() for name in "abc"}
+
+    def start(self, node: str, process: str, *flags: str, **options) -> ClusterNode:
+        # A displaced process has bound no gossip port.
+        others = [other.gossip for other in self.cluster.alive if other.gossip and not other.gossip.endswith(":0")]
+        seeds = [part for address in others for part in ("--join", address)]
+        secret = {"PALAVER_CLUSTER__INVITATION": self._invitations[node], **TOLERATES_STALLS}
+        return self.cluster.start(process, *seeds, *flags, join=False, **options, **secret)
+
+
+@pytest.fixture(params=["gossip", pytest.param("nats", marks=[needs_nats, pytest.mark.release])])
+def deployment(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Deployment]:
+    with ExitStack() as stack:
+        flags = ("--set", "gateway.drain_seconds=0.5")
+        if request.param == "nats":
+            flags += ("--set", f"cluster.nats={stack.enter_context(nats_server(tmp_path)).url}")
+        yield Deployment(stack.enter_context(process_cluster(tmp_path, "", *flags)))
+
+
+def poll_until_ready(node: ClusterNode) -> None:
+    poll_until(lambda: readiness(node.http) == "ok\n", lambda: readiness(node.http))
+
+
+async def test_old_process_drains_only_for_an_empty_disk_with_the_setting(
+    deployment: Deployment, tmp_path: Path
+) -> None:
+    old, other = deployment.start("a", "old", *REPLACES), deployment.start("b", "other")
+    assert other.view()["voters"] == ["old"], "without a handover of this vote, the cluster would lose its majority"
+
+    copy_disk(tmp_path, "old")
+    copy, waiting = deployment.start("a", "copy", *REPLACES, forms=False), deployment.start("a", "waiting", forms=False)
+    assert "start_before_stop" not in advice_of(copy)
+    assert "set cluster.start_before_stop = true" in advice_of(waiting)
+    assert waiting.running.logged(f"needs attention: {DISPLACED}")[0]["event"].endswith("start_before_stop = true")
+    copy.running.stop()
+    waiting.running.stop()
+    assert readiness(old.http) == "ok\n"
+
+    async with AsyncExitStack() as stack:
+        clients = []
+        for number in range(6):
+            client = await stack.enter_async_context(connect(old.running.url, old.running.token("ada", "moderator")))
+            await client.join(f"call-{number}")
+            await client.call("updateRoom", attributes={"topic": "budget"})
+            clients.append(client)
+        lease = await clients[0].call("claim", name="wheel")
+        sessions = {session["id"] for session in old.get("/v1/sessions?cluster=true")["sessions"]}
+        assert old.rooms() and len(sessions) == 6
+
+        new = await asyncio.to_thread(deployment.start, "a", "new", *REPLACES, forms=False)
+        await asyncio.to_thread(poll_until_ready, new)
+        assert old.running.logged("draining")
+        assert [ask(old.http, path).status for path in ("/readyz", "/livez")] == [503, 200]
+        assert "stop this process" in str(old.get("/v1/node")["attention"])
+        await asyncio.to_thread(old.running.stop)
+        await asyncio.to_thread(poll_until_formed, lambda: [new.running, other.running])
+
+        for client in clients:
+            assert (await client.call("roomInfo"))["room"]["attributes"] == {"topic": "budget"}
+        assert {session["id"] for session in new.get("/v1/sessions?cluster=true")["sessions"]} == sessions
+        assert (await clients[0].call("claim", name="wheel"))["number"] >= lease["number"]
+    assert not [entry for node in (old, new, other) for entry in node.running.logs if entry["level"] == "error"]
+
+
+@pytest.mark.release
+def test_replaced_process_never_takes_its_place_back_while_the_new_one_runs(deployment: Deployment) -> None:
+    other = deployment.start("b", "other")
+    old = deployment.start("a", "old", *REPLACES, "--http-port", str(free_port()))
+    new = deployment.start("a", "new", *REPLACES, forms=False)
+    poll_until_ready(new)
+    poll_until(lambda: len(old.running.logged("serving")) == 2, seconds=120)
+    assert "stop the other process" in advice_of(old)
+    assert readiness(new.http) == "ok\n" and not new.running.logged("draining")
+
+    new.running.stop()
+    poll_until_formed(lambda: [old.running, other.running])
+    poll_until_ready(old)
+
+
+@pytest.mark.release
+def test_new_process_replaces_one_of_release_0_7_which_cannot_drain(deployment: Deployment, tmp_path: Path) -> None:
+    if reason := missing_history():
+        pytest.skip(reason)
+    others = [deployment.start(name, name) for name in "bc"]
+    extras = tmp_path / "extras"  # the installation of the earlier release has none
+    extras.mkdir()
+    (extras / "nats").symlink_to(*nats.__path__)
+    old = deployment.start("a", "old", python=earlier_python(RELEASE_0_7), PYTHONPATH=str(extras))
+    new = deployment.start("a", "new", *REPLACES, forms=False)
+    poll_until(lambda: ask(new.http, "/readyz").status == 200)
+    old.running.stop()
+    poll_until_formed(lambda: [node.running for node in (new, *others)])
+    poll_until_ready(new)
