@@ -1,13 +1,14 @@
 """Site that embeds a node in its lifespan, for tests of web servers with several workers.
 
-The variable SETTINGS has the settings as JSON. EVENTS can name a file that gets the names of finished rooms.
+The variable SETTINGS has the settings as JSON. EVENTS can name a file that gets the names of finished rooms. OPTIONS has
+further arguments of `embed`, and FALLBACK the settings that the site changes after a StartError, both as JSON.
 """
 
 import asyncio
 import json
 import logging
 import os
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 
 from starlette.applications import Starlette
 from starlette.responses import JSONResponse
@@ -15,6 +16,7 @@ from starlette.routing import Route
 
 import palaver.app.web_workers  # noqa: F401 - saves each worker a second with --preload
 from palaver.app import App, embed
+from palaver.errors import StartError
 
 logging.basicConfig(level=os.environ.get("SITE_LOG", "WARNING"), format="%(asctime)s %(process)d %(name)s %(message)s")
 app = App()
@@ -45,7 +47,14 @@ def append(line):
 
 @asynccontextmanager
 async def lifespan(site):
-    async with embed(app, json.loads(os.environ["SETTINGS"])) as node:
+    settings, options = json.loads(os.environ["SETTINGS"]), json.loads(os.environ.get("OPTIONS", "{}"))
+    async with AsyncExitStack() as stack:
+        try:
+            node = await stack.enter_async_context(embed(app, settings, **options))
+        except StartError:
+            if "FALLBACK" not in os.environ:
+                raise
+            node = await stack.enter_async_context(embed(app, settings | json.loads(os.environ["FALLBACK"]), **options))
         yield {"node": node}
 
 

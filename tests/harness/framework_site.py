@@ -9,6 +9,7 @@ import multiprocessing
 import os
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 
 from palaver.app import App
@@ -24,6 +25,8 @@ async def note_end(node):
 
 @app.authenticate
 async def log_in(node, request):
+    if "channels" in os.environ["FRAMEWORK"]:
+        assert request.scope["user"].is_anonymous and request.scope["cookies"] == request.cookies
     return {"identity": request.cookies["user"], "room": "room", "role": "owner"}
 
 
@@ -55,7 +58,7 @@ async def use_pool():
 
 
 def in_fastapi():
-    from fastapi import FastAPI
+    from fastapi import FastAPI, Request
 
     @asynccontextmanager
     async def lifespan(api):
@@ -67,39 +70,74 @@ def in_fastapi():
     api.mount("/rtc", rtc)
     api.get("/")(home)
     api.get("/pool")(use_pool)
+
+    @api.get("/user")
+    async def user(request: Request):
+        return {"user": request.cookies["user"]}
+
     return api
 
 
 urlpatterns = []
 
 
-def in_django():
+def in_django(**options):
     from django.conf import settings
     from django.core.asgi import get_asgi_application
     from django.http import JsonResponse
     from django.urls import path
 
-    settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"])
+    settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"], **options)
     urlpatterns.append(path("", lambda request: JsonResponse({"started": bool(rtc.node.url)})))
+    urlpatterns.append(path("user", lambda request: JsonResponse({"user": request.COOKIES["user"]})))
     return rtc.beside(get_asgi_application(), "/rtc")
+
+
+def in_channels(*, routes_lifespan=False):
+    """Return a Django site behind the login middleware of Channels, which raises an exception at a lifespan event."""
+    sessions = "django.contrib.sessions.backends.signed_cookies"
+    apps = ["django.contrib.auth", "django.contrib.contenttypes"]
+    both = in_django(SECRET_KEY="test", SESSION_ENGINE=sessions, INSTALLED_APPS=apps)
+
+    from channels.auth import AuthMiddlewareStack
+    from channels.routing import ProtocolTypeRouter
+
+    if routes_lifespan:
+        return ProtocolTypeRouter({"lifespan": rtc, "http": both, "websocket": AuthMiddlewareStack(both)})
+    return AuthMiddlewareStack(both)
 
 
 def in_litestar():
     from litestar import Litestar, asgi, get
 
+    @get("/user")
+    async def user(cookies: dict[str, str]) -> dict[str, str]:
+        return {"user": cookies["user"]}
+
     mount = asgi("/rtc", is_mount=True, copy_scope=True)(rtc)
-    return Litestar([mount, get("/")(home)], lifespan=[rtc.lifespan], on_startup=[start])
+    return Litestar([mount, get("/")(home), user], lifespan=[rtc.lifespan], on_startup=[start])
 
 
 def in_quart():
-    from quart import Quart
+    from quart import Quart, request
 
     quart = Quart(__name__)
     quart.before_serving(start)
     quart.get("/")(home)
+
+    @quart.get("/user")
+    async def user():
+        return {"user": request.cookies["user"]}
+
     return rtc.beside(quart, "/rtc")
 
 
-site = {"fastapi": in_fastapi, "django": in_django, "litestar": in_litestar, "quart": in_quart}[
-    os.environ["FRAMEWORK"]
-]()
+SITES = {
+    "fastapi": in_fastapi,
+    "django": in_django,
+    "channels": in_channels,
+    "channels-with-lifespan": partial(in_channels, routes_lifespan=True),
+    "litestar": in_litestar,
+    "quart": in_quart,
+}
+site = SITES[os.environ["FRAMEWORK"]]()

@@ -10,7 +10,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints, overload
 
-from palaver.app.login import Identity, LoginRequest, parse_login_origins
+from palaver.app.login import Identity, LoginRequest, SocketContext, parse_login_origins
 from palaver.app.running_node import RunningNode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import Role
@@ -62,7 +62,7 @@ class App:
         self._name, self._version = name, version
         self._join_callback: JoinCallback | None = None
         self._event_callback: EventCallback | None = None
-        self._login_callback: LoginCallback | None = None
+        self._login: SocketContext | None = None
         self._login_origins = parse_login_origins(())
         self._lifespan: Callable[[RunningNode], AbstractAsyncContextManager[None]] | None = None
         self._hook: Callable[[RunningNode, str], AbstractAsyncContextManager[None]] | None = None
@@ -82,32 +82,37 @@ class App:
         return callback
 
     @overload
-    def authenticate(self, callback: N, *, origins: Iterable[str] = ()) -> N: ...
+    def authenticate(self, callback: N, *, origins: Iterable[str] = (), prefer_middleware: bool = False) -> N: ...
 
     @overload
-    def authenticate(self, *, origins: Iterable[str] = ()) -> Callable[[N], N]: ...
+    def authenticate(self, *, origins: Iterable[str] = (), prefer_middleware: bool = False) -> Callable[[N], N]: ...
 
-    def authenticate(self, callback: N | None = None, *, origins: Iterable[str] = ()) -> N | Callable[[N], N]:
+    def authenticate(
+        self, callback: N | None = None, *, origins: Iterable[str] = (), prefer_middleware: bool = False
+    ) -> N | Callable[[N], N]:
         """Decorate the function `(node, request)` that returns the identity of a client without a token, or None.
 
         Only pages of the site's own origin log in, and pages of `origins`, which can then act as any user who visits them.
         `gateway.origins` must allow these origins, too. Raise ValueError for an origin with a wildcard or a path.
+
+        The function sees the context variables of the socket's middleware. If the App's lifespan has set the same variable, the
+        function sees the lifespan's value, unless `prefer_middleware` is true.
         """
         login_origins = parse_login_origins(origins)
 
         def add(function: N) -> N:
-            self._check_new("authenticate", function, ("node", "request"), is_taken=self._login_callback is not None)
-            self._login_callback = self._with_hook("authenticate", function)
+            self._check_new("authenticate", function, ("node", "request"), is_taken=self._login is not None)
+            self._login = SocketContext(self._with_hook("authenticate", function), prefer_middleware=prefer_middleware)
             self._login_origins = login_origins
             return function
 
         return add if callback is None else add(callback)
 
-    def asgi(self, settings: GivenSettings = None) -> AsgiApp:
-        """Return an ASGI application with the WebSocket and the browser scripts. `settings` are those of `embed`."""
+    def asgi(self, settings: GivenSettings = None, *, require_ports: bool = False) -> AsgiApp:
+        """Return an ASGI application with the WebSocket and the browser scripts. The arguments are those of `embed`."""
         from palaver.app.mounted import AsgiApp
 
-        return AsgiApp(self, settings)
+        return AsgiApp(self, settings, require_ports=require_ports)
 
     def lifespan(self, generator: L) -> L:
         """Decorate the generator `(node)` that runs up to its `yield` before a node starts, and on after the last callback."""

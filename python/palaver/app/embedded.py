@@ -49,6 +49,7 @@ def create_node(
     *,
     undo: AsyncExitStack | None = None,
     retries_ports: bool = False,
+    requires_ports: bool = False,
 ) -> tuple[SignalingNode, RunningNode]:
     """Create a node with the methods and callbacks of an application, on the running loop. The node has not started yet.
 
@@ -99,12 +100,19 @@ def create_node(
 
     callbacks = ApplicationCallbacks(bind(app._join_callback, join_calls), bind(app._event_callback, event_calls))
     node = SignalingNode(
-        settings, source, worker, engine_build, application=callbacks, undo=undo, retries_ports=retries_ports
+        settings,
+        source,
+        worker,
+        engine_build,
+        application=callbacks,
+        undo=undo,
+        retries_ports=retries_ports,
+        requires_ports=requires_ports,
     )
     admin = LocalAdmin(node)
     running = RunningNode(node, admin)
     node.on_start, node.on_close = start, close
-    if authenticate := bind(app._login_callback, login_calls):
+    if app._login is not None and (authenticate := bind(partial(app._login.call, copy_context()), login_calls)):
         warnings = RefusalLog(node.gateway.table.clock)  # the gateway's own log would raise a health issue
         node.gateway.table.log_in = partial(log_in, node, running, authenticate, app._login_origins, warnings)
     if node.rooms is not None:
@@ -114,28 +122,30 @@ def create_node(
 
 
 @asynccontextmanager
-async def embed(app: App | None = None, settings: GivenSettings = None) -> AsyncIterator[RunningNode]:
+async def embed(
+    app: App | None = None, settings: GivenSettings = None, *, require_ports: bool = False
+) -> AsyncIterator[RunningNode]:
     """Run a node on the current event loop for the duration of the block. At its end, the node drains and frees everything.
 
     `settings` is a dict such as `{"gateway.port": 7880}`, or the path of a TOML file. By default, the node uses free ports on
     loopback and a random key, and writes no files. Raise SettingsError for invalid settings, and StartError if the node cannot
-    start.
+    start. In a web server, the node starts without a port that is taken and keeps trying it, unless `require_ports` is set.
     """
     if not isinstance(app, App | None):
         raise TypeError(
             f"the first argument must be an App, not {type(app).__name__}; without one, use embed(settings=…)"
         )
-    async with run_embedded(app or App(), EmbeddedSettings(settings)) as node:
+    async with run_embedded(app or App(), EmbeddedSettings(settings), require_ports=require_ports) as node:
         yield node
 
 
 @asynccontextmanager
-async def run_embedded(app: App, given: EmbeddedSettings) -> AsyncIterator[RunningNode]:
+async def run_embedded(app: App, given: EmbeddedSettings, *, require_ports: bool) -> AsyncIterator[RunningNode]:
     from palaver.app.web_workers import WebWorker
 
-    loaded, frames = given.load(), _server_frames()
+    loaded, frames = given.load(), server_frames()
     is_worker = not WORKER_MODULES.isdisjoint(frames) and "hypercorn.run" not in frames  # Hypercorn's master can serve
-    in_web_server = given.is_mounted or bool(frames)
+    retries_ports = given.is_mounted or bool(frames) or require_ports
     async with AsyncExitStack() as stack:
         try:
             if is_worker:
@@ -143,7 +153,9 @@ async def run_embedded(app: App, given: EmbeddedSettings) -> AsyncIterator[Runni
                 web_worker = WebWorker(frame and frame.f_locals.get("self"), stack.enter_context(ExitStack()))
                 given.worker, given.random_secret = await web_worker.claim(loaded), web_worker.secret.hex()
                 loaded = given.load()
-            node, running = await _create_with_lock(app, loaded, given, retries_ports=in_web_server)
+            node, running = await _create_with_lock(
+                app, loaded, given, retries_ports=retries_ports, requires_ports=require_ports
+            )
             if given.worker is not None and node.on_start is not None:
                 node.on_start = partial(web_worker.on_start, node, node.on_start)
                 node.ports.reserve = partial(web_worker.reserve, node)
@@ -157,7 +169,7 @@ async def run_embedded(app: App, given: EmbeddedSettings) -> AsyncIterator[Runni
         yield running
 
 
-def _server_frames() -> dict[str, FrameType]:
+def server_frames() -> dict[str, FrameType]:
     """Return the outermost call of each module of a web server on the main thread's stack."""
     calls = traceback.walk_stack(sys._current_frames().get(threading.main_thread().ident or 0))
     frames = {frame.f_globals.get("__name__"): frame for frame, _ in calls}
@@ -165,7 +177,7 @@ def _server_frames() -> dict[str, FrameType]:
 
 
 async def _create_with_lock(
-    app: App, settings: Settings, given: EmbeddedSettings, *, retries_ports: bool
+    app: App, settings: Settings, given: EmbeddedSettings, *, retries_ports: bool, requires_ports: bool
 ) -> tuple[SignalingNode, RunningNode]:
     """Lock the state directory and create a node. After an error, nothing stays open."""
     from palaver.node.state_lock import StateLock
@@ -177,7 +189,15 @@ async def _create_with_lock(
     async with AsyncExitStack() as undo:
         if lock is not None:
             undo.callback(lock.release, None)
-        node, running = create_node(app, settings, given.source, given.worker, undo=undo, retries_ports=retries_ports)
+        node, running = create_node(
+            app,
+            settings,
+            given.source,
+            given.worker,
+            undo=undo,
+            retries_ports=retries_ports,
+            requires_ports=requires_ports,
+        )
         node.gateway.is_mounted = given.is_mounted
         if lock is not None:
             lock.reserve_for(node)

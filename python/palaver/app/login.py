@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Mapping
+from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from http.cookies import SimpleCookie
 from typing import TYPE_CHECKING, Any, Final, NotRequired
@@ -19,14 +21,20 @@ if TYPE_CHECKING:
     from datetime import timedelta
     from uuid import UUID
 
+    from palaver.app.application import LoginCallback
     from palaver.app.running_node import RunningNode
     from palaver.gateway import WebSocketConnection
     from palaver.gateway.refusal import RefusalLog
     from palaver.node import SignalingNode
     from palaver.webhooks.callbacks import Callback
 
+log = logging.getLogger(__name__)
+
+_UNSET: Final = object()
 MAX_PRIVATE_BYTES: Final = 2048
 """Maximum size of an identity's private data as JSON, in bytes. The data is replicated with the session."""
+FIRST_COOKIE_WINS: Final = "palaver.first_cookie_wins"
+"""Key of an ASGI scope that is true if the site's framework takes the first of several cookies with one name."""
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
@@ -61,6 +69,45 @@ def parse_login_origins(origins: Iterable[str]) -> AllowedOrigins:
     return AllowedOrigins(entries)
 
 
+class SocketContext:
+    """Wrapper of `authenticate` that adds the context variables of a socket's middleware to the callback's task.
+
+    A variable that the App's lifespan has set keeps that value, as in all other callbacks, unless `prefer_middleware` is true.
+    """
+
+    def __init__(self, callback: LoginCallback, *, prefer_middleware: bool) -> None:
+        self._callback, self._prefer_middleware = callback, prefer_middleware
+        self._at_import = copy_context()
+        self._conflicts_logged: set[str] = set()
+
+    async def call(self, at_start: Context, node: RunningNode, login: tuple[LoginRequest, Context]) -> Identity | None:
+        """Run the callback for a request and its socket's context. `at_start` is the context before the App's lifespan."""
+        request, socket_context = login
+        after_lifespan = copy_context()
+        for variable, value in socket_context.items():
+            if any(context.get(variable, _UNSET) is value for context in (self._at_import, at_start, after_lifespan)):
+                continue  # the socket has merely inherited the value
+            is_from_lifespan = after_lifespan.get(variable, _UNSET) is not at_start.get(variable, _UNSET)
+            if self._prefer_middleware or not is_from_lifespan:
+                variable.set(value)
+            elif variable.name not in self._conflicts_logged:
+                self._conflicts_logged.add(variable.name)
+                log.warning(
+                    "authenticate sees the lifespan's value of the context variable %r. For the value of the socket's "
+                    "middleware, use authenticate(prefer_middleware=True)",
+                    variable.name,
+                )
+        return await self._callback(node, request)
+
+
+def parse_cookies(header: str, *, first_wins: bool) -> dict[str, str]:
+    """Parse a Cookie header like Starlette and Django, which take the last of several cookies with one name."""
+    pairs = [pair.partition("=") for pair in header.split(";") if "=" in pair]
+    if first_wins:
+        pairs.reverse()
+    return {name.strip(): SimpleCookie().value_decode(value.strip())[0] for name, _, value in pairs if name.strip()}
+
+
 def log_in(
     node: SignalingNode,
     running: RunningNode,
@@ -78,7 +125,8 @@ def log_in(
 
     async def authenticate(request: LoginRequest) -> None:
         try:
-            identity: Any = await call(request, node.settings.auth.ask_seconds)
+            context = copy_context() if scope else Context()  # the node's own gateway has no middleware
+            identity: Any = await call((request, context), node.settings.auth.ask_seconds)
             if identity is not None:
                 options = dict(identity)
                 private = msgspec.convert(options.pop("private", {}), dict[str, str])
@@ -102,8 +150,7 @@ def log_in(
     own = {normalize_origin(f"{scheme}://{host}") for scheme in (["https"] if is_secure else ["https", "http"])}
     origin = headers.get("origin")
     if origin is None or normalize_origin(origin) in own - {None} or origins.has_exactly(origin):
-        pairs = (pair.strip().partition("=") for pair in reversed(headers.get("cookie", "").split(";")))
-        cookies = {name: SimpleCookie().value_decode(value)[0] for name, _, value in pairs if name}
+        cookies = parse_cookies(headers.get("cookie", ""), first_wins=scope.get(FIRST_COOKIE_WINS, False))
         query = dict(parse_qsl(request.target.partition("?")[2]))
         client.pause_reading()
         login = LoginRequest(headers=headers, cookies=cookies, query=query, address=client.address, scope=scope)

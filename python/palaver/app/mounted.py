@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import sys
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, Final
 
 from palaver.app.application import App
 from palaver.app.embedded import run_embedded
+from palaver.app.login import FIRST_COOKIE_WINS
 from palaver.app.running_node import RunningNode
+from palaver.app.server_hooks import call_after_startup, stop_at_shutdown
 from palaver.settings.embedded import EmbeddedSettings, GivenSettings
 from palaver.tasks import cancel_and_wait
 
@@ -26,19 +27,26 @@ Application = Callable[..., Awaitable[None]]
 
 LIFESPAN_ADVICE: Final = (
     "A mounted application gets no lifespan events: pass its `lifespan` to the outer one, as in "
-    "FastAPI(lifespan=rtc.lifespan), and leave the web server's lifespan on. Daphne has no lifespan: serve rtc.beside(...)"
+    "FastAPI(lifespan=rtc.lifespan), and leave the web server's lifespan on. The middleware of Django Channels refuses "
+    'lifespan events: route them around it, as in ProtocolTypeRouter({"lifespan": rtc, ...}). '
+    "Daphne has no lifespan: serve rtc.beside(...)"
+)
+SECOND_RUN_ADVICE: Final = (
+    "`beside` runs the other application's lifespan after the App's. If the App's lifespan already starts that application, "
+    "pass lifespan=False to `beside`, and otherwise lifespan=True"
 )
 
 
 class AsgiApp:
     """ASGI application that `App.asgi` returns. Runs a node during the web server's lifespan, or else from the first request."""
 
-    def __init__(self, app: App, settings: GivenSettings) -> None:
+    def __init__(self, app: App, settings: GivenSettings, *, require_ports: bool = False) -> None:
         self._app, self._settings = app, EmbeddedSettings(settings, is_mounted=True)
+        self._require_ports = require_ports
         self._node: RunningNode | None = None
         self._has_lifespan = self._is_beside = False
         self._task: asyncio.Task[None] | None = None
-        """Task that runs the node if a request has started it."""
+        """Task that runs the node if no lifespan has started it."""
         self._start_ended = asyncio.Event()
 
     @property
@@ -55,30 +63,37 @@ class AsgiApp:
         async with nullcontext() if self._is_beside else self._run_node():
             yield
 
-    def beside(self, other: Callable[..., Awaitable[None]], path: str) -> Callable[[Any, Any, Any], Awaitable[None]]:
+    def beside(
+        self, other: Callable[..., Awaitable[None]], path: str, *, lifespan: bool | None = None
+    ) -> Callable[[Any, Any, Any], Awaitable[None]]:
         """Return an ASGI application with this one below `path`, and `other` elsewhere.
 
-        If `other` has a lifespan, it runs within the node's.
+        If `other` has a lifespan, it runs within the node's. Pass `lifespan=False` if the App's own lifespan starts `other`.
+        Without the argument, a warning is logged if both have a lifespan.
         """
+        may_run_twice = lifespan is None
+        is_quart = any(base.__module__ == "quart.app" for base in type(other).__mro__)
 
         async def route(scope: Scope, receive: Receive, send: Send) -> None:
             if scope["type"] == "lifespan":
-                return await self._serve_lifespan(other, scope, receive, send)
+                inner = None if lifespan is False else self._run_other(other, scope, may_run_twice=may_run_twice)
+                return await self._serve_lifespan(inner, receive, send)
             root = f"{scope.get('root_path', '')}/{path.strip('/')}"
             if _full_path(scope).startswith(f"{root}/"):
-                return await self({**scope, "root_path": root, "path": _full_path(scope)}, receive, send)
-            if not (self._has_lifespan or self._start_ended.is_set()):
-                with suppress(Exception):  # has been logged, and the site goes on without the node
-                    await self._start_on_request()
+                mounted = {**scope, "root_path": root, "path": _full_path(scope), FIRST_COOKIE_WINS: is_quart}
+                return await self(mounted, receive, send)
+            await self._start_once()
             return await other(scope, receive, send)
 
+        # A new worker must take over the rooms of an old one even before it gets a request.
+        call_after_startup(self._start_once)
         return route
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         from palaver.gateway.asgi import serve
 
         if scope["type"] == "lifespan":
-            return await self._serve_lifespan(None, scope, receive, send)
+            return await self._serve_lifespan(None, receive, send)
         if self._node is None and not self._has_lifespan:
             await self._start_on_request()
         return await serve(self.node.gateway, {**scope, "path": _full_path(scope)}, receive, send)
@@ -88,23 +103,45 @@ class AsgiApp:
         if self._node is not None:
             raise RuntimeError("the lifespan of this application is already running")
         try:
-            async with run_embedded(self._app, self._settings) as self._node:
+            async with run_embedded(self._app, self._settings, require_ports=self._require_ports) as self._node:
                 yield
         finally:
             self._node = self._settings.worker = None
             self._is_beside = False
 
-    async def _serve_lifespan(self, other: Application | None, scope: Scope, receive: Receive, send: Send) -> None:
+    @asynccontextmanager
+    async def _run_other(self, other: Application, scope: Scope, *, may_run_twice: bool) -> AsyncIterator[None]:
+        """Run the lifespan of the other application of `beside`, and name the option that prevents a second run."""
+        needs_advice = may_run_twice and self._app._lifespan is not None
+        self._is_beside = True  # the other application may enter `lifespan`, too
+        async with AsyncExitStack() as stack:
+            try:
+                has_lifespan = await stack.enter_async_context(_run_lifespan(other, scope))
+            except RuntimeError as error:
+                if needs_advice:
+                    error.add_note(SECOND_RUN_ADVICE)
+                raise
+            if has_lifespan and needs_advice:
+                log.warning("a lifespan may have run twice. %s", SECOND_RUN_ADVICE)
+            yield
+
+    async def _serve_lifespan(
+        self, inner: AbstractAsyncContextManager[None] | None, receive: Receive, send: Send
+    ) -> None:
         event, self._has_lifespan = await receive(), True
         try:
-            async with self._run_node():
-                self._is_beside = other is not None  # the other application may enter `lifespan`, too
-                async with nullcontext() if other is None else _run_lifespan(other, scope):
-                    await send({"type": "lifespan.startup.complete"})
-                    event = await receive()
+            async with self._run_node(), inner or nullcontext():
+                await send({"type": "lifespan.startup.complete"})
+                event = await receive()
         except Exception:  # the server would take it for a lack of lifespan support, and start without the node
             return await send({"type": f"{event['type']}.failed", "message": traceback.format_exc()})
         return await send({"type": "lifespan.shutdown.complete"})
+
+    async def _start_once(self) -> None:
+        """Start the node unless a lifespan runs it or an earlier start has ended."""
+        if not (self._has_lifespan or self._start_ended.is_set()):
+            with suppress(Exception):  # has been logged, and the site goes on without the node
+                await self._start_on_request()
 
     async def _start_on_request(self) -> None:
         """Start the node unless another request is doing so, and wait for it. Raise the error of a failed start."""
@@ -121,7 +158,7 @@ class AsgiApp:
         stopping = asyncio.Event()
         try:
             async with self._run_node():
-                if not _stop_with_twisted(stopping):
+                if not stop_at_shutdown(stopping):
                     log.warning("a request has started the node, which may end without a drain. %s", LIFESPAN_ADVICE)
                 self._start_ended.set()
                 await stopping.wait()
@@ -132,23 +169,12 @@ class AsgiApp:
             self._start_ended.set()
 
 
-def _stop_with_twisted(stopping: asyncio.Event) -> bool:
-    """Make the shutdown of Daphne's reactor set `stopping`, and wait for the current task. Return False without a reactor."""
-    reactor, task = sys.modules.get("twisted.internet.reactor"), asyncio.current_task()
-    if reactor is None or not reactor.running:
-        return False
-
-    def stop() -> object:
-        stopping.set()
-        return sys.modules["twisted.internet.defer"].Deferred.fromFuture(task)
-
-    reactor.addSystemEventTrigger("before", "shutdown", stop)
-    return True
-
-
 @asynccontextmanager
-async def _run_lifespan(application: Application, scope: Scope) -> AsyncIterator[None]:
-    """Run the lifespan of an ASGI application as a web server does. Raise RuntimeError if the application reports a failure."""
+async def _run_lifespan(application: Application, scope: Scope) -> AsyncIterator[bool]:
+    """Run the lifespan of an ASGI application as a web server does, and yield whether the application has one.
+
+    Raise RuntimeError if the application reports a failure.
+    """
     events: asyncio.Queue[Mapping[str, str]] = asyncio.Queue()
     replies: asyncio.Queue[Mapping[str, str]] = asyncio.Queue()
 
@@ -160,15 +186,16 @@ async def _run_lifespan(application: Application, scope: Scope) -> AsyncIterator
         finally:
             replies.put_nowait({})
 
-    async def announce(event: str) -> None:
+    async def announce(event: str) -> bool:
         events.put_nowait({"type": event})
-        if not task.done() and (reply := await replies.get()).get("type") == f"{event}.failed":
+        reply = {} if task.done() else await replies.get()
+        if reply.get("type") == f"{event}.failed":
             raise RuntimeError(f"the other application's lifespan has failed: {reply.get('message', '')}")
+        return bool(reply)
 
     task = asyncio.create_task(run(), name="other lifespan")
     try:
-        await announce("lifespan.startup")
-        yield
+        yield await announce("lifespan.startup")
         await announce("lifespan.shutdown")
     finally:
         await cancel_and_wait(task)

@@ -68,6 +68,7 @@ class SignalingNode:
         application: ApplicationCallbacks | None = None,
         undo: AsyncExitStack | None = None,
         retries_ports: bool = False,
+        requires_ports: bool = False,
     ) -> None:
         """Create a node that has not started yet.
 
@@ -75,7 +76,8 @@ class SignalingNode:
         for one of several workers on a port. In this case, pass the result of `worker_settings` as settings. With an
         `engine_build`, the node starts with aiortc and switches to the native media engine after that build.
         A node with an `application` always has an `admin_api`. A process that outlives an error of this constructor must pass
-        `undo`, and close that stack after an error. With `retries_ports`, the node starts without the ports that are taken.
+        `undo`, and close that stack after an error. With `retries_ports`, the node keeps trying ports that are taken,
+        and starts without them unless `requires_ports`.
         """
         parts = self._parts = NodeComponents(
             settings,
@@ -85,6 +87,7 @@ class SignalingNode:
             application=application,
             undo=undo or AsyncExitStack(),
             retries_ports=retries_ports,
+            requires_ports=requires_ports,
         )
         self.name, self.ports = parts.name, parts.ports
         self.plane, self.admin_service = parts.plane, parts.admin

@@ -26,11 +26,12 @@ Attempt = Callable[[], Awaitable[None]]
 class PortRetries:
     """Ports that a node still has to open, each named by its group of settings, such as "media".
 
-    Unless `is_enabled`, a taken port raises StartError like any other failure. Call `close` before any part of the node closes.
+    Unless `is_enabled`, a taken port raises StartError like any other failure. With `fails_start`, that also holds until the
+    node has started. Call `close` before any part of the node closes.
     """
 
-    def __init__(self, tasks: TaskSet, *, is_enabled: bool) -> None:
-        self.is_enabled = is_enabled
+    def __init__(self, tasks: TaskSet, *, is_enabled: bool, fails_start: bool = False) -> None:
+        self.is_enabled, self._fails_start = is_enabled, fails_start
         self.errors: dict[str, str] = {}
         """Reason why each missing port is not open."""
         self.reserve: Callable[[str, str, int], Awaitable[None]] | None = None
@@ -74,11 +75,13 @@ class PortRetries:
         return listeners
 
     def tolerate(self, group: str, error: StartError) -> None:
-        """Report a taken port, for which the caller must call `retry`. Raise `error` if it has another cause."""
-        if not (self.is_enabled and _is_taken(error)):
+        """Report a taken port, for which the caller must call `retry`. Raise `error` if the node must not go on."""
+        is_starting = not self.may_retry.is_set()
+        if not (self.is_enabled and _is_taken(error)) or (self._fails_start and is_starting):
             raise error
         self.errors[group] = str(error)
-        log.error("the node runs without %s.port, and keeps trying: %s", group, error)
+        advice = ". To get a StartError instead, pass require_ports=True to `embed` or `asgi`" if is_starting else ""
+        log.error("the node runs without %s.port, and keeps trying: %s%s", group, error, advice)
 
     def retry(self, group: str, attempt: Attempt) -> None:
         self._tasks.start(self._repeat(group, attempt), f"retry of {group}.port")

@@ -175,6 +175,7 @@ class NodeComponents(NodeParts):
         application: ApplicationCallbacks | None,
         undo: AsyncExitStack,
         retries_ports: bool,
+        requires_ports: bool,
     ) -> None:
         """Create the parts and lock the state directory, without serving yet. Raises StartError and SettingsError.
 
@@ -190,7 +191,7 @@ class NodeComponents(NodeParts):
         self.load = LoadMeter()
         self.overload = OverloadMonitor()
         tasks = self.tasks = TaskSet(log_failure)
-        self.ports = PortRetries(TaskSet(log_failure), is_enabled=retries_ports)
+        self.ports = PortRetries(TaskSet(log_failure), is_enabled=retries_ports, fails_start=requires_ports)
         self.app_calls = AppCalls()
         self.join_authorizer = JoinAuthorizer(lambda: live.auth, None if application is None else application.on_join)
 

@@ -18,7 +18,7 @@ CALLBACKS = {"authenticate", "on_join", "on_event", "app.report"}
 
 
 @pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.release), 2])
-async def test_middleware_reaches_callbacks_by_the_scope_and_never_by_the_context(workers, tmp_path):
+async def test_middleware_reaches_callbacks_by_the_scope_and_keeps_the_lifespans_context(workers, tmp_path):
     options = {"workers": workers, "PYTHONPATH": str(Path(__file__).parents[2])}
     async with web_server("uvicorn-worker", "harness.tenant_site:site", tmp_path, "--preload", **options) as server:
         await server.wait_for_workers(workers)

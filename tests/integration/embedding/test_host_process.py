@@ -24,6 +24,7 @@ from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_workers import hear
 from palaver.app import App, embed
 from palaver.client import connect
+from palaver.errors import StartError
 from palaver.forks import parent_only
 from palaver.media import engine_choice
 from palaver.net.http_client import HttpClient
@@ -110,6 +111,19 @@ async def test_forked_child_that_uses_the_node_gets_an_error():
     assert child.exitcode == 0
 
 
+@pytest.mark.parametrize("name", ["gateway.port", "http.port", "media.port", "turn.port", "cluster.port"])
+async def test_mounted_node_that_requires_its_ports_does_not_start_without_one(name, tmp_path, monkeypatch):
+    settings = settings_with_all_ports(tmp_path)
+    monkeypatch.setattr(engine_choice, "DEFAULT_PORT", settings["media.port"])  # which would give way to a free port
+    with socket.socket(
+        type=socket.SOCK_STREAM if name in ("gateway.port", "http.port") else socket.SOCK_DGRAM
+    ) as holder:
+        holder.bind(("127.0.0.1", settings[name]))
+        with pytest.raises(StartError, match=name):
+            async with App().asgi(settings, require_ports=True).lifespan():
+                pass
+
+
 @pytest.mark.parametrize("groups", ["gateway http media turn cluster", *for_release("media", "turn")])
 async def test_mounted_node_reports_taken_ports_and_opens_them_when_they_are_free(
     groups, tmp_path, caplog, monkeypatch
@@ -138,6 +152,7 @@ async def test_mounted_node_reports_taken_ports_and_opens_them_when_they_are_fre
         async with rtc.lifespan(), AsyncExitStack() as clients:
             assert missing() == {f"{name} is not open" for name in names}
             assert all(f"runs without {name}" in caplog.text for name in names)
+            assert "require_ports=True" in caplog.text
             assert await is_ready() == ("cluster" not in groups)
             await other_program.aclose()
             await wait_until(lambda: not missing())

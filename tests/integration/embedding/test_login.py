@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import logging
 import time
 from contextlib import AsyncExitStack, asynccontextmanager
+from contextvars import ContextVar
 from uuid import uuid4
 
 import pytest
 from aiohttp import web
+from django.http import parse_cookie
+from starlette.requests import cookie_parser
 from starlette.responses import Response
 
 from harness.embedding import NO_MEDIA
@@ -19,6 +23,7 @@ from harness.raw_client import connected_client
 from harness.waiting import wait_until
 from harness.web_app import serve_application
 from palaver.app import App, embed
+from palaver.app.login import parse_cookies
 from palaver.client import RequestRefused, connect
 
 ADA = {"identity": "ada", "knows": True}
@@ -129,6 +134,51 @@ async def test_a_quoted_cookie_has_the_value_that_the_web_framework_has_set():
     headers = {"Cookie": response.headers["Set-Cookie"].partition(";")[0]}
     async with embed(app, NO_MEDIA) as node, connected_client(node.url, headers=headers) as client:
         assert (await client.call("auth"))["identity"] == "ada"
+
+
+@pytest.mark.parametrize("framework_parser", [cookie_parser, parse_cookie])
+@pytest.mark.parametrize("header", ["id=a; id=b", "id=a;id =b", "id=a; id", "id=a; id=", 'id=a; id= "b\\073" ; x=y=z'])
+def test_cookies_with_one_name_have_the_value_that_starlette_and_django_see(header, framework_parser):
+    assert parse_cookies(header, first_wins=False)["id"] == framework_parser(header)["id"]
+
+
+@pytest.mark.parametrize("prefer_middleware", [False, True])
+async def test_authenticate_sees_the_context_variables_of_its_middleware_and_of_the_lifespan(prefer_middleware, caplog):
+    app, user, database = App(), ContextVar("user"), ContextVar("database")
+    tenant = ContextVar("tenant")
+    users, all_logging_in = [f"user-{number}" for number in range(8)], asyncio.Barrier(8)
+    database.set("closed")
+
+    @app.lifespan
+    async def open_database(node):
+        database.set("open")
+        tenant.set("lifespan")
+        yield
+
+    @app.authenticate(prefer_middleware=prefer_middleware)
+    async def log_in(node, request):
+        await all_logging_in.wait()
+        return {"identity": f"{user.get()} {request.scope['user']} {database.get()} {tenant.get()}", "room": "room"}
+
+    routes = site(app.asgi(NO_MEDIA))
+
+    async def middleware(scope, receive, send):
+        if scope["type"] == "websocket":
+            scope["user"] = scope["query_string"].decode()
+            user.set(scope["user"])
+            database.set("closed")  # as if inherited, which depends on the version of uvicorn
+            tenant.set("middleware")
+        await routes(scope, receive, send)
+
+    async def identity_of(name):
+        async with connected_client(f"ws://{host}/rtc/v1?{name}") as client:
+            return (await client.call("auth"))["identity"]
+
+    async with web_server(middleware) as host:
+        identities = await asyncio.gather(*map(identity_of, users))
+    winner = "middleware" if prefer_middleware else "lifespan"
+    assert identities == [f"{name} {name} open {winner}" for name in users]
+    assert caplog.text.count("prefer_middleware=True") == (0 if prefer_middleware else 1)
 
 
 async def test_rooms_and_people_can_have_the_ids_of_a_database():

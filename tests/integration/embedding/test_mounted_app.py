@@ -7,7 +7,7 @@ import os
 import socket
 import subprocess
 import sys
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from pathlib import Path
 
 import aiohttp
@@ -183,6 +183,55 @@ async def test_beside_runs_the_other_lifespan_within_the_nodes_and_reports_its_f
         assert last["type"] == f"lifespan.{failing}.failed" and "no database" in last["message"]
     else:
         assert last["type"] == "lifespan.shutdown.complete" and state.keys() == {"url", "rooms"}
+
+
+def site_with_a_lifespan(lifespan, /, *, is_started_by_app, **options):
+    """Return a site in which `beside` has a Starlette application with this lifespan, and an App that has its own."""
+    app, other = App(), Starlette(lifespan=lifespan)
+
+    @app.lifespan
+    async def start(node):
+        async with other.router.lifespan_context(other) if is_started_by_app else nullcontext():
+            yield
+
+    return app.asgi(NO_MEDIA).beside(other, "/rtc", **options)
+
+
+@pytest.mark.parametrize(
+    ("is_started_by_app", "options", "runs", "warns"),
+    [
+        (True, {"lifespan": False}, 1, False),
+        (True, {}, 2, True),
+        (False, {}, 1, True),
+        (False, {"lifespan": True}, 1, False),
+    ],
+)
+async def test_beside_leaves_the_other_lifespan_to_the_app_on_request(is_started_by_app, options, runs, warns, caplog):
+    events = []
+
+    @asynccontextmanager
+    async def lifespan(other):
+        events.append("start")
+        yield
+        events.append("stop")
+
+    async with web_server(site_with_a_lifespan(lifespan, is_started_by_app=is_started_by_app, **options)):
+        assert events == ["start"] * runs
+    assert events.count("stop") == runs and ("lifespan=False" in caplog.text) == warns
+
+
+async def test_a_lifespan_that_fails_at_its_second_run_names_the_option_of_beside():
+    port, sent = free_port(), asyncio.Queue()
+
+    @asynccontextmanager
+    async def lifespan(other):
+        with socket.create_server(("127.0.0.1", port)):
+            yield
+
+    application = site_with_a_lifespan(lifespan, is_started_by_app=True)
+    await application({"type": "lifespan"}, lambda: asyncio.sleep(0, {"type": "lifespan.startup"}), sent.put)
+    message = sent.get_nowait()["message"]
+    assert "already in use" in message and "pass lifespan=False" in message
 
 
 @pytest.mark.parametrize("is_beside", [False, True])

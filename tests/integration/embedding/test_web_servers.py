@@ -75,7 +75,11 @@ async def test_site_serves_its_page_and_a_call_and_stops_in_order(kind, framewor
             assert bob.room.attributes == {"topic": "fractions"}
             await ada.call("app.kick", identity="bob")
             await wait_until(lambda: bob.state == "closed")
-            async with web.ws_connect("/rtc/v1", headers={"Cookie": "user=eve"}) as socket:
+            twice = {"Cookie": "user=first; user=last"}
+            async with web.get("/user", headers=twice) as page, web.ws_connect("/rtc/v1", headers=twice) as socket:
+                await socket.send_json({"jsonrpc": "2.0", "id": 1, "method": "auth", "params": {}})
+                reply = await socket.receive_json(timeout=TIMEOUT_SECONDS)
+                assert reply["result"]["identity"] == (await page.json())["user"]
                 await socket.send_str("x" * 500_000)
                 assert (await socket.receive(TIMEOUT_SECONDS)).data == (4409 if kind == "daphne" else 1009)
             assert "Traceback" not in server.log
@@ -107,6 +111,31 @@ async def test_reload_keeps_seats_and_state_or_clients_join_again(kind, workers,
                 assert (ada.room.you.id == seat) == keeps_rooms
                 assert bob.room.attributes == ({"topic": "fractions"} if keeps_rooms else {})
                 await hear(ada, bob)
+
+
+@pytest.mark.parametrize(
+    ("kind", "framework"),
+    [
+        ("uvicorn", "channels"),
+        pytest.param("uvicorn-worker", "channels", marks=pytest.mark.release),
+        pytest.param("gunicorn", "channels-with-lifespan", marks=pytest.mark.release),
+    ],
+)
+async def test_reload_keeps_seats_and_state_behind_the_login_middleware_of_channels(kind, framework, tmp_path):
+    async with site(kind, framework, tmp_path, workers=2) as server:
+        old = await wait_until(lambda: len(workers := server.workers()) == 2 and workers)
+        if kind == "uvicorn":  # also a worker that has had no request runs a node
+            await server.wait_for_workers(2)
+        async with visitor(server, "ada") as ada:
+            await ada.call("app.note", topic="fractions")
+            seat = ada.room.you.id
+            server.process.send_signal(signal.SIGHUP)
+            await wait_until(lambda: old.isdisjoint(server.workers()), lambda: server.log, pause=0.05)
+            async with visitor(server, "bob") as bob:
+                await wait_until(lambda: ada.state == "joined" and ada.room.you.id in bob.room.peers)
+                assert (ada.room.you.id, bob.room.attributes) == (seat, {"topic": "fractions"})
+        await server.stop()
+    assert "without a drain" not in server.log and lock_files(tmp_path) == []
 
 
 @pytest.mark.release

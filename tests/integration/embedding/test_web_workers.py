@@ -250,6 +250,25 @@ async def test_second_web_server_gets_the_ports_only_after_the_first_has_ended(t
             assert await ports_of(other) == {*ports.values()}
 
 
+@pytest.mark.parametrize(
+    ("workers", "require_ports"),
+    [(1, True), pytest.param(2, True, marks=release), pytest.param(1, False, marks=release)],
+)
+async def test_site_falls_back_to_a_second_media_port_only_with_require_ports(workers, require_ports, tmp_path):
+    settings = {"media.addresses": LOOPBACK, "media.port": free_port()}
+    environ = {"OPTIONS": json.dumps({"require_ports": require_ports}), "FALLBACK": f'{{"media.port": {free_port()}}}'}
+    with socket.socket(type=socket.SOCK_DGRAM) as other_program:
+        other_program.bind(("127.0.0.1", settings["media.port"]))
+        async with (
+            site("uvicorn", tmp_path, workers=workers, settings=settings, waits=workers > 1, **environ) as server,
+            visitor(server, "ada", "room") as ada,
+            visitor(server, "bob", "room") as bob,
+        ):
+            assert ("pass require_ports=True" in server.log) != require_ports
+            if require_ports:
+                await hear(ada, bob)
+
+
 HELPER_PROCESS = """
 import os, signal
 
