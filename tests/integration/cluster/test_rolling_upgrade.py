@@ -68,7 +68,7 @@ class Site:
         self.cluster = cluster
         self.authority = ("--authority", str(directory / "authority"))
         self.flags: tuple[str, ...] = ()
-        """Further flags of all nodes."""
+        """Further flags of the nodes that start from now on."""
         self._stack = stack
         self._port_flags: dict[str, tuple[str, ...]] = {}
         self._started: list[ClusterNode] = []
@@ -78,10 +78,6 @@ class Site:
         invitation.write_text(palaver("cluster", "invite", "--name", name, *self.authority, python=python))
         self._port_flags[name] = ("--port", str(free_port()), "--set", f"cluster.port={free_port()}")
         return self.start(name, python, forms=forms)
-
-    def invite_all(self, names: str, python: Path) -> list[ClusterNode]:
-        """Start a new cluster, which forms with its last node if it expects that many machines."""
-        return [self.invite(name, python, forms=name == names[-1]) for name in names]
 
     def replace(self, name: str, python: Path) -> ClusterNode:
         """Stop a node as an operator does, and start another release with the same state directory and ports."""
@@ -239,8 +235,8 @@ async def test_video_continues_after_each_step_of_a_rolling_upgrade(site: Site, 
 async def test_a_call_and_a_lease_last_through_a_rolling_upgrade_and_the_downgrade(
     site: Site, earlier: Path, names: str, is_expected: bool
 ) -> None:
+    first, *_, last = (site.invite(name, earlier) for name in names)
     site.flags = ("--set", f"cluster.expected_machines={len(names) if is_expected else 0}")
-    first, *_, last = site.invite_all(names, earlier)
     async with joined_client(first, "alice") as alice, joined_client(last, "bob") as bob:
         video = await send_video(alice, bob)
         async with held_lease(alice, bob):
@@ -256,8 +252,8 @@ async def test_a_call_and_a_lease_last_through_a_rolling_upgrade_and_the_downgra
 async def test_two_of_three_nodes_grant_leases_after_an_upgrade_without_any_running_node(
     site: Site, earlier: Path
 ) -> None:
+    kill_together([site.invite(name, earlier).running for name in "abc"])
     site.flags = ("--set", "cluster.expected_machines=3")
-    kill_together([node.running for node in site.invite_all("abc", earlier)])
     assert site.start("a", TODAY, forms=False).view()["missingVoters"] == ["b", "c"]
     async with joined_client(site.start("b", TODAY), "alice") as alice:
         assert (await alice.call("claim", name="wheel"))["number"]
@@ -307,7 +303,7 @@ def test_a_node_keeps_its_bans_across_a_downgrade_and_an_upgrade(site: Site, ear
 @pytest.mark.release  # needs FROM, and CI accepts no skip
 @pytest.mark.skipif(not is_refused(FROM), reason="nodes of that release are accepted")
 def test_a_node_that_skips_a_release_serves_nobody_and_names_the_release_to_install(site: Site, earlier: Path) -> None:
-    old, before = site.invite_all("ab", earlier)
+    old, before = site.invite("a", earlier), site.invite("b", earlier)
     old.post("/v1/bans", {"identity": "mallory"})
     poll_until(lambda: banned(before) == {"mallory"})
     before.running.stop()
