@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from hashlib import blake2b
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from palaver.client.codec import Codec
@@ -85,7 +84,13 @@ def _first_time(message: Mapping[str, Any]) -> int:
     return at
 
 
-def snapshot_seq(message: Mapping[str, Any]) -> int:
-    """Return the `seq` for a missed message in a snapshot: a hash, which is negative so that no event of a node has it."""
-    key = repr([message.get(name) for name in ("from", "id", "at", "firstAt")])
-    return -1 - (int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) >> 12)  # 52 bits are exact in JSON
+def missed_seqs(ids: Sequence[str], reply: Mapping[str, Any]) -> dict[str, int]:
+    """Return the `seq` of each missed message in a snapshot, by message id. `ids` are in the order of the snapshot.
+
+    A node of release 0.7 does not know the numbers. The messages then get the last numbers up to the snapshot's own. The client
+    has missed the events with those numbers, so the result is ordered and unique for this client, though not across clients.
+    """
+    known = reply.get("messageSeqs", {})
+    if all(id in known for id in ids):
+        return {id: known[id] for id in ids}
+    return {id: seq for seq, id in enumerate(ids, reply["seq"] - len(ids) + 1)}

@@ -22,7 +22,7 @@ from palaver.client.credentials import Credentials, Token
 from palaver.client.errors import ClientError, ConnectionLost, RequestRefused, RequestTimeout, SessionLost
 from palaver.client.events import Event, EventStream
 from palaver.client.lease_keeper import LeaseKeeper
-from palaver.client.message_order import LateMessages, SentMessages, snapshot_seq
+from palaver.client.message_order import LateMessages, SentMessages, missed_seqs
 from palaver.client.node_selector import NodeSelector
 from palaver.client.peer_requests import PeerRequests
 from palaver.client.pending_requests import SOCKET_BOUND_METHODS, PendingRequest, PendingRequests, TraceParent
@@ -417,12 +417,14 @@ class Session:
                 self._requests.fail(SessionLost("the session was lost, and the client joined the room again"))
                 self._sent_messages = SentMessages(self._codec)
             self._late_messages.correct(reply.get("messages", ()))
+            changes = [*self.room.replace(reply)]
             # Missed messages get a number, because programs take a message without one for history.
+            seqs = missed_seqs([event["id"] for event in changes if event.name == "message"], reply)
             changes = [
-                Event(event.name, event.params, self.room.epoch, snapshot_seq(event.params))
+                Event(event.name, event.params, self.room.epoch, seqs[event["id"]])
                 if event.name == "message"
                 else event
-                for event in self.room.replace(reply)
+                for event in changes
             ]
         self.state = "joined"
         self.last_seq = reply["seq"]

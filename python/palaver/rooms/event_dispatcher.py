@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -384,6 +384,21 @@ MessageListener = Callable[["Room", Message, Recipients], None]
 takes no messages in rooms with `data_clients`."""
 
 
+class ChatHistory(NamedTuple):
+    """Chat messages for the reply to a join."""
+
+    messages: list[Message]
+    """Messages, oldest first."""
+    seqs: dict[str, int]
+    """Known `seq` of each message's event, by message id."""
+
+    @classmethod
+    def of(cls, numbered: Sequence[tuple[int, Message]]) -> ChatHistory:
+        # Senders choose ids, and a client keeps the first message with an id.
+        seqs = {message.id: seq for seq, message in reversed(numbered) if seq}
+        return cls([message for _, message in numbered], seqs)
+
+
 class RoomChat:
     """Chat messages of one room: sending, and the history for participants who join or resume later."""
 
@@ -392,15 +407,17 @@ class RoomChat:
         self._listeners = listeners
         self.retained = RetainedMessages()
 
-    def send(self, message: Message, to: Recipients = None) -> None:
-        """Send a message to all participants except its sender, or only to the peers in `to`."""
+    def send(self, message: Message, to: Recipients = None) -> int:
+        """Send a message to all participants except its sender, or only to the peers in `to`. Return the event's `seq`."""
         self._room.notify(message, to=to, but=message.from_)
+        seq = self._room.log.seq
         for listener in self._listeners:
             listener(self._room, message, to)
+        return seq
 
-    def retain(self, message: Message, limits: LimitSettings) -> None:
-        """Retain a message for participants who join later."""
-        self._mark_changed(self.retained.add(message, limits.kept_messages, limits.kept_bytes))
+    def retain(self, message: Message, seq: int, limits: LimitSettings) -> None:
+        """Retain a message for participants who join later. `seq` is the number of the message's event, or 0 if unknown."""
+        self._mark_changed(self.retained.add(message, seq, limits.kept_messages, limits.kept_bytes))
 
     def delete(self, deletion: Deletion, by: str) -> None:
         """Remove messages from the history, and tell all clients to remove them."""
@@ -418,11 +435,12 @@ class RoomChat:
             room.dirty_records.messages.update(dict.fromkeys(changed))
             room.log.stir()
 
-    def visible_to(self, participant: Participant) -> list[Message]:
-        """Return the chat history that a participant may see, oldest first: retained messages and those in the event log."""
-        logged = self.logged(participant)
-        logged_ids = {message.id for message in logged}
-        return [*(message for message in self.retained.messages.values() if message.id not in logged_ids), *logged]
+    def visible_to(self, participant: Participant) -> ChatHistory:
+        """Return the chat history that a participant may see: retained messages and those in the event log."""
+        logged = self._logged_with_seqs(participant)
+        logged_ids = {message.id for _, message in logged}
+        older = [(seq, message) for seq, message in self.retained.with_seqs() if message.id not in logged_ids]
+        return ChatHistory.of([*older, *logged])
 
     def exchanged(self, participant: Participant, until: int) -> list[Message]:
         """Return a participant's sent and received chat messages that it has not acknowledged, up to event number `until`."""
@@ -435,11 +453,15 @@ class RoomChat:
             if not room.chat_rules.is_deleted(message := message_of(entry))
         ]
 
-    def logged(self, to: Participant | None = None) -> list[Message]:
-        """Return the messages in the event log, oldest first. With `to`, return only those sent to this participant."""
+    def logged(self) -> list[Message]:
+        """Return the messages in the event log, oldest first."""
+        return [message for _, message in self._logged_with_seqs(None)]
+
+    def _logged_with_seqs(self, to: Participant | None) -> list[tuple[int, Message]]:
+        """Return `seq` and message of the logged messages, oldest first. With `to`, only those sent to that participant."""
         room, since = self._room, 0 if to is None else to.session.joined_seq
         return [
-            message
+            (entry.seq, message)
             for entry in room.log.newest(len(room.log))
             if type(entry) is LogEntry and entry.kind is Message and entry.seq > since
             if to is None or room.dispatcher.is_visible(entry, to)
@@ -455,22 +477,28 @@ def message_of(entry: LogEntry) -> Message:
 class RetainedMessages:
     """Chat history for participants who join later: the newest messages of each topic, with a limit on the total size."""
 
-    def __init__(self, messages: Mapping[int, Message] = {}) -> None:
+    def __init__(self, messages: Mapping[int, Message] = {}, seqs: Mapping[int, int] = {}) -> None:
         self.messages: dict[int, Message] = {}
         """Retained messages by their serial number, oldest first."""
+        self.seqs: dict[int, int] = {}
+        """`seq` of each message's event, by serial number. 0 if unknown, as for messages from a node of release 0.7."""
         self._topics: dict[str, dict[int, int]] = {}
         """Size of each retained message in bytes, by topic and serial number."""
         self._bytes = 0
         self._last_number = 0
         for number, message in messages.items():
-            self._insert(number, message)
+            self._insert(number, message, seqs.get(number, 0))
 
-    def add(self, message: Message, max_per_topic: int, max_bytes: int) -> list[int]:
+    def with_seqs(self) -> list[tuple[int, Message]]:
+        """Return `seq` and message of each retained message, oldest first."""
+        return [(self.seqs[number], message) for number, message in self.messages.items()]
+
+    def add(self, message: Message, seq: int, max_per_topic: int, max_bytes: int) -> list[int]:
         """Retain a message, and drop the oldest ones beyond `max_per_topic` in its topic or `max_bytes` in total.
 
         Return the serial numbers of the added and dropped messages.
         """
-        self._insert(self._last_number + 1, message)
+        self._insert(self._last_number + 1, message, seq)
         changed = [self._last_number]
         if len(in_topic := self._topics[message.topic]) > max_per_topic:
             changed.append(self._remove(next(iter(in_topic))))
@@ -482,15 +510,17 @@ class RetainedMessages:
         """Drop the messages that a deletion covers, and return their serial numbers."""
         return [self._remove(number) for number, message in [*self.messages.items()] if deletion.covers(message)]
 
-    def _insert(self, number: int, message: Message) -> None:
+    def _insert(self, number: int, message: Message, seq: int) -> None:
         size = len(msgspec.json.encode(message))
         self.messages[number] = message
+        self.seqs[number] = seq
         self._topics.setdefault(message.topic, {})[number] = size
         self._bytes += size
         self._last_number = number
 
     def _remove(self, number: int) -> int:
         topic = self.messages.pop(number).topic
+        del self.seqs[number]
         self._bytes -= self._topics[topic].pop(number)
         if not self._topics[topic]:
             del self._topics[topic]

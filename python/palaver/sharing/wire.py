@@ -599,6 +599,8 @@ class ReplicatedMessage(Message, frozen=True, tag="SaidCopy"):
     """Key of the chat message among the room's retained messages. Later messages have greater numbers."""
     record: bytes | None
     """Encoded message; None: the message is no longer stored."""
+    seq: int = 0
+    """Sequence number of the message's event; 0: unknown."""
 
 
 class ReplicatedPeerConnection(Message, frozen=True, tag="LinkCopy"):

@@ -253,10 +253,9 @@ class ModerationService:
         kind = events.LossyMessage if params.lossy else events.Message
         id, at = self.sessions.new_id("m"), int(self.wall() * 1000)
         event = kind(actor.peer, actor.identity, params.topic, params.data, id, at)
-        if to is None or to:
-            room.messages.send(event, to)
+        seq = room.messages.send(event, to) if to is None or to else 0
         if params.keep:
-            room.messages.retain(event, self.sessions.settings.limits)
+            room.messages.retain(event, seq, self.sessions.settings.limits)
         return SendMessageResult(id, at)
 
     def delete_messages(self, room: Room, params: DeleteMessages, actor: Principal) -> None:

@@ -160,17 +160,23 @@ async def test_client_reports_its_own_producer_as_closed_if_a_room_snapshot_lack
     assert room.own == {"camera"}
 
 
-async def test_only_messages_from_before_the_first_join_lack_a_sequence_number(node: ScriptedNode) -> None:
+@pytest.mark.parametrize(
+    ("known", "expected"),
+    [({"a": 1, "b": 17, "c": 23}, [17, 23]), ({}, [39, 40]), ({"c": 23}, [39, 40])],
+    ids=["known", "node of 0.7", "kept by 0.7"],
+)
+async def test_only_messages_from_before_the_first_join_lack_a_sequence_number(
+    node: ScriptedNode, known: dict[str, int], expected: list[int]
+) -> None:
     old, *missed = ({"id": id, "from": "bob", "identity": "bob", "topic": "chat", "data": id, "at": 1} for id in "abc")
     node.join_reply = {"messages": [old]}
     async with node.client() as client:
         await client.join("r")
         node.join_reply = {"resumed": True, "missed": "snapshot", "seq": 40, "messages": [old, *missed]}
+        node.join_reply |= {"messageSeqs": known} if known else {}
         node.sockets[0].cut()
         seen = await events(client, 5)
-    history, first, second = (event.seq for event in seen if event.name == "message")
-    assert history is None
-    assert first != second and max(first, second) < 0, "no other event has these numbers"
+    assert [event.seq for event in seen if event.name == "message"] == [None, *expected]
 
 
 async def test_client_request_made_while_reconnecting_waits_until_the_session_has_resumed(

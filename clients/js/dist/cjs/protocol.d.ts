@@ -561,6 +561,8 @@ export interface JoinResult {
     limits?: Record<string, number> | undefined;
     /** Recently deleted messages, which you may still show. */
     deletions?: Deletion[] | undefined;
+    /** `seq` of the event of each of `messages`, by message id, where the node knows it. */
+    messageSeqs?: Record<string, number> | undefined;
 }
 export interface JoinSdpAnswer {
     transport: string;

@@ -179,6 +179,10 @@ class JoinResult(Result):
         dict[str, int], Meta(description="Limits on what you receive: `consumers`, `mediaTransports` and `sdpBytes`.")
     ] = {}
     deletions: Annotated[list[Deletion], Meta(description="Recently deleted messages, which you may still show.")] = []
+    message_seqs: Annotated[
+        dict[str, int],
+        Meta(description="`seq` of the event of each of `messages`, by message id, where the node knows it."),
+    ] = {}
 
 
 class Leave(Params):

@@ -605,7 +605,9 @@ class ReplicaSender:
             messages.append(wire.ReplicatedPeerConnection(room.id, connection.key, encoded))
         for number in message_numbers:
             encoded = wire.encode(retained[number]) if number in retained else None
-            messages.append(wire.ReplicatedMessage(room.id, number, encoded, room.messages.retained.seqs.get(number, 0)))
+            messages.append(
+                wire.ReplicatedMessage(room.id, number, encoded, room.messages.retained.seqs.get(number, 0))
+            )
         messages += _events(room, log.copied or 0)
         added, delivered = room.undelivered_events.changes()
         if is_new:

@@ -87,9 +87,9 @@ class ConversationHandler:
         result = SendMessageResult(id, event.at)
         if params.id is not None and not is_fire_and_forget:
             room.cache_reply(sender, result)
-        room.messages.send(event, to)
+        seq = room.messages.send(event, to)
         if params.keep:
-            room.messages.retain(event, self.sessions.settings.limits)
+            room.messages.retain(event, seq, self.sessions.settings.limits)
         if not params.lossy:
             self._observe(room, sender, event, size, to)
         return result

@@ -39,6 +39,7 @@ from palaver.protocol.methods.session import (
 )
 from palaver.rooms.capacity import NodeFullError
 from palaver.rooms.entry import decide_entry
+from palaver.rooms.event_dispatcher import ChatHistory
 from palaver.rooms.jobs import REGISTRY, Job, find_agent, has_agent, list_missed_messages
 from palaver.rooms.participant import Participant, Producer
 from palaver.rooms.rights import (
@@ -194,10 +195,11 @@ class SessionHandler:
             result.you.last_packet = participant.data_client.last_sequence
         if missed is None:
             result.missed = "snapshot"
-            result.messages = room.messages.visible_to(participant)
+            result.messages, result.message_seqs = room.messages.visible_to(participant)
             message.work += len(room.log)
         else:
-            result.missed, result.messages = [Raw(event) for event in missed], []
+            result.missed = [Raw(event) for event in missed]
+            result.messages, result.message_seqs = [], {}
             message.work += len(missed)
         room.media.announce_failed_transports(participant)  # a snapshot does not contain failed transports
         room.set_traits(participant, params.traits)
@@ -372,7 +374,7 @@ class SessionHandler:
             previous.session.previous_ticket = ""  # the previous agent must not resume
             room.set_traits(previous, params.traits)
             result = self._join_result(message)
-        result.messages = list_missed_messages(room, job, previous)
+        result.messages, result.message_seqs = list_missed_messages(room, job, previous), {}
         room.update_job(job, number=claims.job, attempts=job.attempts + (claims.job != job.number))
         return result
 
@@ -599,7 +601,7 @@ class SessionHandler:
         message.caller.nodes = NO_NODES  # a join result contains the full list
         if room.speakers.levels:
             self.sessions.room_timers.repeat_speakers(room)
-        limits = self.settings.limits
+        limits, history = self.settings.limits, ChatHistory.of(room.messages.retained.with_seqs())
         return JoinResult(
             session=SessionInfo(
                 session.session_id, session.ticket, self.settings.gateway.ping_ms, self.settings.rooms.grace_ms, True
@@ -622,7 +624,8 @@ class SessionHandler:
             seq=session.last_seq,
             resumed=False,
             nodes=self._other_nodes(message),
-            messages=[*room.messages.retained.messages.values()],
+            messages=history.messages,
+            message_seqs=history.seqs,
             deletions=room.chat_rules.deletions,
             data_channels=self.streams.supports_data_channels(room),
             limits={

@@ -1,0 +1,79 @@
+"""A program that sorts messages by `(epoch, seq)` gets the room's order, also for those that arrive with a snapshot."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+
+from harness.client_scenarios import Server
+from harness.earlier_release import RELEASE_0_7, earlier_python, missing_history
+from harness.process import serving_process
+from harness.waiting import wait_until
+from palaver.client import Event, connect
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1_800)]  # a test may have to build the earlier release
+
+
+class Gate(Server):
+    """TCP proxy that holds new connections back while it is closed."""
+
+    def __init__(self, port: int) -> None:
+        super().__init__()
+        self._port = port
+        self.is_open = asyncio.Event()
+        self.is_open.set()
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def forward(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
+            try:
+                while data := await source.read(65536):
+                    target.write(data)
+            finally:
+                target.close()
+
+        await self.is_open.wait()
+        node_reader, node_writer = await asyncio.open_connection("127.0.0.1", self._port)
+        await asyncio.gather(forward(reader, node_writer), forward(node_reader, writer))
+
+
+@pytest.mark.parametrize("release", ["this release", "0.7"])
+async def test_transcript_sorted_by_epoch_and_seq_is_in_order_after_a_snapshot(tmp_path: Path, release: str) -> None:
+    if release == "0.7" and (reason := missing_history()):
+        pytest.skip(reason)
+    python = earlier_python(RELEASE_0_7) if release == "0.7" else sys.executable
+    missed: list[Event] = []
+    live: list[Event] = []
+    with serving_process(tmp_path, "[limits]\nlog_events = 2", python=python) as node:
+        async with (
+            Gate(urlsplit(node.url).port) as gate,
+            connect(f"ws://127.0.0.1:{gate.port}/v1", node.token("bot")) as bot,
+            connect(node.url, node.token("witness")) as witness,
+            connect(node.url, node.token("ada")) as ada,
+        ):
+
+            async def say(*numbers: int) -> None:
+                for number in numbers:
+                    await ada.call("sendMessage", topic="chat", data=number, keep=number != 5)
+
+            bot.on("message", missed.append)
+            witness.on("message", live.append)
+            for client in (bot, witness, ada):
+                await client.join("room")
+            await say(0)
+            await wait_until(lambda: missed, "the first message arrives")
+            gate.is_open.clear()
+            await gate.cut()
+            await say(1, 2, 3, 4, 5)  # the last message is only in the event log
+            gate.is_open.set()
+            await wait_until(lambda: len(missed) == 6, "the snapshot arrives")
+            await say(6)
+            await wait_until(lambda: len(missed) == len(live) == 7, "the last message arrives")
+
+    by_id = {(event.epoch, event.seq): event["data"] for event in missed}
+    assert [by_id[id] for id in sorted(by_id)] == [*range(7)]
+    if release == "this release":
+        assert missed == live
