@@ -1,6 +1,7 @@
 /** Audio level of a microphone, and detection of speech. */
 
 import { onGesture } from "./palaver-dom.js";
+import { localLevels } from "./palaver-speaker-levels.js";
 import type { AudioLevel, AudioLevelResult } from "./protocol.js";
 
 /** Interval between two measurements of the audio level, in ms. */
@@ -57,7 +58,9 @@ function measure(track: MediaStreamTrack, onLevel: (level: number) => void): () 
   const timer = setInterval(() => {
     if (track.readyState === "ended") return end();
     analyser.getFloatTimeDomainData(samples);
-    onLevel(Math.min(1, Math.sqrt(samples.reduce((sum, value) => sum + value * value, 0) / samples.length)));
+    const level = Math.min(1, Math.sqrt(samples.reduce((sum, value) => sum + value * value, 0) / samples.length));
+    localLevels.set(track, level);
+    onLevel(level);
   }, MEASURE_MS);
   return end;
 }

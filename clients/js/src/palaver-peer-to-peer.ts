@@ -3,6 +3,7 @@
 import { preferRedundancy } from "./palaver-audio.js";
 import { BLOCKED_MS, Call, assignTrack, P2P, retryMs, Transport, type Source, type Tracks, type ReceiveOptions } from "./palaver-call.js";
 import { RequestRefused } from "./palaver-errors.js";
+import { localLevels, SpeakerLevels } from "./palaver-speaker-levels.js";
 import type { Palaver } from "./palaver.js";
 import type { TransportOffer } from "./protocol.js";
 
@@ -119,6 +120,7 @@ export class PeerToPeerCall extends Call {
   #streams: Record<"person" | "screen", MediaStream> | undefined;
   /** Sources for which each peer has ever had a producer, by peer id. Such a source plays only while it has an unpaused producer. */
   #announced = new Map<string, Set<Source>>();
+  #speakerLevels = new SpeakerLevels((peer) => this.#levelOf(peer), (speakers) => this.client.emit("activeSpeakers", speakers));
 
   override get connections(): RTCPeerConnection[] {
     return [...this.#connections.values()].map(({ pc }) => pc);
@@ -130,11 +132,26 @@ export class PeerToPeerCall extends Call {
     return super.isCutOff && [...this.#connections].some(isExpected);
   }
 
+  /** Return the current level of a participant's microphone, from 0 to 1, or undefined if this page does not hear it. */
+  #levelOf(peer: string): number | undefined {
+    if (peer === this.client.you?.peer) {
+      const microphone = this.local.get("microphone");
+      return microphone && localLevels.get(microphone.track);
+    }
+    const connection = this.#connections.get(peer);
+    if (!connection?.emitted.has("microphone")) return undefined;
+    const receiver = transceiversBySource(connection.pc.getTransceivers()).get("microphone")?.receiver;
+    return receiver?.getSynchronizationSources?.()[0]?.audioLevel;
+  }
+
   /** Connect to all other participants, current and future. */
   start(_options?: ReceiveOptions): void {
     this.watchMedia();
     this.listen({
-      snapshot: ({ fresh }) => this.#connectAll(fresh),
+      snapshot: ({ fresh }) => {
+        this.#speakerLevels.stop(); // the node names the current speakers again
+        return this.#connectAll(fresh);
+      },
       // Newcomers make the offers, but they do not see the audience.
       peerJoined: ({ peer }) => this.client.you?.unlisted && !this.#connections.has(peer) && this.#offerUnlessConnected(peer),
       peerLeft: ({ peer }) => {
@@ -147,6 +164,7 @@ export class PeerToPeerCall extends Call {
         this.checkBlocked();
       },
       producerClosed: ({ id }) => this.closedByOther(id),
+      activeSpeakers: (speakers) => this.#speakerLevels.follow(speakers),
       transportOffer: (offer) => {
         if (offer.transport === P2P) this.#offers.set(offer.from, offer);
         void this.#enqueue(offer.from, offer.transport, (connection) => this.#answer(offer.from, connection));
@@ -186,6 +204,7 @@ export class PeerToPeerCall extends Call {
 
   override close(): void {
     super.close();
+    this.#speakerLevels.stop();
     for (const peer of [...this.#connections.keys()]) this.#disconnect(peer);
   }
 

@@ -4,6 +4,7 @@ exports.SpeechReporter = void 0;
 exports.watchLevel = watchLevel;
 exports.createMeter = createMeter;
 const palaver_dom_js_1 = require("./palaver-dom.js");
+const palaver_speaker_levels_js_1 = require("./palaver-speaker-levels.js");
 const MEASURE_MS = 100;
 const SAMPLES = 8192;
 const REPORT_MS = { unconfirmed: 1000, held: 5000, detected: 60_000 };
@@ -43,7 +44,9 @@ function measure(track, onLevel) {
         if (track.readyState === "ended")
             return end();
         analyser.getFloatTimeDomainData(samples);
-        onLevel(Math.min(1, Math.sqrt(samples.reduce((sum, value) => sum + value * value, 0) / samples.length)));
+        const level = Math.min(1, Math.sqrt(samples.reduce((sum, value) => sum + value * value, 0) / samples.length));
+        palaver_speaker_levels_js_1.localLevels.set(track, level);
+        onLevel(level);
     }, MEASURE_MS);
     return end;
 }

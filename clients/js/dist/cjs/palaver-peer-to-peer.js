@@ -4,6 +4,7 @@ exports.PeerToPeerCall = void 0;
 const palaver_audio_js_1 = require("./palaver-audio.js");
 const palaver_call_js_1 = require("./palaver-call.js");
 const palaver_errors_js_1 = require("./palaver-errors.js");
+const palaver_speaker_levels_js_1 = require("./palaver-speaker-levels.js");
 const generations = new WeakMap();
 const RESTART_MS = 60_000;
 const ANSWERER_DELAY_MS = 5000;
@@ -80,6 +81,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     #queues = new Map();
     #streams;
     #announced = new Map();
+    #speakerLevels = new palaver_speaker_levels_js_1.SpeakerLevels((peer) => this.#levelOf(peer), (speakers) => this.client.emit("activeSpeakers", speakers));
     get connections() {
         return [...this.#connections.values()].map(({ pc }) => pc);
     }
@@ -87,10 +89,24 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
         const isExpected = ([peer, { isAnswered }]) => isAnswered && !this.client.peers.get(peer)?.suspended;
         return super.isCutOff && [...this.#connections].some(isExpected);
     }
+    #levelOf(peer) {
+        if (peer === this.client.you?.peer) {
+            const microphone = this.local.get("microphone");
+            return microphone && palaver_speaker_levels_js_1.localLevels.get(microphone.track);
+        }
+        const connection = this.#connections.get(peer);
+        if (!connection?.emitted.has("microphone"))
+            return undefined;
+        const receiver = transceiversBySource(connection.pc.getTransceivers()).get("microphone")?.receiver;
+        return receiver?.getSynchronizationSources?.()[0]?.audioLevel;
+    }
     start(_options) {
         this.watchMedia();
         this.listen({
-            snapshot: ({ fresh }) => this.#connectAll(fresh),
+            snapshot: ({ fresh }) => {
+                this.#speakerLevels.stop();
+                return this.#connectAll(fresh);
+            },
             peerJoined: ({ peer }) => this.client.you?.unlisted && !this.#connections.has(peer) && this.#offerUnlessConnected(peer),
             peerLeft: ({ peer }) => {
                 this.#disconnect(peer);
@@ -104,6 +120,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
                 this.checkBlocked();
             },
             producerClosed: ({ id }) => this.closedByOther(id),
+            activeSpeakers: (speakers) => this.#speakerLevels.follow(speakers),
             transportOffer: (offer) => {
                 if (offer.transport === palaver_call_js_1.P2P)
                     this.#offers.set(offer.from, offer);
@@ -146,6 +163,7 @@ class PeerToPeerCall extends palaver_call_js_1.Call {
     }
     close() {
         super.close();
+        this.#speakerLevels.stop();
         for (const peer of [...this.#connections.keys()])
             this.#disconnect(peer);
     }

@@ -1,5 +1,6 @@
 /** Audio level of a microphone, and detection of speech. */
 import { onGesture } from "./palaver-dom.js";
+import { localLevels } from "./palaver-speaker-levels.js";
 /** Interval between two measurements of the audio level, in ms. */
 const MEASURE_MS = 100;
 /** Number of samples per measurement. 8192 samples last 170 ms at 48 kHz, so successive measurements overlap. */
@@ -53,7 +54,9 @@ function measure(track, onLevel) {
         if (track.readyState === "ended")
             return end();
         analyser.getFloatTimeDomainData(samples);
-        onLevel(Math.min(1, Math.sqrt(samples.reduce((sum, value) => sum + value * value, 0) / samples.length)));
+        const level = Math.min(1, Math.sqrt(samples.reduce((sum, value) => sum + value * value, 0) / samples.length));
+        localLevels.set(track, level);
+        onLevel(level);
     }, MEASURE_MS);
     return end;
 }

@@ -2,6 +2,7 @@
 import { preferRedundancy } from "./palaver-audio.js";
 import { BLOCKED_MS, Call, assignTrack, P2P, retryMs, Transport } from "./palaver-call.js";
 import { RequestRefused } from "./palaver-errors.js";
+import { localLevels, SpeakerLevels } from "./palaver-speaker-levels.js";
 /** Number of the last offer exchanged with each peer, by client. A new call continues the count, because the node rejects lower numbers. */
 const generations = new WeakMap();
 /** Timeout of an `iceRestart` request, in ms. The node allows five a minute for each peer (protocol § 5), so a sixth has to wait. */
@@ -106,6 +107,7 @@ export class PeerToPeerCall extends Call {
     #streams;
     /** Sources for which each peer has ever had a producer, by peer id. Such a source plays only while it has an unpaused producer. */
     #announced = new Map();
+    #speakerLevels = new SpeakerLevels((peer) => this.#levelOf(peer), (speakers) => this.client.emit("activeSpeakers", speakers));
     get connections() {
         return [...this.#connections.values()].map(({ pc }) => pc);
     }
@@ -114,11 +116,26 @@ export class PeerToPeerCall extends Call {
         const isExpected = ([peer, { isAnswered }]) => isAnswered && !this.client.peers.get(peer)?.suspended;
         return super.isCutOff && [...this.#connections].some(isExpected);
     }
+    /** Return the current level of a participant's microphone, from 0 to 1, or undefined if this page does not hear it. */
+    #levelOf(peer) {
+        if (peer === this.client.you?.peer) {
+            const microphone = this.local.get("microphone");
+            return microphone && localLevels.get(microphone.track);
+        }
+        const connection = this.#connections.get(peer);
+        if (!connection?.emitted.has("microphone"))
+            return undefined;
+        const receiver = transceiversBySource(connection.pc.getTransceivers()).get("microphone")?.receiver;
+        return receiver?.getSynchronizationSources?.()[0]?.audioLevel;
+    }
     /** Connect to all other participants, current and future. */
     start(_options) {
         this.watchMedia();
         this.listen({
-            snapshot: ({ fresh }) => this.#connectAll(fresh),
+            snapshot: ({ fresh }) => {
+                this.#speakerLevels.stop(); // the node names the current speakers again
+                return this.#connectAll(fresh);
+            },
             // Newcomers make the offers, but they do not see the audience.
             peerJoined: ({ peer }) => this.client.you?.unlisted && !this.#connections.has(peer) && this.#offerUnlessConnected(peer),
             peerLeft: ({ peer }) => {
@@ -133,6 +150,7 @@ export class PeerToPeerCall extends Call {
                 this.checkBlocked();
             },
             producerClosed: ({ id }) => this.closedByOther(id),
+            activeSpeakers: (speakers) => this.#speakerLevels.follow(speakers),
             transportOffer: (offer) => {
                 if (offer.transport === P2P)
                     this.#offers.set(offer.from, offer);
@@ -177,6 +195,7 @@ export class PeerToPeerCall extends Call {
     }
     close() {
         super.close();
+        this.#speakerLevels.stop();
         for (const peer of [...this.#connections.keys()])
             this.#disconnect(peer);
     }
