@@ -11,12 +11,13 @@ import nats
 import pytest
 
 from harness.cluster import ClusterNode, ProcessCluster, process_cluster
+from harness.command import palaver_in_process
 from harness.earlier_release import RELEASE_0_7, earlier_python, missing_history
 from harness.formation import poll_until_formed
 from harness.nats import nats_server, needs_nats
 from harness.operator import ask
 from harness.ports import free_port
-from harness.process import TOLERATES_STALLS
+from harness.process import TOLERATES_STALLS, NodeProcess, serving_process
 from harness.waiting import poll_until
 from integration.cluster.test_copied_disks import DISPLACED, advice_of, copy_disk, readiness
 from palaver.client import connect
@@ -125,3 +126,26 @@ def test_new_process_replaces_one_of_release_0_7_which_cannot_drain(deployment: 
     old.running.stop()
     poll_until_formed(lambda: [node.running for node in (new, *others)])
     poll_until_ready(new)
+
+
+@pytest.mark.release
+def test_all_workers_of_a_machine_drain_for_its_new_process(tmp_path: Path) -> None:
+    authority = tmp_path / "authority"
+    palaver_in_process("cluster", "init", "--authority", str(authority))
+    invitation = palaver_in_process("cluster", "invite", "--name", "a", "--workers", "2", "--authority", str(authority))
+    with process_cluster(tmp_path) as cluster, ExitStack() as stack:
+        other = cluster.invite("b", authority)
+
+        def start(process: str) -> NodeProcess:
+            (tmp_path / process).mkdir()
+            flags = ("--workers", "2", "--gossip-port", "0", "--join", other.gossip, *REPLACES)
+            secret = {"PALAVER_CLUSTER__INVITATION": invitation.strip(), "PALAVER_GATEWAY__DRAIN_SECONDS": "0.5"}
+            return stack.enter_context(serving_process(tmp_path / process, "", *flags, **secret))
+
+        old = start("old")
+        poll_until_formed(lambda: [other.running, old])
+        new = start("new")
+        poll_until_formed(lambda: [other.running, new])
+        poll_until(lambda: all(readiness(side_port) == "ok\n" for side_port in new.side_ports))
+        assert len(old.logged("a new process with the same key replaces this one")) == 2
+        old.stop()
