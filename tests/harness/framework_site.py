@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 
+import palaver.app.web_workers  # noqa: F401 - saves each worker a second with --preload
 from palaver.app import App
 
 app, page, pools = App(), {"started": False}, []

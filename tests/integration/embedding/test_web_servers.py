@@ -122,10 +122,11 @@ async def test_reload_keeps_seats_and_state_or_clients_join_again(kind, workers,
     ],
 )
 async def test_reload_keeps_seats_and_state_behind_the_login_middleware_of_channels(kind, framework, tmp_path):
-    async with site(kind, framework, tmp_path, workers=2) as server:
-        old = await wait_until(lambda: len(workers := server.workers()) == 2 and workers)
-        if kind == "uvicorn":  # also a worker that has had no request runs a node
+    options = () if kind == "uvicorn" else ("--preload",)
+    async with site(kind, framework, tmp_path, *options, workers=2) as server:
+        if kind != "uvicorn-worker":  # which starts a node only at a worker's first request
             await server.wait_for_workers(2)
+        old = await wait_until(lambda: len(workers := server.workers()) == 2 and workers)
         async with visitor(server, "ada") as ada:
             await ada.call("app.note", topic="fractions")
             seat = ada.room.you.id
