@@ -135,8 +135,8 @@ def nginx_arguments(text: str, directory: Path) -> list[str]:
     return ["-p", str(directory), "-e", "stderr", "-c", "nginx.conf"]
 
 
-def nginx_site(place: ProxyAddresses, directory: Path, lines: str) -> list[str]:
-    """Return the arguments of nginx for one node, with what WebSockets need and the further `lines`."""
+def nginx_site(place: ProxyAddresses, directory: Path, lines: str, locations: str = "") -> list[str]:
+    """Return the arguments of nginx for one node, with what WebSockets need, the further `lines`, and more `locations`."""
     site = f"""server {{
         listen 127.0.0.1:{place.port} ssl;
         ssl_certificate {place.certificate};
@@ -148,6 +148,7 @@ def nginx_site(place: ProxyAddresses, directory: Path, lines: str) -> list[str]:
             proxy_set_header Connection "upgrade";
             {lines}
         }}
+        {locations}
     }}"""
     return nginx_arguments(site, directory)
 

@@ -1,13 +1,14 @@
-"""Checks that invitation links lead to the meeting page, and that the side port is not public for its sake."""
+"""Checks that invitation links and WHIP's URL lead to the node, and that the side port is not public for the page's sake."""
 
 from __future__ import annotations
 
 import socket
 from collections.abc import Iterator
 from contextlib import suppress
+from http import HTTPStatus
 from ipaddress import ip_address
 from typing import Final
-from urllib.parse import urlsplit
+from urllib.parse import urljoin, urlsplit
 
 from palaver.doctor.check_target import CheckTarget, RunningNode
 from palaver.doctor.finding import Finding, judge_probe, warning
@@ -15,18 +16,23 @@ from palaver.doctor.gateway_url import request_url
 from palaver.net.outgoing import port_of, proxy_for
 from palaver.settings import Settings
 from palaver.settings.addresses import ANY_ADDRESS, host_addresses, is_address
-from palaver.settings.page_url import find_page_url
+from palaver.settings.page_url import find_page_url, public_base_url
 from palaver.tasks import run_in_daemon_thread
 
 _PAGE_MARK: Final = b"demo-bundle.js"
 _METRICS_MARK: Final = b"# TYPE palaver_"
+_DROP_PREFIX: Final = 'set gateway.url_prefix_for = "websocket"'
 
 
 async def check(target: CheckTarget) -> list[Finding]:
     findings = list(check_side_port_address(target.settings))
     running = target.running
-    if running is not None and not running.has_issue("overload", "joining", "displaced") and target.settings.http.demo:
+    if running is None or running.has_issue("overload", "joining", "displaced"):
+        return findings
+    if target.settings.http.demo:
         findings += await run_in_daemon_thread(lambda: list(_check_link(target, running)))
+    if target.settings.doors.whip or target.settings.doors.livekit:
+        findings += await run_in_daemon_thread(lambda: list(_check_whip_prefix(target)))
     return findings
 
 
@@ -65,8 +71,7 @@ def _check_link(target: CheckTarget, running: RunningNode) -> Iterator[Finding]:
         return
     if _PAGE_MARK not in body and status < 500:  # the check of gateway.url reports a proxy that does not reach the node
         yield Finding(
-            f"{what} answers {status} without the meeting page: let the proxy forward /, /config.json and the page's .js, .css "
-            f"and .svg files to the port of {inside}, or name your own page with `palaver invite --page`",
+            f"{what} answers {status} without the meeting page: {_advise_on_missing_page(page, inside, target.timeout)}",
             is_wrong=status not in (301, 302, 303, 307, 308, 401),  # the page may be behind a login
         )
     elif status < 500 and f'"gateway":"ws{page[4:].lower()}' not in config.lower():
@@ -81,3 +86,30 @@ def _check_link(target: CheckTarget, running: RunningNode) -> Iterator[Finding]:
                     f"anybody can read {page}metrics: let the proxy forward requests to the port of {inside}, which serves the "
                     "meeting page, instead of the side port"
                 )
+
+
+def _advise_on_missing_page(page: str, gateway_url: str, timeout: float) -> str:
+    """Return the remedy for a link that does not lead to the meeting page. Blocks."""
+    root = urljoin(page, "/")
+    if root != page:
+        with suppress(OSError, ValueError):
+            if _PAGE_MARK in request_url(root, {"Accept": "text/html"}, timeout)[1]:
+                return f"the proxy serves the page at {root}, so {_DROP_PREFIX}"
+    return (
+        f"let the proxy forward /, /config.json and the page's .js, .css and .svg files to the port of {gateway_url}, or name "
+        "your own page with `palaver invite --page`"
+    )
+
+
+def _check_whip_prefix(target: CheckTarget) -> Iterator[Finding]:
+    """Warn of a proxy that forwards /whip only outside the path prefix of gateway.url. Blocks."""
+    base = public_base_url(target.settings.gateway)
+    if not urlsplit(base).path:
+        return
+    prefixed, plain = f"{base}/whip", urljoin(base, "/whip")
+    with suppress(OSError, ValueError):  # the check of gateway.url reports an unreachable proxy
+        reached = [url for url in (prefixed, plain) if request_url(url, {}, target.timeout)[0] == HTTPStatus.NO_CONTENT]
+        if reached == [plain]:
+            yield warning(
+                f"ingress URLs and OBS are sent to {prefixed}, but the proxy forwards {plain}: {_DROP_PREFIX}"
+            )

@@ -152,6 +152,10 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
         "Replicate rooms between workers while the cluster has no other node. false makes relays cheaper, not joins, and a "
         "crashed worker's rooms restart empty.",
     ] = True
+    url_prefix_for: Annotated[
+        Literal["all", "websocket"],
+        "What a proxy forwards below the path prefix of gateway.url. websocket: invitation links and ingress URLs get no prefix.",
+    ] = "all"
 
     def url_at(self, place: str) -> str:
         """Return the URL at `host:port` of a gateway without ACME. `Settings.gateway_url_at` covers all gateways."""

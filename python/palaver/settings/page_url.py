@@ -15,13 +15,15 @@ CERTIFICATE_SECONDS: Final = 2.0
 def public_base_url(gateway: GatewaySettings) -> str:
     """Return the HTTP URL that leads outsiders to the gateway's root, without a final slash. Empty without gateway.url.
 
-    What precedes gateway.path in gateway.url is a prefix that a proxy removes.
+    What precedes gateway.path in gateway.url is a prefix that a proxy removes. The URL has that prefix unless
+    gateway.url_prefix_for limits the prefix to the WebSocket.
     """
     if not gateway.url:
         return ""
     url = urlsplit(gateway.url)
     public_path, own_path = url.path.rstrip("/"), gateway.path.rstrip("/")
-    prefix = public_path.removesuffix(own_path) if public_path.endswith(own_path) else ""
+    has_prefix = gateway.url_prefix_for == "all" and public_path.endswith(own_path)
+    prefix = public_path.removesuffix(own_path) if has_prefix else ""
     return f"{'https' if url.scheme == 'wss' else 'http'}://{url.netloc}{prefix}"
 
 

@@ -4,24 +4,34 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import shutil
 import ssl
-from contextlib import ExitStack
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import urljoin
 
 import pytest
 import trustme
 
+from harness.encoder import encoder
 from harness.livekit.server_api import server_token
-from harness.node import running_node
+from harness.node import RunningNode, running_node
 from harness.ports import free_port
 from harness.proxies import ProxyAddresses, nginx_site, proxy
 from harness.settings import node_settings
+from harness.waiting import wait_until
 from harness.whip import ENCODER, ask, endpoint_url
+from palaver.cli.invite import find_meeting_page
+from palaver.cli.local_node import LocalNodeClient
+from palaver.doctor import check_target, meeting_page
 from palaver.gateway.public_url import door_url
-from palaver.settings.page_url import find_page_url, public_base_url
+from palaver.node.report import node_report
+from palaver.settings.page_url import public_base_url
 
+ADMIN = "a token for the admin API, of 32 bytes"
 PUBLIC = "wss://call.example/signal"
 PORT_8443 = "wss://call.example:8443/v1"
 
@@ -76,32 +86,97 @@ def test_the_prefix_is_what_precedes_the_gateways_path(url: str, path: str, base
     assert public_base_url(node_settings(gateway={"url": url, "path": path}).gateway) == base
 
 
-@pytest.mark.slow
-@pytest.mark.skipif(shutil.which("nginx") is None, reason="nginx is not installed")
-@pytest.mark.parametrize("lines", ["", "proxy_set_header Host $http_host;"], ids=["nginx's default", "with Host"])
-async def test_every_address_works_behind_a_path_prefix(tmp_path: Path, lines: str) -> None:
-    authority, certificate, port = trustme.CA(), tmp_path / "localhost.pem", free_port()
+OBS = "Mozilla/5.0 (OBS-Studio/32.0.1; Windows x86_64; en-US)"
+FORWARD_HOST = "proxy_set_header Host $http_host;"
+needs_nginx = pytest.mark.skipif(shutil.which("nginx") is None, reason="nginx is not installed")
+
+
+class Site(NamedTuple):
+    node: RunningNode
+    base: str
+    """URL at which the proxy serves the page and the doors."""
+    tls: ssl.SSLContext
+
+
+@asynccontextmanager
+async def prefixed_site(folder: Path, layout: str, lines: str = FORWARD_HOST, **gateway: str) -> AsyncIterator[Site]:
+    """Run a node behind nginx, which forwards "all" requests or only the "websocket" below the prefix /meet."""
+    authority, certificate, port = trustme.CA(), folder / "localhost.pem", free_port()
     authority.issue_cert("localhost").private_key_and_cert_chain_pem.write_to_path(certificate)
     tls = ssl.create_default_context(cadata=authority.cert_pem.bytes().decode())
-    url, doors = f"wss://localhost:{port}/meet/v1", {"livekit": True, "whip": True}
-    async with running_node(demo=True, doors=doors, gateway={"url": url}, media={"engine": "native"}) as node:
-        place = ProxyAddresses(port, node.node.gateway_address[1], 0, certificate, 1, "/meet")
+    gateway["url"], doors = f"wss://localhost:{port}/meet/v1", {"livekit": True, "whip": True}
+    http = {"demo": True, "admin_token": ADMIN}
+    async with running_node(http=http, doors=doors, gateway=gateway, media={"engine": "native"}) as node:
+        inner, prefix = node.node.gateway_address[1], "/meet" if layout == "all" else ""
+        place = ProxyAddresses(port, inner, 0, certificate, 1, prefix)
+        websocket = "location = /meet/v1 { rewrite ^ /v1 last; }" if layout == "websocket" else ""
         with ExitStack() as stack:
-            arguments = nginx_site(place, tmp_path, lines)
-            await asyncio.to_thread(stack.enter_context, proxy("nginx", place, tmp_path, arguments))
-            page = find_page_url(node.settings, node.url, node.http)
-            assert "<html" in (await ask(page, "GET", tls=tls, Accept="text/html")).text
-            config = await ask(f"{page}config.json", "GET", tls=tls, Referer=page)
-            assert json.loads(config.text)["gateway"] == url
-            created = await ask(
-                f"{page}twirp/livekit.Ingress/CreateIngress",
-                body=json.dumps({"inputType": "WHIP_INPUT", "roomName": "room", "participantIdentity": "stage"}),
-                token=server_token(ingressAdmin=True),
-                content_type="application/json",
-                tls=tls,
-            )
-            for whip in (json.loads(created.text)["url"], endpoint_url(node, "/whip")):
-                for endpoint in (whip, f"{whip}/room", f"{whip}/room/"):
-                    begun = await ask(endpoint, body=ENCODER, token=node.token("anna", "room"), tls=tls)
-                    ended = await ask(urljoin(endpoint, begun.headers["Location"]), "DELETE", tls=tls)
-                    assert ended.status == 200, endpoint
+            arguments = nginx_site(place, folder, lines, websocket)
+            await asyncio.to_thread(stack.enter_context, proxy("nginx", place, folder, arguments))
+            yield Site(node, f"https://localhost:{port}{prefix}/", tls)
+
+
+async def check_link(node: RunningNode, folder: Path) -> list[str]:
+    running = check_target.RunningNode(node_report(node.node._parts), LocalNodeClient(node.http, ADMIN).get, node.http)
+    findings = await meeting_page.check(check_target.CheckTarget(node.settings, folder, running))
+    return [finding.message for finding in findings]
+
+
+async def assert_whip_sessions_end(site: Site, whip: str) -> None:
+    for endpoint in (whip, f"{whip}/room", f"{whip}/room/"):
+        begun = await ask(endpoint, body=ENCODER, token=site.node.token("anna", "room"), tls=site.tls)
+        ended = await ask(urljoin(endpoint, begun.headers["Location"]), "DELETE", tls=site.tls)
+        assert ended.status == 200, endpoint
+        assert not any(room.participants for room in site.node.node.plane.sessions.rooms.values())
+
+
+@pytest.mark.slow
+@needs_nginx
+@pytest.mark.parametrize("lines", ["", FORWARD_HOST], ids=["nginx's default", "with Host"])
+@pytest.mark.parametrize("layout", ["all", "websocket"])
+async def test_every_address_works_behind_a_path_prefix(tmp_path: Path, layout: str, lines: str) -> None:
+    option = {} if layout == "all" else {"url_prefix_for": layout}
+    async with prefixed_site(tmp_path, layout, lines, **option) as site:
+        node, tls = site.node, site.tls
+        page = await asyncio.to_thread(find_meeting_page, LocalNodeClient(node.http, ADMIN))
+        assert page == site.base
+        assert await check_link(node, tmp_path) == []
+        assert "<html" in (await ask(page, "GET", tls=tls, Accept="text/html")).text
+        config = await ask(f"{page}config.json", "GET", tls=tls, Referer=page)
+        assert json.loads(config.text)["gateway"] == node.settings.gateway.url
+        created = await ask(
+            f"{page}twirp/livekit.Ingress/CreateIngress",
+            body=json.dumps({"inputType": "WHIP_INPUT", "roomName": "room", "participantIdentity": "stage"}),
+            token=server_token(ingressAdmin=True),
+            content_type="application/json",
+            tls=tls,
+        )
+        for whip in (json.loads(created.text)["url"], endpoint_url(node, "/whip")):
+            await assert_whip_sessions_end(site, whip)
+        if lines:
+            begun = await ask(f"{page}whip", body=ENCODER, token=node.token("obs", "room"), tls=tls, User_Agent=OBS)
+            resource = urljoin(urljoin(page, "/"), begun.headers["Location"])  # as OBS resolves it
+            assert (await ask(resource, "DELETE", tls=tls)).status == 200
+
+
+@pytest.mark.slow
+@needs_nginx
+async def test_doctor_names_the_setting_for_a_proxy_with_only_the_websocket_below_the_prefix(tmp_path: Path) -> None:
+    async with prefixed_site(tmp_path, "websocket") as site:
+        link, whip = await check_link(site.node, tmp_path)
+        assert link.endswith(f'serves the page at {site.base}, so set gateway.url_prefix_for = "websocket"')
+        assert whip.endswith(f'forwards {site.base}whip: set gateway.url_prefix_for = "websocket"')
+
+
+@pytest.mark.slow
+@needs_nginx
+@pytest.mark.parametrize("layout", ["all", "websocket"])
+async def test_whip_clients_end_their_sessions_in_both_layouts_without_a_setting(tmp_path: Path, layout: str) -> None:
+    log = tmp_path / "access.log"
+    async with prefixed_site(tmp_path, layout, f"{FORWARD_HOST} access_log {log};") as site:
+        rooms = site.node.node.plane.sessions.rooms
+        async with encoder(f"{site.base}whip/room", site.node.token("ffmpeg", "room"), tmp_path):
+            await wait_until(lambda: "room" in rooms and rooms["room"].participants, "FFmpeg publishes")
+        statuses = await wait_until(lambda: re.findall(r'"DELETE [^"]*" (\d+)', log.read_text()), "FFmpeg's DELETE")
+        assert statuses == ["200"]
+        await assert_whip_sessions_end(site, f"{site.base}whip")
