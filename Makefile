@@ -91,6 +91,7 @@ $(VENV)/.npm: clients/js/package-lock.json | $(VENV)/.tools
 
 # tests/harness/suites.py defines the suites. If ARGS names tests, only those run. Other ARGS are options for pytest.
 NAMED_TESTS = $(filter tests tests/% ./tests/% benches benches/% $(CURDIR)/%,$(ARGS))
+LAST_RELEASE_TESTS := tests/compat/test_last_release.py
 # Each run writes the result and the duration of every test to target/reports.
 PYTEST_SUITE = $(BIN)/pytest --durations=10 --durations-min=10 --junit-xml=target/reports/$(@:.%=%).xml $(ARGS) --suite
 
@@ -106,17 +107,19 @@ test: $(VENV)/.tools $(VENV)/.npm ## install everything and run the quick tests,
 	@awk '/^test result/ { passed += $$4; failed += $$6 } END { print "\nRust: " passed " passed, " failed " failed" }' $(RUST_LOG)
 
 test-slow: $(VENV)/.tools ## run the other tests: simulations, real processes, networks and browsers (about 40 minutes; some need root)
-	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-simulations .test-alone .test-background .test-processes .test-browser
+	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-simulations .test-alone .test-background .test-processes .test-browser .test-last-release
 
-.PHONY: .test-packages .test-programs .test-alone .test-background .test-processes .test-browser
+.PHONY: .test-packages .test-programs .test-alone .test-background .test-processes .test-browser .test-last-release
 .test-packages .test-programs:
 	PYTHONPATH=tests $(BIN)/python -m harness.prepare $(@:.test-%=%)
 .test-alone .test-release-alone .test-background:
 	$(PYTEST_SUITE) $(@:.test-%=%) --benchmark-disable tests benches
 .test-processes:
-	$(PYTEST_SUITE) slow --numprocesses 4 --dist loadfile --benchmark-disable tests benches --ignore=tests/browser
+	$(PYTEST_SUITE) slow --numprocesses 4 --dist loadfile --benchmark-disable tests benches --ignore=tests/browser --ignore=$(LAST_RELEASE_TESTS)
 .test-browser:
 	$(PYTEST_SUITE) slow --numprocesses 2 --dist loadfile -p no:benchmark tests/browser
+.test-last-release: # each of these few tests is a long run of pytest, so they must not share one process
+	$(PYTEST_SUITE) slow --numprocesses 4 --dist load -p no:benchmark $(LAST_RELEASE_TESTS)
 
 test-release: $(VENV)/.tools ## run the further seeds and variants of tests, which CI leaves to release-check
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-release-alone .test-release .test-properties
