@@ -35,6 +35,13 @@ def test_every_earlier_release_in_the_changelog_has_a_date_and_begins_with_its_u
     assert all(text.partition("\n### ")[2].startswith("Upgrading") for text in earlier[:-1])
 
 
+@pytest.mark.quick
+def test_newest_release_in_the_changelog_breaks_programs_only_to_close_a_hole() -> None:
+    newest = (ROOT / release.CHANGELOG).read_text().split("\n## ")[1]
+    entries = re.split(r"\n\s*(?:\n|- )", newest)
+    assert [entry for entry in entries if "**(breaking)**" in entry and "**(security)**" not in entry] == []
+
+
 def test_beginning_a_release_updates_the_version_in_all_files(tree: Path) -> None:
     before = release.versions(tree)[release.CHANGELOG]
     release.begin("10.20.30", "2030-01-02", tree)
