@@ -90,6 +90,7 @@ class _Gateway(TypedDict, total=False):
     control_frames_per_second: int | str
     url: str | PathLike[str]
     ipv6_prefix: int | str
+    url_prefix_for: str
 
 class _Limits(TypedDict, total=False):
     rooms: int | str
@@ -213,6 +214,7 @@ class _Cluster(TypedDict, total=False):
     app: str | PathLike[str]
     expected_machines: int | str
     secret: str | PathLike[str]
+    start_before_stop: bool | str
 
 class _Tracing(TypedDict, total=False):
     endpoint: str | PathLike[str]
@@ -318,6 +320,7 @@ _Settings = TypedDict(
         "gateway.control_frames_per_second": int | str,
         "gateway.url": str | PathLike[str],
         "gateway.ipv6_prefix": int | str,
+        "gateway.url_prefix_for": str,
         "limits.rooms": int | str,
         "limits.sessions": int | str,
         "limits.room_participants": int | str,
@@ -427,6 +430,7 @@ _Settings = TypedDict(
         "cluster.app": str | PathLike[str],
         "cluster.expected_machines": int | str,
         "cluster.secret": str | PathLike[str],
+        "cluster.start_before_stop": bool | str,
         "tracing.endpoint": str | PathLike[str],
         "tracing.ratio": float | str,
         "tracing.queue_spans": int | str,
@@ -499,6 +503,7 @@ _SettingName: TypeAlias = Literal[
     "gateway.control_frames_per_second",
     "gateway.url",
     "gateway.ipv6_prefix",
+    "gateway.url_prefix_for",
     "limits.rooms",
     "limits.sessions",
     "limits.room_participants",
@@ -608,6 +613,7 @@ _SettingName: TypeAlias = Literal[
     "cluster.app",
     "cluster.expected_machines",
     "cluster.secret",
+    "cluster.start_before_stop",
     "tracing.endpoint",
     "tracing.ratio",
     "tracing.queue_spans",
