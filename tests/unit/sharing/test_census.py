@@ -74,6 +74,7 @@ def test_census_that_cannot_complete_does_not_accumulate_names(monkeypatch: pyte
     assert len(cluster.nodes["a"].router.ownership.census) == 1
     cluster.advance(census.REFRESH_SECONDS + 1)
     assert len(cluster.nodes["a"].router.ownership.census) == 0
+    assert not cluster.nodes["a"].router.ownership.census.is_complete
 
 
 @pytest.mark.parametrize("opener", ["a", "b"])
