@@ -561,7 +561,7 @@ class RoleDemotions(Struct):
         """Return the changed grants that a newer token ends (None) or narrows, by their names in tokens."""
         changes, _ = self.grants.get(token.identity, (None, 0.0))
         overrides = self.overrides_of(token)
-        before, after = given_grants(changes), given_grants(overrides and overrides.grants)
+        before, after = given_grants(changes), given_grants(None if overrides is None else overrides.grants)
         return {name: after.get(name) for name in before | after if before.get(name) != after.get(name)}
 
     def assign(self, identity: str, assigned: RoleAssignment) -> None:
