@@ -89,7 +89,8 @@ def test_the_backup_of_a_former_owner_yields_to_the_replica_of_a_lower_term() ->
         cluster.nodes[cluster.others(owner, successor)[0]].member,
         cluster.nodes[successor].router.replicas,
     )
-    replicas.apply(rival, wire.ReplicatedRoom("room", 9, cluster.now, True, replicas["room"].room))
+    record, decisions = replicas["room"].room, replicas["room"].decisions
+    replicas.apply(rival, wire.ReplicatedRoom("room", 9, cluster.now, True, record, decisions=decisions, rules={}))
     replicas.apply(rival, wire.ReplicaDropped("room", is_backup=True))
     assert replicas["room"].owner == rival
     cluster.advance(1.5)
