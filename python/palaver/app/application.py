@@ -10,7 +10,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints, overload
 
-from palaver.app.login import Identity, LoginRequest, SocketContext, parse_login_origins
+from palaver.app.login import LoginCallback, SocketContext, parse_login_origins
 from palaver.app.running_node import RunningNode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import Role
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
 JoinCallback = Callable[[RunningNode, JoinAuthorizationRequest], Awaitable[JoinAuthorizationResponse]]
 EventCallback = Callable[[RunningNode, WebhookEvent], Awaitable[None]]
-LoginCallback = Callable[[RunningNode, LoginRequest], Awaitable[Identity | None]]
 MethodHandler = (
     Callable[[RunningNode, Caller, Any], Awaitable["MethodResult"]]
     | Callable[[RunningNode, Caller], Awaitable["MethodResult"]]

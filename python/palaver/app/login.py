@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from http.cookies import SimpleCookie
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from datetime import timedelta
     from uuid import UUID
 
-    from palaver.app.application import LoginCallback
     from palaver.app.running_node import RunningNode
     from palaver.gateway import WebSocketConnection
     from palaver.gateway.refusal import RefusalLog
@@ -56,6 +55,9 @@ class Identity(TokenOptions):
     room: str | int | UUID | RoomScope
     seconds: NotRequired[int | timedelta]
     private: NotRequired[Mapping[str, str]]
+
+
+LoginCallback = Callable[["RunningNode", LoginRequest], Awaitable[Identity | None]]
 
 
 def parse_login_origins(origins: Iterable[str]) -> AllowedOrigins:
