@@ -118,8 +118,8 @@ test-slow: $(VENV)/.tools ## run the other tests: simulations, real processes, n
 	$(PYTEST_SUITE) slow --numprocesses 4 --dist loadfile --benchmark-disable tests benches --ignore=tests/browser --ignore=$(LAST_RELEASE_TESTS)
 .test-browser:
 	$(PYTEST_SUITE) slow --numprocesses 2 --dist loadfile -p no:benchmark tests/browser
-.test-last-release: # each of these few tests is a long run of pytest, so they must not share one process
-	$(PYTEST_SUITE) slow --numprocesses 4 --dist load -p no:benchmark $(LAST_RELEASE_TESTS)
+.test-last-release: # each of these few tests is a long run of pytest, so each gets its own process
+	$(PYTEST_SUITE) slow --numprocesses 6 --dist load -p no:benchmark $(LAST_RELEASE_TESTS)
 
 test-release: $(VENV)/.tools ## run the further seeds and variants of tests, which CI leaves to release-check
 	@$(MAKE) --no-print-directory --jobs 1 --keep-going .test-packages .test-programs .test-release-alone .test-release .test-properties

@@ -15,7 +15,11 @@ import pytest
 from harness.earlier_release import LAST_RELEASE, folders_of, missing_history
 from harness.last_release import Pairing, run_last_release
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(missing_history()), reason=missing_history() or "")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(900),
+    pytest.mark.skipif(bool(missing_history()), reason=missing_history() or ""),
+]
 
 
 class ExpectedFailure(msgspec.Struct, forbid_unknown_fields=True):
@@ -117,7 +121,6 @@ def assert_pass(config: pytest.Config, pairing: Pairing, patterns: Sequence[str]
         pytest.skip("the last release has skipped all of these tests")
 
 
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("kind", SAMPLES)
 def test_sample_of_the_last_release_passes(kind: str, pytestconfig: pytest.Config) -> None:
     assert_pass(pytestconfig, *SAMPLES[kind], PARALLEL_TESTS)
@@ -128,7 +131,6 @@ def test_production_guide_of_the_last_release_leads_to_a_working_cluster(pytestc
     assert_pass(pytestconfig, "package", [PRODUCTION_GUIDE], "not release")
 
 
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("pairing", ["package", "clients"])
 def test_each_exception_names_a_test_that_still_fails(pairing: Pairing) -> None:
     entries = [entry for entry in EXCEPTIONS if pairing in entry.pairings]

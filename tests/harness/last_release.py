@@ -19,6 +19,7 @@ import fcntl
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -119,13 +120,26 @@ def _run_pytest(pairing: Pairing, scratch: Path, plan: Mapping[str, Any], argume
         *("--override-ini", f"pythonpath='{package.parent}' tests . '{scratch}'"),
         *arguments,
     ]
-    done = subprocess.run(
-        command, cwd=release_tree(pairing), env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-    )
-    has_run = done.returncode in (0, 1, 5)  # all tests have passed, some have failed, or none was selected
+    status, output = _run_to_end(command, release_tree(pairing), environment)
+    has_run = status in (0, 1, 5)  # all tests have passed, some have failed, or none was selected
     if not (has_run and outcomes.exists()):
-        raise ChildProcessError(f"pytest ended with status {done.returncode}:\n{done.stdout}")
-    return Result(**json.loads(outcomes.read_text()), output=done.stdout)
+        raise ChildProcessError(f"pytest ended with status {status}:\n{output}")
+    return Result(**json.loads(outcomes.read_text()), output=output)
+
+
+def _run_to_end(command: Sequence[str], folder: Path, environment: Mapping[str, str]) -> tuple[int, str]:
+    """Return the exit status and the output of pytest. After a timeout, interrupt pytest, so that its fixtures stop their nodes."""
+    with subprocess.Popen(
+        command, cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as process:
+        try:
+            output, _ = process.communicate()
+        except BaseException as error:
+            if not isinstance(error, KeyboardInterrupt):  # Ctrl-C has reached the whole process group
+                process.send_signal(signal.SIGINT)
+            print(process.communicate()[0])
+            raise
+    return process.returncode, output
 
 
 def _link_package(folder: Path, static: Path) -> None:
