@@ -110,6 +110,4 @@ def _check_whip_prefix(target: CheckTarget) -> Iterator[Finding]:
     with suppress(OSError, ValueError):  # the check of gateway.url reports an unreachable proxy
         reached = [url for url in (prefixed, plain) if request_url(url, {}, target.timeout)[0] == HTTPStatus.NO_CONTENT]
         if reached == [plain]:
-            yield warning(
-                f"ingress URLs and OBS are sent to {prefixed}, but the proxy forwards {plain}: {_DROP_PREFIX}"
-            )
+            yield warning(f"WHIP clients are sent to {prefixed}, but the proxy forwards {plain}: {_DROP_PREFIX}")

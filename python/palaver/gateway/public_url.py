@@ -50,14 +50,10 @@ def door_url(settings: Settings, headers: Mapping[str, str], path: str) -> str:
 def location_of(path: str, gateway: GatewaySettings, headers: Mapping[str, str], requested_path: str) -> str:
     """Return the header Location for a path of the gateway, in the response to a request for `requested_path`.
 
-    If gateway.url has a path prefix, the node cannot tell whether a proxy has removed that prefix from this request. Only a
-    relative path is right in both cases. Without a prefix, the path is absolute, which simple clients also understand.
+    A request for another host than the public one may or may not have passed the proxy with the prefix. Only a relative path is
+    right in both cases. Other requests get an absolute path, which simple clients also understand.
     """
     base = urlsplit(public_base_url(gateway))
-    if not base.path:
-        return path
-    # OBS resolves a relative path against the root of the host, contrary to RFC 3986 § 5.2, and would lose the prefix.
-    is_obs = "OBS-Studio/" in headers.get("User-Agent", "")
-    if is_obs and requested_origin(headers, False)[1].lower() in (base.netloc.lower(), base.hostname):
+    if not base.path or requested_origin(headers, False)[1].lower() in (base.netloc.lower(), base.hostname):
         return base.path + path
     return "../" * (requested_path.count("/") - 1) + path.lstrip("/")

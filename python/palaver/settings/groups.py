@@ -154,7 +154,7 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = True
     url_prefix_for: Annotated[
         Literal["all", "websocket"],
-        "What a proxy forwards below the path prefix of gateway.url. websocket: invitation links and ingress URLs get no prefix.",
+        "What a proxy forwards below the path prefix of gateway.url. websocket: links and the URLs of WHIP and WHEP get no prefix.",
     ] = "all"
 
     def url_at(self, place: str) -> str:

@@ -86,7 +86,6 @@ def test_the_prefix_is_what_precedes_the_gateways_path(url: str, path: str, base
     assert public_base_url(node_settings(gateway={"url": url, "path": path}).gateway) == base
 
 
-OBS = "Mozilla/5.0 (OBS-Studio/32.0.1; Windows x86_64; en-US)"
 FORWARD_HOST = "proxy_set_header Host $http_host;"
 needs_nginx = pytest.mark.skipif(shutil.which("nginx") is None, reason="nginx is not installed")
 
@@ -154,8 +153,8 @@ async def test_every_address_works_behind_a_path_prefix(tmp_path: Path, layout: 
         for whip in (json.loads(created.text)["url"], endpoint_url(node, "/whip")):
             await assert_whip_sessions_end(site, whip)
         if lines:
-            begun = await ask(f"{page}whip", body=ENCODER, token=node.token("obs", "room"), tls=tls, User_Agent=OBS)
-            resource = urljoin(urljoin(page, "/"), begun.headers["Location"])  # as OBS resolves it
+            begun = await ask(f"{page}whip", body=ENCODER, token=node.token("obs", "room"), tls=tls)
+            resource = urljoin(urljoin(page, "/"), begun.headers["Location"])  # as OBS and simple scripts resolve it
             assert (await ask(resource, "DELETE", tls=tls)).status == 200
 
 
@@ -171,9 +170,9 @@ async def test_doctor_names_the_setting_for_a_proxy_with_only_the_websocket_belo
 @pytest.mark.slow
 @needs_nginx
 @pytest.mark.parametrize("layout", ["all", "websocket"])
-async def test_whip_clients_end_their_sessions_in_both_layouts_without_a_setting(tmp_path: Path, layout: str) -> None:
+async def test_whip_clients_end_their_sessions_in_both_layouts(tmp_path: Path, layout: str) -> None:
     log = tmp_path / "access.log"
-    async with prefixed_site(tmp_path, layout, f"{FORWARD_HOST} access_log {log};") as site:
+    async with prefixed_site(tmp_path, layout, f"{FORWARD_HOST} access_log {log};", url_prefix_for=layout) as site:
         rooms = site.node.node.plane.sessions.rooms
         async with encoder(f"{site.base}whip/room", site.node.token("ffmpeg", "room"), tmp_path):
             await wait_until(lambda: "room" in rooms and rooms["room"].participants, "FFmpeg publishes")
