@@ -26,19 +26,9 @@ REQUIRED_FEATURES: Final = frozenset(
     {"audience", "census", "census-tally", "decisions", "placement"}
     | {"replica-batches", "replica-slices", "rules", "shared-frames", "turn-records"}
 )
-"""Features of OLDEST_RELEASE. A member that lacks one is refused. This node must announce them, because that release checks them."""
-CENSUS: Final = "census"
-"""Feature of a node that takes part in the census of room names, and understands `OwnershipClaim.scope`."""
-CENSUS_TALLY: Final = "census-tally"
-"""Feature of a node that understands `CensusSummary` and `CensusTally`."""
-DECISIONS: Final = "decisions"
-"""Feature of a node that understands `Snapshot.last_epoch` and the webhook event `decision_overruled`."""
+"""Features of OLDEST_RELEASE. A member that lacks one is refused. That release still checks each of them."""
 CONSENSUS: Final = "consensus"
 """Feature of a node that asks a leader about leases. Members without the feature vote unanimously."""
-TURN_RECORDS: Final = "turn-records"
-"""Feature of a node that reads revocations of TURN from its records, and so needs no `TurnRevocations`."""
-RULES: Final = "rules"
-"""Feature of a node that understands `ReplicatedRoom.rules` and `SaveRoomsRequest`."""
 FEATURES: Final = REQUIRED_FEATURES | {CONSENSUS}
 """Additions to this protocol that this release understands. A node must use one that is not required only with members that
 announce it, because earlier releases skip unknown messages silently."""
