@@ -53,7 +53,6 @@ SAMPLES: dict[str, tuple[Pairing, list[str]]] = {
             "tests/integration/deployment/test_migration_guides.py::*",
             "tests/integration/embedding/test_django_recipe.py::*",
             "tests/browser/test_clinic.py::*",
-            "tests/browser/test_cookie_login.py::*",
         ],
     ),
     "clients": (

@@ -128,7 +128,7 @@ def _run_pytest(pairing: Pairing, scratch: Path, plan: Mapping[str, Any], argume
 
 
 def _run_to_end(command: Sequence[str], folder: Path, environment: Mapping[str, str]) -> tuple[int, str]:
-    """Return the exit status and the output of pytest. After a timeout, interrupt pytest, so that its fixtures stop their nodes."""
+    """Return the exit status and the output of pytest. A timeout interrupts pytest, so that its fixtures stop their nodes."""
     with subprocess.Popen(
         command, cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     ) as process:
