@@ -154,7 +154,7 @@ class GatewaySettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = True
     url_prefix_for: Annotated[
         Literal["all", "websocket"],
-        "What a proxy forwards below the path prefix of gateway.url. websocket: links and the URLs of WHIP and WHEP get no prefix.",
+        "What a proxy forwards below the path prefix of gateway.url. websocket: links, WHIP and WHEP get no prefix.",
     ] = "all"
 
     def url_at(self, place: str) -> str:
@@ -657,8 +657,8 @@ class ClusterSettings(Struct, frozen=True, forbid_unknown_fields=True):
     ] = ""
     start_before_stop: Annotated[
         bool,
-        "With an empty state directory, replace a running process that has the same invitation: that process drains, and this one "
-        "joins. false: stay unready until that process is stopped.",
+        "With an empty state directory, replace a running process that has the same invitation: that process drains, and "
+        "this one joins. false: stay unready until that process is stopped.",
     ] = False
 
 
