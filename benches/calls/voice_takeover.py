@@ -28,7 +28,7 @@ from harness.process import NodeProcess, serving_process
 from harness.settings import KEY_ID, SECRET
 from harness.video_measurements import NATIVE
 from harness.waiting import poll_until
-from palaver.rooms.jobs import ROOM_AGENT
+from palaver.features.agents.jobs import ROOM_AGENT
 from palaver.server import make_token
 
 ROUNDS = 3

@@ -13,6 +13,7 @@ from uuid import UUID
 
 import pytest
 
+from palaver.auth.tokens import CACHED_TOKENS, TokenVerifier, mint
 from palaver.core import (
     FanoutStrategy,
     GossipStrategy,
@@ -25,7 +26,6 @@ from palaver.core import (
 )
 from palaver.core.types import Members
 from palaver.settings import AuthSettings
-from palaver.signaling.tokens import CACHED_TOKENS, TokenVerifier, mint
 
 MEMBERS = 10_000
 RANK = {"alive": 0, "suspect": 1, "unreachable": 2, "dead": 3, "left": 4, "banned": 5}

@@ -32,9 +32,9 @@ import aiohttp
 import uvloop
 
 from harness.process import NodeProcess
+from palaver.auth.tokens import mint
 from palaver.cli import main as run_command
 from palaver.core import rendezvous
-from palaver.signaling.tokens import mint
 
 CONFIG = Path(__file__).parents[1] / "gateway.toml"
 KEY = ("load", "a key for load tests on loopback, known to everybody")

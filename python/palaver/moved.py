@@ -43,6 +43,10 @@ admin.stream_position: http.position Heading=EventHeader HeadingRoom=EventRoomFi
 admin.views: http.admin_views place_of=room_sort_key
 admin.web: http.admin_web http.streams AdminWeb=AdminHttpHandlers BODY_BYTES=MAX_BODY_BYTES
     BODY_SECONDS=BODY_TIMEOUT_SECONDS Streams=EventStreams
+auth.keys: signaling.keys Key=VerificationKey
+auth.tokens: signaling.jws signaling.payload signaling.plain_token signaling.token_faults signaling.tokens
+    Parts=TokenParts Payload=ParticipantJwtPayload Video=VideoGrants bare_token=strip_token plain_claims=claims_of
+    why_no_jwt=explain_malformed_token why_not_signed=explain_bad_signature
 bench.load_test: bench.run Measurement=RunMeasurement Progress=RunProgress Report=LoadGeneratorReport Runner=LoadTestRun
     Sample=ServerSample
 bench.plan: Flow=MessageFlow Inquiry=LossProbe Returns=SessionResumePlan Step=JoinStep Timing=PhaseDurations
@@ -132,6 +136,14 @@ doctor.tracing: look=check
 doctor.turn: Server=StunServer about_refusal=refusal_message about_silence=no_answer_message look=check
     server_of=parse_server
 doctor.webhooks: look=check
+features.agents.feature: rooms.agent_jobs
+features.agents.handler: signaling.handlers.agent
+features.agents.jobs: rooms.jobs
+features.app_methods.methods: signaling.app_methods
+features.app_methods.types: signaling.app_types
+features.leases.handler: signaling.handlers.lease
+features.leases.reservations: rooms.reservations
+features.recording.handler: signaling.handlers.recording
 gateway.client_gateway: gateway.adoption gateway.farewell gateway.pull_handler ANSWER_SECONDS=LAST_CLOSE_SECONDS
     Adoption=AdoptedSocketProtocol Leaver=Item NOWHERE=SHUTDOWN_REASON PullHandler=QueueingMessageHandler
     STEP_SECONDS=MIN_STEP_SECONDS farewell=redirect_reason leave_in_turn=run_staggered
@@ -256,19 +268,26 @@ recording.recording_result: node.recording_result
 recording.recording_watch: node.recording_watch
 recording.room_recorder: client.room_recorder
 recording.stream_recorder: client.stream_recorder
+records.bans: signaling.bans signaling.ruling signaling.rulings Ruling=BanRecord Rulings=BanStore
+    SWEEP_SECONDS=palaver.records.replicated_store.SWEEP_SECONDS age=creation_key as_one=merge_records
+records.invitations: signaling.invitations
+records.record_index: signaling.record_index
+records.record_kinds: signaling.record_kinds
+records.replicated_store: signaling.replicated_store
+records.rule_store: signaling.rule_store
+records.session_ends: signaling.session_ends
+records.write_queue: signaling.write_queue
 rooms.event_dispatcher: rooms.conversation rooms.telling Conversation=RoomChat Telling=EventDispatcher
 rooms.fault_injection: rooms.faults Faults=FaultInjector
-rooms.merge: rooms.reunion reunite=merge_rooms
 rooms.observer: Life=RoomIncarnation Observation=RoomChangeEvent
 rooms.participant: rooms.media rooms.producers rooms.quality rooms.statistics EARLY_CANDIDATES=MAX_EARLY_CANDIDATES
-    EARLY_SECONDS=EARLY_CANDIDATE_SECONDS MAX_RINGS=MAX_STATS_RINGS Measured=StatsSubject MediaOrders=SfuCommands
-    NAMESAKES=MAX_DUPLICATE_IDS Producers=ProducerRegistry Quality=ConnectionQuality REMEMBERED=MAX_REPLIES
-    REMEMBERED_IDS=MAX_CLOSED_IDS Statistics=ParticipantStats TOLD_SECONDS=MIN_QUALITY_INTERVAL_SECONDS
-    TransportHandle=SfuTransportId score=mean_opinion_score
+    EARLY_SECONDS=EARLY_CANDIDATE_SECONDS EarlyCandidates=palaver.rooms.tracks.EarlyCandidates
+    MAX_EARLY_CANDIDATES=palaver.rooms.tracks.MAX_EARLY_CANDIDATES MAX_RINGS=MAX_STATS_RINGS Measured=StatsSubject
+    MediaOrders=SfuCommands NAMESAKES=MAX_DUPLICATE_IDS Producers=ProducerRegistry Quality=ConnectionQuality
+    REMEMBERED=MAX_REPLIES REMEMBERED_IDS=MAX_CLOSED_IDS Statistics=ParticipantStats
+    TOLD_SECONDS=MIN_QUALITY_INTERVAL_SECONDS TransportHandle=SfuTransportId
+    TransportState=palaver.rooms.tracks.TransportState score=mean_opinion_score
 rooms.peer_to_peer: rooms.peer_link rooms.peer_links PeerLink=PeerConnection PeerLinks=PeerConnections
-rooms.replica: rooms.record rooms.snapshot LinkRecord=PeerConnectionRecord Restoring=RoomRestorer
-    SeatRecord=ParticipantRecord copy_of=record_of link_record=connection_record rebuild=restore_room
-    relayed=relayed_event seat_record=participant_record take=take_snapshot
 rooms.rights: rooms.demotions rooms.mutes rooms.role Demotions=RoleDemotions Mutes=ModeratorMutes Need=RequiredGrant
     REMEMBERED=MAX_REVOCATIONS
 rooms.room: rooms.changes rooms.gone rooms.knocks rooms.lock Changes=DirtyRecords Gone=DepartedPeers KNOCKS=MAX_KNOCKS
@@ -298,8 +317,8 @@ sdp.simulcast: rtc.simulcast
 sdp.text: rtc.sdp_text MediaText=ParsedMediaSection SdpText=ParsedSdp
 server: Proxy=palaver.net.outgoing.Proxy RequestFailed=palaver.net.outgoing.RequestFailed
 server.signature: webhooks.signature
-settings.addresses: settings.broken settings.ice_urls settings.origins Broken=InvalidSetting
-    is_entry=is_origin_entry nearest_ice_url=suggest_ice_url normal_origin=normalize_origin
+settings.addresses: settings.broken settings.ice_urls settings.origins Broken=InvalidSetting is_entry=is_origin_entry
+    nearest_ice_url=suggest_ice_url normal_origin=normalize_origin
 settings.cluster_rules: advertised=parse_advertised
 settings.describe: settings.documents
 settings.dev: settings.lan ANY=ANY_ADDRESS is_taken=is_port_in_use on_the_network=lan_http_settings
@@ -324,10 +343,14 @@ sharing.clients.remote_clients: routing.hosting routing.visitor Hosting=RemoteCl
 sharing.clients.resume_point: routing.bookmark Bookmark=ResumePoint
 sharing.owner_requests: routing.asking Asking=OwnerRequestForwarder
 sharing.ownership: routing.ownership Rooms=OwnershipCallbacks
-sharing.records: routing.ruling_marks routing.shared_rulings SharedRulings=BanReplication
-    RulingMarks=palaver.signaling.record_index.RecordDigests mark_of=palaver.signaling.record_index.digest_of
+sharing.records: routing.ruling_marks routing.shared_rulings RulingMarks=palaver.records.record_index.RecordDigests
+    SharedRulings=BanReplication mark_of=palaver.records.record_index.digest_of
+sharing.replica.merge: rooms.merge rooms.reunion reunite=merge_rooms
 sharing.replica.replica_sender: routing.copying routing.marks Copying=ReplicaSender Marks=PendingReplicationAcks
 sharing.replica.replica_store: routing.copies Copies=ReplicaStore Copy=Replica
+sharing.replica.snapshot: rooms.record rooms.replica rooms.snapshot LinkRecord=PeerConnectionRecord
+    Restoring=RoomRestorer SeatRecord=ParticipantRecord copy_of=record_of link_record=connection_record
+    rebuild=restore_room relayed=relayed_event seat_record=participant_record take=take_snapshot
 sharing.roster: routing.roster Roster=NodeRoster
 sharing.router: routing.early routing.router Early=DeferredRoomRouter
 sharing.takeover: routing.handovers routing.leftovers routing.reunions Handovers=TakeoverLog Leftovers=OrphanedReplicas
@@ -341,17 +364,13 @@ sharing.wire: routing.wire Answer=ClaimReply Arrived=ClientAttached Change=Repli
     SentOn=ClientRedirected Standing=NodeStatus Taken=MergeDone There=OwnerReply Told=FramesToClient
     Uncopied=ReplicaDropped Unkept=ReplicaConflict Where=OwnerQuery Yours=Handover
 signaling.administration: signaling.muting Administration=ModerationService PRIVATE=OWNER_ENABLED_SOURCES
-    mute_by=mute_as unmute_by=unmute_as mute=palaver.signaling.handlers.media_control.MediaControlHandler.mute
-    unmute=palaver.signaling.handlers.media_control.MediaControlHandler.unmute
+    mute=palaver.signaling.handlers.media_control.MediaControlHandler.mute mute_by=mute_as
+    unmute=palaver.signaling.handlers.media_control.MediaControlHandler.unmute unmute_by=unmute_as
 signaling.admission: signaling.attributes signaling.refusals CLASSES=RATE_CLASSES NEEDS=REQUIRED_GRANTS
     Refusals=ClientErrorLimiter STATES=ALLOWED_STATES Shed=LoadSheddingError TOLD=BROADCAST_METHODS
     changed=changed_attributes check=check_attributes require=require_grant size=attributes_size
-signaling.bans: signaling.ruling signaling.rulings Ruling=BanRecord Rulings=BanStore age=creation_key
-    SWEEP_SECONDS=palaver.signaling.replicated_store.SWEEP_SECONDS
-    as_one=merge_records
 signaling.handlers.media_control: ERRORS_TOLD=MAX_LOGGED_ERRORS NOT_OURS=DEVICE_ERRORS
 signaling.handlers.session: Authentication=JoinAuthenticator MAX_ATTRIBUTES=palaver.signaling.admission.MAX_ATTRIBUTES
-signaling.keys: Key=VerificationKey
 signaling.media: signaling.ice_servers signaling.negotiation signaling.publishing signaling.sdp signaling.stream_router
     ALLOWED_NAMES=MAX_ALLOWED_IDENTITIES Negotiation=MediaNegotiator Publishing=ProducerManager Within=TimeLimitedAwait
     refusal=to_protocol_error
@@ -360,13 +379,9 @@ signaling.message: signaling.rate_limit signaling.repeats Batch=QueuedReply Batc
 signaling.message_handler: MAX_REFUSALS=palaver.signaling.admission.MAX_REFUSALS
 signaling.ports: Answer=SdpWithConsumerMids Away=RoomOwnedByOtherNode Departure=ForwardedClient
     FarRoom=QueryNeedsOwnerError Forwarding=ClientForwarder KeysAsked=KeyRefreshPending Ledger=BanStorage
-    MediaEvents=MediaEventListener
-    TransportHandle=palaver.rooms.participant.SfuTransportId
+    MediaEvents=MediaEventListener TransportHandle=palaver.rooms.participant.SfuTransportId
 signaling.router: signaling.questions signaling.relays Answer=RoomQueryReply Question=ForwardedRoomQuery
     Questions=RoomQueryHandler Relays=FastPathFactory Verb=HandlerMethod ask=query_owner
-signaling.tokens: signaling.jws signaling.payload signaling.plain_token signaling.token_faults Parts=TokenParts
-    Payload=ParticipantJwtPayload Video=VideoGrants bare_token=strip_token plain_claims=claims_of
-    why_no_jwt=explain_malformed_token why_not_signed=explain_bad_signature
 storage.database: database
 storage.file_owner: file_owner reason_of=explain_file_error
 storage.private_file: cluster.private_file alone_in=lock_directory

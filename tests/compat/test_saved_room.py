@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from harness.plane import Stage, make_plane
+from palaver.records.replicated_store import VersionedEntry
 from palaver.rooms.standings import RETURN_SECONDS
-from palaver.signaling.replicated_store import VersionedEntry
 from unit.signaling.test_saved_rooms import assert_locked_out, restart
 
 FOLDER = Path(__file__).parent / "saved-rooms"

@@ -62,7 +62,7 @@ GONE = {
     "palaver.cli.member_table.table",
     "palaver.cli.members.watched",
     "palaver.client.session.SILENT_BEATS",  # a client counts no beats: it asks a silent node, and waits for its answer
-    "palaver.bench.minting",  # signaling/tokens.py is quick enough
+    "palaver.bench.minting",  # auth/tokens.py is quick enough
     "palaver.bench.scenario.Option",  # `adjusted` takes what stages have
     "palaver.gateway.antechamber",  # a FrameParser of the core reads what clients send, before the token, too
     "palaver.gateway.assembly",

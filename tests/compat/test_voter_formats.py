@@ -18,6 +18,7 @@ from harness.nodes import Cluster
 from harness.raw_client import joined_client
 from harness.voting import NOTICE_SECONDS, Claimant, is_agreed, leader, majority_at
 from palaver.errors import StartError
+from palaver.features.leases.handler import Leases
 from palaver.sharing import wire
 from palaver.sharing.voters import LOG_VERSION
 
@@ -56,7 +57,7 @@ def test_leases_in_the_log_of_the_release_stay_reserved(released):
         cluster.start(name)
     cluster.advance(2.0)
     assert is_agreed(cluster)
-    _, reservations = cluster.nodes[leader(cluster)].plane.reservations.export()
+    _, reservations = cluster.nodes[leader(cluster)].plane.sessions.features.get(Leases).reservations.export()
     assert {request.name for request in reservations} == {"lease of a", "lease of b", "lease of c"}
 
 

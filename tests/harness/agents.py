@@ -9,9 +9,10 @@ import msgspec
 
 from harness.nodes import Cluster, ClusterClient, Node
 from palaver.admin.requests import AdminRequest
+from palaver.features.agents.feature import Agents
+from palaver.features.agents.jobs import REPORT_SECONDS
 from palaver.node.agents import AgentDispatcher, AttemptQuery, JobOfferRequest
 from palaver.protocol.codec import JSON
-from palaver.rooms.jobs import REPORT_SECONDS
 from palaver.settings import AgentSettings, LiveSettings
 
 STEP = 0.05
@@ -188,7 +189,7 @@ class Office(Cluster):
     def request(self, room: str, **options: Any) -> str:
         """Request an agent for an open room. Return the id of the job once it is replicated, as the admin API does."""
         sessions = self.nodes[self.owner(room)].plane.sessions
-        job = sessions.jobs.request(sessions.rooms[room], "helper", **options)
+        job = sessions.features.get(Agents).request(sessions.rooms[room], "helper", **options)
         self.advance(2 * self.tick)
         return job.id
 

@@ -25,8 +25,8 @@ from harness.npm import node_command
 from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS, wait_until
+from palaver.auth.tokens import mint
 from palaver.client import Client, ClientError
-from palaver.signaling.tokens import mint
 from palaver.tasks import run_in_daemon_thread
 
 Step = str | tuple[Any, ...]

@@ -9,10 +9,11 @@ from contextlib import contextmanager
 
 from palaver.gateway.connection import WebSocketConnection
 from palaver.gateway.upgrade import PendingUpgrade
-from palaver.rooms.participant import Participant, Producer
+from palaver.rooms.participant import Participant
 from palaver.rooms.peer_to_peer import PeerConnection
 from palaver.rooms.room import Room
 from palaver.rooms.session import RoomLog, SignalingSession
+from palaver.rooms.tracks import Producer
 from palaver.sharing.clients.remote_clients import RemoteClient
 from palaver.signaling.message import ClientConnectionState
 

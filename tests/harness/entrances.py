@@ -23,7 +23,7 @@ from harness.settings import KEY_ID, SECRET
 from harness.tls import trusting_anybody
 from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER, PLAYER
-from palaver.signaling.tokens import mint
+from palaver.auth.tokens import mint
 
 ROOM = "garden"
 DOORS = {"livekit": True, "whip": True}

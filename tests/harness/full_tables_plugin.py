@@ -17,8 +17,8 @@ from harness.command import clean_environ
 from harness.old_records import fill_tables
 from harness.process import NodeProcess
 from palaver.ledger import SqliteBanStorage
+from palaver.records.record_kinds import KINDS
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.record_kinds import KINDS
 
 LIMIT = 40
 LIMIT_VARIABLES = {f"PALAVER_LIMITS__{name}": str(LIMIT) for name in ("PREPARED", "RULINGS", "RULINGS_PER_ROOM")}
@@ -55,6 +55,6 @@ def pytest_configure() -> None:
     patch = pytest.MonkeyPatch()
     patch.setattr(SignalingPlane, "__init__", create_full_plane)
     patch.setattr(NodeProcess, "__init__", start_full_process)
-    patch.setattr("palaver.signaling.replicated_store.MAX_EXCESS_ENTRIES", 1)
+    patch.setattr("palaver.records.replicated_store.MAX_EXCESS_ENTRIES", 1)
     for name, kind in KINDS.items():
         patch.setitem(KINDS, name, kind._replace(limit=lambda settings, usual=kind.limit: min(LIMIT, usual(settings))))

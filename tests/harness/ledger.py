@@ -6,9 +6,9 @@ from collections import deque
 from collections.abc import Callable
 
 from harness.simulated_media import VirtualFuture
-from palaver.signaling.bans import BanStore
-from palaver.signaling.replicated_store import ReplicatedEntryStore
-from palaver.signaling.write_queue import Change, Write, WriteQueue, durable
+from palaver.records.bans import BanStore
+from palaver.records.replicated_store import ReplicatedEntryStore
+from palaver.records.write_queue import Change, Write, WriteQueue, durable
 
 
 def run_now(change: Change[object]) -> None:

@@ -45,9 +45,9 @@ from harness.venvs import python_with
 from harness.video_measurements import NATIVE, without_congestion, without_ice_timeout
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.whip import Player, endpoint_url, player
+from palaver.auth.tokens import mint
 from palaver.client import connect
 from palaver.rtc.patterns import TestPicture, TestTone
-from palaver.signaling.tokens import mint
 
 FIRST_HOSTS: Final = {table.OWNER: 1, table.HOME: 2, table.MEDIA: 3}
 """Host of each role, if no node has several."""

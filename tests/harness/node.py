@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from harness.operator import Answer, ask
 from harness.settings import KEY_ID, SECRET, node_settings
+from palaver.auth.tokens import mint
 from palaver.node import SignalingNode
 from palaver.protocol.types import Role
 from palaver.settings import Settings
-from palaver.signaling.tokens import mint
 
 
 class RunningNode:

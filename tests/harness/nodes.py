@@ -16,6 +16,7 @@ from harness.memory_links import MemoryNetwork
 from harness.plane import Client, Stage, make_plane
 from harness.simulated_media import SimulatedMediaNode, VirtualFuture, run_coroutine
 from harness.virtual_time import Processor, VirtualTime
+from palaver.features.leases.handler import Leases
 from palaver.ledger import MemoryBanStorage
 from palaver.links.port import SIGN_OF_LIFE_SECONDS, NodeIncarnation
 from palaver.node.wiring import ClusterRoomDirectory
@@ -113,7 +114,7 @@ class Node:
             voter=self._load_voter(stage),
         )
         if life > 1:
-            self.plane.reservations.mark_restarted()
+            self.plane.sessions.features.get(Leases).reservations.mark_restarted()
         self.router.roster.set_location(*stage.locations.get(name, (DEFAULT_REGION, "")))
         self.router.roster.on_app_required = partial(stage.remembering_app.add, name)
         self.router.roster.set_app(

@@ -11,10 +11,10 @@ import msgspec
 
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.close_codes import CloseCode
-from palaver.signaling.bans import BanRecord
-from palaver.signaling.record_kinds import KINDS, LIFTED_BAN_KIND, SESSION_ENDS_KIND
-from palaver.signaling.replicated_store import VersionedEntry
-from palaver.signaling.session_ends import SessionEnd
+from palaver.records.bans import BanRecord
+from palaver.records.record_kinds import KINDS, LIFTED_BAN_KIND, SESSION_ENDS_KIND
+from palaver.records.replicated_store import VersionedEntry
+from palaver.records.session_ends import SessionEnd
 
 LONG_AGO = 1_600_000_000
 """Unix time before that of all simulated clocks."""

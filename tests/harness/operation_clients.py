@@ -28,8 +28,8 @@ from harness.real_histories import ClientSession, failure_of
 from harness.settings import KEY_ID, SECRET
 from harness.stateful_set import Pod, StatefulSet
 from harness.waiting import wait_until
+from palaver.auth.tokens import mint
 from palaver.client import ClientError, connect
-from palaver.signaling.tokens import mint
 
 CALLS: Final = 3
 TTL_SECONDS: Final = 30.0

@@ -10,6 +10,9 @@ from typing import Any
 import msgspec
 
 from harness.settings import KEY_ID, SECRET, node_settings
+from palaver.auth.tokens import mint
+from palaver.features.app_methods.methods import run_without_limits
+from palaver.features.catalog import register_features
 from palaver.ledger import MemoryBanStorage
 from palaver.native import FastPath
 from palaver.protocol.codec import BINARY, TEXT, data_frame, payload_of
@@ -18,7 +21,6 @@ from palaver.rooms.observer import Observer
 from palaver.settings import Settings
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import Tracer
-from palaver.signaling.tokens import mint
 
 MAX_MESSAGE_BYTES = 256 * 1024
 SDP = "v=0\r\no=- 0 0 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\n"
@@ -197,13 +199,18 @@ def make_plane(stage: Stage, **others: Any) -> SignalingPlane:
         "spawn": stage.spawned.append,
         "new_future": asyncio.Future,
     }
+    run_app = others.pop("run_app", run_without_limits)
     plane = SignalingPlane(stage.settings, **(parts | others))
+    if stage.has_features:
+        register_features(plane, others.get("forwarding"), run_app)
     plane.diagnostics.drain = stage.drains.append
     return plane
 
 
 class Stage:
     """A signaling plane with its clock and clients."""
+
+    has_features = True
 
     client = Client
 

@@ -21,8 +21,8 @@ from harness.formation import poll_until_formed
 from harness.settings import KEY_ID, LONG_LINK_TIMEOUT_SECONDS, SECRET
 from harness.uses import require
 from harness.waiting import TIMEOUT_SECONDS, poll_until
+from palaver.auth.tokens import mint
 from palaver.protocol.types import Role
-from palaver.signaling.tokens import mint
 
 DEBUG_BUILD = "this node runs a debug build"
 LINK_TIMEOUT_VARIABLE = "PALAVER_CLUSTER__LINK_TIMEOUT_SECONDS"

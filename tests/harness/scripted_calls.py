@@ -25,8 +25,8 @@ from livekit.protocol import models, rtc
 from harness.scripted_connection import ScriptedConnection
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS
+from palaver.auth.tokens import mint
 from palaver.client.placement import Limits, spare_sections
-from palaver.signaling.tokens import mint
 
 SOURCES: Final = {"audio": "microphone", "video": "camera"}
 LAYERS: Final = (("q", 4, 150_000), ("h", 2, 500_000), ("f", 1, 1_700_000))

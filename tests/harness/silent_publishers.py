@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from harness.settings import KEY_ID, SECRET
+from palaver.auth.tokens import mint
 from palaver.client import Client, connect
-from palaver.signaling.tokens import mint
 
 
 class SilentPublishers:

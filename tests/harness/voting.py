@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import pairwise
 
 from harness.nodes import Cluster
-from palaver.rooms.reservations import MAX_HOLD_SECONDS, LeaseRequest
+from palaver.features.leases.reservations import MAX_HOLD_SECONDS, LeaseRequest
 from palaver.sharing.voting.majority import Majority
 
 NOTICE_SECONDS = 2.5

@@ -7,6 +7,7 @@ import pytest
 from harness.agents import STEP, Office
 from harness.suites import seeds
 from harness.takeover import drain
+from palaver.features.agents.jobs import jobs_of
 from palaver.node.agents import MAX_DELAY_SECONDS
 from palaver.settings import AgentSettings
 
@@ -53,7 +54,7 @@ def test_an_agent_participant_survives_the_loss_of_the_node_that_owns_its_room(o
     pause_after(office, job, 2.0)
     office.run(2.0)
     assert len(office.active(job)) == 1
-    assert office.nodes[office.owner()].plane.sessions.rooms["room"].jobs[job].attempts in (1, 2)
+    assert jobs_of(office.nodes[office.owner()].plane.sessions.rooms["room"])[job].attempts in (1, 2)
 
 
 @pytest.mark.parametrize("victim", "abc")
@@ -72,7 +73,7 @@ def test_an_agent_that_is_slow_to_reconnect_after_the_loss_of_a_node_keeps_its_j
     worker.is_slow = False
     office.run(2.0)
     assert office.active(job) == [worker]
-    assert office.nodes[office.owner()].plane.sessions.rooms["room"].jobs[job].attempts == 1
+    assert jobs_of(office.nodes[office.owner()].plane.sessions.rooms["room"])[job].attempts == 1
 
 
 @pytest.mark.parametrize("node", "abc")
@@ -151,7 +152,7 @@ def test_agent_job_is_run_by_exactly_one_agent_after_a_partition_heals() -> None
     office.heal_partition()
     office.run(10.0)
     assert len(office.active(job)) == 1
-    assert office.nodes[office.owner()].plane.sessions.rooms["room"].jobs.keys() == {job}
+    assert jobs_of(office.nodes[office.owner()].plane.sessions.rooms["room"]).keys() == {job}
 
 
 @pytest.mark.parametrize("seed", seeds(40, quick=4))
@@ -200,7 +201,7 @@ def test_each_agent_job_has_exactly_one_agent_after_random_fault_sequences(seed:
     for room, job in jobs.items():
         (worker,) = office.active(job)
         room_state = office.nodes[office.owner(room)].plane.sessions.rooms[room]
-        assert room_state.jobs.keys() == {job}
+        assert jobs_of(room_state).keys() == {job}
         agent = worker.agents[job].client
         assert agent is not None
         assert agent.peer == room_state.peer_of[job]

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from harness.ledger import DirectBanStore
 from harness.settings import node_settings
 from palaver.ledger import MemoryBanStorage
+from palaver.records.bans import BanRecord, BanStore
 from palaver.settings import LiveSettings
-from palaver.signaling.bans import BanRecord, BanStore
 
 NOW = 1_700_000_000.0
 

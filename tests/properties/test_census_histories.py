@@ -91,8 +91,8 @@ class History(Cluster):
 
     def record_closing(self, node: Node, room: Room) -> None:
         if node.router.replica_sender.successor(room.id) and not self.is_node_missing:
-            self.closings.append((self.now, room.id, max(room.log.epoch, room.leases.last)))
-            self.counts["leases"] += room.leases.last > 0
+            self.closings.append((self.now, room.id, max(room.log.epoch, room.issued_number)))
+            self.counts["leases"] += room.issued_number > 0
 
     def check_epoch(self, room: Room) -> None:
         earlier = [number for _, name, number in self.closings if name == room.id]

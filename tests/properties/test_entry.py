@@ -15,7 +15,7 @@ import pytest
 from harness.nodes import Cluster, ClusterClient, WaitingClient
 from harness.plane import Refusal, save_rooms
 from harness.settings import KEY_ID, SECRET
-from palaver.signaling.tokens import mint
+from palaver.auth.tokens import mint
 
 pytestmark = pytest.mark.untimed
 
@@ -325,7 +325,7 @@ def do_nothing(*arguments: Any) -> None:
 
 
 STANDINGS = "palaver.rooms.standings"
-RENEWAL = "palaver.signaling.tokens.decide_renewal"
+RENEWAL = "palaver.auth.tokens.decide_renewal"
 MISTAKES = {
     "a kick keeps the admission": ("palaver.signaling.administration.ModerationService._end_admission", do_nothing),
     "a ban spares the absent": ("palaver.signaling.administration.ModerationService._end_standings", do_nothing),

@@ -18,8 +18,8 @@ from harness.settings import node_settings
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessageResult
 from palaver.protocol.types import ChatMode, Role
-from palaver.rooms.replica import event_records
 from palaver.rooms.turns import SHARE_SECONDS, TurnScheduler
+from palaver.sharing.replica.snapshot import event_records
 from palaver.signaling.admission import require_publishing
 from palaver.signaling.handlers import conversation
 
@@ -265,7 +265,7 @@ def test_both_paths_apply_the_general_rights_for_every_role_grant_and_chat_mode(
     usual = sender.grants
     changes = [{name: not value} for name, value in msgspec.structs.asdict(usual).items() if isinstance(value, bool)]
     for sender.role, mode, change in product(get_args(Role), get_args(ChatMode), [{}, *changes]):
-        room.rules.decide({("option", "", "chat"): mode}, "", by=None)
+        room.decide({("option", "", "chat"): mode}, "", by=None)
         sender.grants = msgspec.structs.replace(usual, **change)
         assert outcome(lambda: conversation._check_sender(room, sender)) == outcome(general_rights)
 

@@ -87,13 +87,13 @@ BUGS = {
         fault="blackout",
     ),
     "decisions are not merged": Bug(
-        target="palaver.rooms.rules.room_rules.RoomRules.merge",
+        target="palaver.rooms.rule_effects.RuleEnforcer.merge",
         replacement=do_nothing,
         violation="lost decision",
         fault="split_brain",
     ),
     "messages are not merged": Bug(
-        target="palaver.rooms.merge._RoomMerger.send_missing_messages",
+        target="palaver.sharing.replica.merge._RoomMerger.send_missing_messages",
         replacement=do_nothing,
         violation="lost message",
         fault="split_brain",
@@ -106,7 +106,7 @@ BUGS = {
         partition="refuse",
     ),
     "locks have no records": Bug(
-        target="palaver.signaling.rule_store.RuleStore._put",
+        target="palaver.records.rule_store.RuleStore._put",
         replacement=do_nothing,
         violation="stranger",
         fault="blackout",

@@ -10,7 +10,7 @@ import jwt
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from palaver.signaling.tokens import TokenParts, parts_of
+from palaver.auth.tokens import TokenParts, parts_of
 
 headers = st.dictionaries(
     st.sampled_from(["alg", "typ", "kid", "crit", "b64", "x"]),

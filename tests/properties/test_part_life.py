@@ -16,6 +16,7 @@ from harness.waiting import wait_until
 from palaver.admin import AdminResponse
 from palaver.admin.operation import OperationCall
 from palaver.admin.recordings import RecordingsApi, StartRecordingBody
+from palaver.features.recording.feature import Recordings
 from palaver.protocol.mixes import Mix, Mp4Options, RecordedObject, RecordingPart
 from palaver.recording.lifecycle import (
     MAX_CRASHES,
@@ -31,8 +32,8 @@ from palaver.recording.lifecycle import (
 )
 from palaver.recording.mixes import MixManager
 from palaver.recording.recording_result import final_status, reopened_status
+from palaver.records.write_queue import completed
 from palaver.settings import LiveSettings
-from palaver.signaling.write_queue import completed
 from palaver.tasks import cancel_and_wait
 
 SOURCES = {"alice.webm": 500, "bob.webm": 700}
@@ -202,8 +203,8 @@ def start_manager(folder, events):
     stage = Stage(node_settings(recording={"folder": str(folder)}), {"slow": SlowMedia()}, observer=events.append)
     closed_room = AsyncMock(return_value=AdminResponse(404, b""))
     manager = MixManager(LiveSettings(stage.settings), stage.plane.sessions, closed_room, lambda id: False)
-    stage.plane.recordings.on_mix_requested = manager.begin
-    stage.plane.recordings.wait_until_stored = manager.wait_until_stored
+    stage.plane.sessions.features.get(Recordings).controller.on_mix_requested = manager.begin
+    stage.plane.sessions.features.get(Recordings).controller.wait_until_stored = manager.wait_until_stored
     return stage, manager
 
 
@@ -218,7 +219,7 @@ async def test_crash_between_acceptance_and_recorder_leaves_one_final_event(entr
         while request not in owner.replies:
             await stage.spawned.pop()
     else:
-        api = RecordingsApi(stage.plane.administration, stage.plane.recordings)
+        api = RecordingsApi(stage.plane.administration, stage.plane.sessions.features.get(Recordings).controller)
         await completed(api.start(OperationCall({"room": "room"}, None, StartRecordingBody(mix=layout))))
     (accepted,) = manager.current()
     if last_step == "part":

@@ -17,8 +17,9 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from harness.plane import SDP, Client, Refusal, Stage
 from harness.replication_check import ReplicationCheckStage
 from harness.settings import node_settings
-from palaver.rooms.participant import MAX_LAYER
+from palaver.features.leases.table import held_leases
 from palaver.rooms.rights import RANK
+from palaver.rooms.tracks import MAX_LAYER
 from palaver.settings import Settings
 
 IDENTITIES = ("alice", "bob", "carol", "dave")
@@ -331,7 +332,7 @@ class Plane(RuleBasedStateMachine):
             theirs = {p.id: p.paused for p in shown}
             assert len(theirs) == len(shown), "an id is one producer's for whoever sees it"
             assert {k: v for k, v in view.producers.items() if k in theirs} == theirs
-            assert view.leases == {name: (each.peer, each.number) for name, each in room.leases.held.items()}
+            assert view.leases == {name: (each.peer, each.number) for name, each in held_leases(room).items()}
             for name, (holder, number) in view.leases.items():
                 assert self.holders.setdefault(number, (name, holder)) == (name, holder), "one for each number"
                 assert number >= self.newest.get((identity, name), 0), "a number never goes back"

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from harness.settings import node_settings
 from palaver.ledger import MemoryBanStorage
+from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.settings import LiveSettings
-from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
 
 NOW = 1_700_000_000.0
 

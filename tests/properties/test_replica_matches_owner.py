@@ -13,15 +13,16 @@ import pytest
 from harness.nodes import ClusterClient, MediaCluster, Node
 from harness.random_requests import ROLES, RandomRequests
 from harness.settings import node_settings
+from palaver.features.agents.feature import Agents
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.conversation import SendMessage, UpdatePeer, UpdateRoom
 from palaver.protocol.methods.media_control import MuteTarget
 from palaver.protocol.methods.room_admin import KickUser, LockRoom, SetRole
-from palaver.rooms.participant import EARLY_CANDIDATE_SECONDS
-from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.rooms.room import Room
 from palaver.rooms.rule_values import new_lock
+from palaver.rooms.tracks import EARLY_CANDIDATE_SECONDS
+from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 from palaver.signaling.administration import OPERATOR, mute_as, unmute_as
 
 STEPS = 400
@@ -92,7 +93,7 @@ class History:
             "kick": lambda: admin.kick(room, KickUser(peer), OPERATOR),
             "mute": lambda: mute_as(room, OPERATOR, MuteTarget(peer=peer)),
             "unmute": lambda: unmute_as(room, OPERATOR, MuteTarget(peer=peer)),
-            "request agent": lambda: node.plane.sessions.jobs.request(room, "scribe"),
+            "request agent": lambda: node.plane.sessions.features.get(Agents).request(room, "scribe"),
             "transport state": lambda: media.transport_state(handle, pick(["connected", "failed"])),
             "speakers": lambda: media.speakers(room.id, pick([[], [peer]])),
             "connection quality": lambda: media.connection_quality(handle, pick([0.0, 0.3]), 50.0),

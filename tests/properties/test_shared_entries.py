@@ -14,9 +14,9 @@ from harness.ledger import HeldDisk
 from harness.settings import node_settings
 from harness.suites import seeds
 from palaver.ledger import SqliteBanStorage
+from palaver.records.replicated_store import SWEEP_SECONDS, ReplicatedEntryStore, VersionedEntry
+from palaver.records.write_queue import WriteQueue
 from palaver.settings import LiveSettings
-from palaver.signaling.replicated_store import SWEEP_SECONDS, ReplicatedEntryStore, VersionedEntry
-from palaver.signaling.write_queue import WriteQueue
 
 
 class Worker:

@@ -18,6 +18,7 @@ from harness.node import running_node
 from harness.venvs import python_with
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
+from palaver.features.agents.jobs import heartbeat_of, jobs_of
 from palaver.rtc.patterns import TestTone
 
 
@@ -58,7 +59,7 @@ async def test_pipecat_agent_echoes_the_caller_and_survives_the_loss_of_its_work
 
         def count_jobs() -> list[int]:
             workers = rooms["agents:echo"].participants.values()
-            return [worker.report.jobs for worker in workers if worker.report and worker.session.sink]
+            return [report.jobs for worker in workers if (report := heartbeat_of(worker)) and worker.session.sink]
 
         with pipecat_worker(python, node.url, tmp_path) as first:
             producer = await wait_for_echo(alice)
@@ -70,7 +71,7 @@ async def test_pipecat_agent_echoes_the_caller_and_survives_the_loss_of_its_work
                 first.kill()
                 await wait_for_echo(alice, producer)
                 assert [*alice.room.peers] == seats
-                assert [job.attempts for job in rooms["r"].jobs.values()] == [2]
+                assert [job.attempts for job in jobs_of(rooms["r"]).values()] == [2]
                 await wait_until(lambda: count_jobs() == [1])
                 await alice.leave()
                 await wait_until(lambda: count_jobs() == [0])

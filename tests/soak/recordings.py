@@ -46,9 +46,9 @@ from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.webhook_receiver import WebhookReceiver, webhook_receiver
+from palaver.auth.tokens import mint
 from palaver.client import TestPicture, TestTone, connect
 from palaver.server import AdminError, AdminUnreachable, AsyncAdmin
-from palaver.signaling.tokens import mint
 
 HOST = 1
 GATEWAY, SIDE_PORT = "127.0.0.1:7880", "127.0.0.1:7881"

@@ -26,7 +26,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent))
 from harness.node import running_node
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS
-from palaver.signaling.tokens import mint
+from palaver.auth.tokens import mint
 
 GROWTH_ALLOWED = 0.15
 """Maximum growth of memory after the first third of the test, as a share.

@@ -10,6 +10,8 @@ from palaver.admin.callers import is_person, moderator_of
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import JobView
 from palaver.admin.views import job_view
+from palaver.features.agents.feature import Agents
+from palaver.features.agents.jobs import jobs_of, update_job
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import Document
 from palaver.protocol.methods.producer import ChangedFlagResult
@@ -53,7 +55,7 @@ class AgentsApi:
 
     def list_agents(self, call: OperationCall) -> JobList:
         room = self._administration.find_room(call.path["room"])
-        return JobList([job_view(room, job) for job in room.jobs.values()])
+        return JobList([job_view(room, job) for job in jobs_of(room).values()])
 
     def request_agent(self, call: OperationCall) -> JobView:
         id, body = call.new_room, call.body
@@ -64,24 +66,26 @@ class AgentsApi:
         room = self._sessions.find_room(id) or self._administration.prepared.open(
             id, PreparedRoomSettings(), self._sessions.settings.agents.wait_seconds
         )
-        return job_view(room, self._sessions.jobs.request(room, body.agent, body.metadata, body.restart == "always"))
+        return job_view(
+            room, self._sessions.features.get(Agents).request(room, body.agent, body.metadata, body.restart == "always")
+        )
 
     def retry_agent(self, call: OperationCall) -> JobView:
         room = self._administration.find_room(call.path["room"])
-        job = room.jobs.get(call.path["job"])
+        job = jobs_of(room).get(call.path["job"])
         if job is None:
             raise ProtocolError("not_found", "there is no such agent; its job may have ended")
         if not job.error:
             raise ProtocolError("conflict", "the job has not failed")
-        room.update_job(job, error="", failures=0.0)
+        update_job(room, job, error="", failures=0.0)
         return job_view(room, job)
 
     def dismiss_agent(self, call: OperationCall) -> ChangedFlagResult:
         room, job = self._administration.find_room(call.path["room"]), call.path["job"]
         actor = moderator_of(call.caller, room)
-        if job not in room.jobs:
+        if job not in jobs_of(room):
             raise ProtocolError("not_found", "there is no such agent; its job may have ended")
         if is_person(call.caller) and job in room.peer_of:  # the rules for removing a participant apply
             self._administration.kick(room, KickUser(identity=job, reason=DISMISSED), actor)
-        self._sessions.jobs.end(room, job, DISMISSED)
+        self._sessions.features.get(Agents).end(room, job, DISMISSED)
         return ChangedFlagResult(True)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import BanBody, BanPage, BanResult, LiftBanResult, PageQuery
 from palaver.admin.views import ban_view, first_page
+from palaver.records.write_queue import Deferred, then
 from palaver.signaling.administration import OPERATOR, ModerationService
-from palaver.signaling.write_queue import Deferred, then
 
 
 class BansApi:

@@ -10,13 +10,15 @@ from msgspec import Meta
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.schemas import ListPage, ListQuery, QueryParams
 from palaver.admin.views import page
+from palaver.features.recording.controller import RecordingController
+from palaver.features.recording.state import RecordingState, requested_id
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.recording import StartRecording
 from palaver.protocol.mixes import Channels, Format, Labels, Mix, Mp4Options
 from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import Params, Result
-from palaver.signaling.administration import OPERATOR, ModerationService, RecordingController
-from palaver.signaling.write_queue import Deferred, then
+from palaver.records.write_queue import Deferred, then
+from palaver.signaling.administration import OPERATOR, ModerationService
 
 
 class StartRecordingBody(StartRecording, forbid_unknown_fields=True):
@@ -96,12 +98,12 @@ class RecordingsApi:
             labels=call.body.labels,
             key=call.door_arguments.get("key", ""),
         )
-        result = StartRecordingResult(has_started, room.recording.mix if has_started else None)
-        return then(self._recordings.wait_until_stored(room.recording.requested_id), lambda _: result)
+        result = StartRecordingResult(has_started, room.part(RecordingState).mix if has_started else None)
+        return then(self._recordings.wait_until_stored(requested_id(room)), lambda _: result)
 
     def stop(self, call: OperationCall) -> ChangedFlagResult:
         room = self._administration.find_room(call.path["room"])
-        is_meant = call.query.id in ("", room.recording.requested_id)
+        is_meant = call.query.id in ("", requested_id(room))
         return ChangedFlagResult(is_meant and self._recordings.stop(room, OPERATOR))
 
     def list_mixes(self, call: OperationCall) -> MixPage:

@@ -49,7 +49,7 @@ def write_state(room: Room, block: StateBlock) -> None:
         raise ProtocolError("too_large", rule, limit=ExceededLimit("stateBytes", MAX_STATE_BYTES))
     for name, value in block.data.items():
         author = "" if name in block.defaults else OPERATOR.identity
-        room.rules.decide({("state", "", name): value}, author, OPERATOR.peer)
+        room.decide({("state", "", name): value}, author, OPERATOR.peer)
 
 
 def _version(room: Room) -> str:

@@ -45,12 +45,12 @@ from palaver.protocol.methods.conversation import UpdatePeerResult
 from palaver.protocol.methods.media_control import MuteResult
 from palaver.protocol.methods.prepared import ChangeRoomSettings
 from palaver.protocol.methods.room_admin import KickUserResult, RoomVersionResult
+from palaver.records.write_queue import Deferred, then
 from palaver.rooms.room import Room
 from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, new_lock
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.administration import OPERATOR, ModerationService, mute_as, unmute_as
 from palaver.signaling.admission import check_data
-from palaver.signaling.write_queue import Deferred, then
 
 SEARCH_BATCH: Final = 1000
 """Number of room names that a search compares before it yields to the event loop."""

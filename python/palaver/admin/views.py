@@ -25,12 +25,14 @@ from palaver.admin.schemas import (
     RoomView,
     SessionView,
 )
-from palaver.rooms.jobs import REGISTRY, Job
+from palaver.features.agents.jobs import Job, heartbeat_of, jobs_of
+from palaver.features.recording.state import RecordingState, recorders_of, requested_id
+from palaver.records.bans import BanRecord
 from palaver.rooms.participant import Participant
+from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.room import Room
 from palaver.rooms.rule_values import RoomLock, RoomOptions
 from palaver.rooms.session import SignalingSession
-from palaver.signaling.bans import BanRecord
 from palaver.signaling.prepared_rooms import PreparedRoom
 
 T = TypeVar("T")
@@ -122,11 +124,11 @@ def room_view(room: Room, nodes: ClusterAdminClient | None = None, prepared: Pre
         muted=list(room.mutes.for_all),
         call=room.call,
         prepared=None if prepared is None else prepared_view(prepared),
-        recorded=bool(room.recorders),
-        recorders=len(room.recorders),
-        recording=room.recording.requested_id,
-        recording_problem=room.recording.problem,
-        agents=[job_view(room, job) for job in room.jobs.values()],
+        recorded=bool(recorders_of(room)),
+        recorders=len(recorders_of(room)),
+        recording=requested_id(room),
+        recording_problem="" if (recording := room.find_part(RecordingState)) is None else recording.problem,
+        agents=[job_view(room, job) for job in jobs_of(room).values()],
         publishers=room.media.count_publishers(),
     )
     if room.plan is not None:
@@ -162,7 +164,7 @@ def job_view(room: Room, job: Job) -> JobView:
 def participant_view(participant: Participant, nodes: ClusterAdminClient | None = None) -> ParticipantView:
     room = participant.session.room
     assert room is not None, "the session of a participant has a room"
-    report = participant.report if room.id.startswith(REGISTRY) else None
+    report = heartbeat_of(participant) if room.id.startswith(REGISTRY) else None
     return ParticipantView(
         peer=participant.peer,
         identity=participant.identity,

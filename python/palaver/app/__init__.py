@@ -6,8 +6,8 @@ from palaver.app.login import Identity, LoginRequest
 from palaver.app.mounted import AsgiApp
 from palaver.app.room_handle import RoomHandle
 from palaver.app.running_node import RunningNode
+from palaver.features.app_methods.methods import Caller
 from palaver.protocol.errors import ProtocolError
-from palaver.signaling.app_methods import Caller
 
 __all__ = [
     "App",

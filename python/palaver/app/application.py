@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints, over
 
 from palaver.app.login import LoginCallback, SocketContext, parse_login_origins
 from palaver.app.running_node import RunningNode
+from palaver.features.app_methods.methods import APP_PREFIX, Caller, check_method
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import Role
 from palaver.server import JoinAuthorizationRequest, JoinAuthorizationResponse, WebhookEvent
-from palaver.signaling.app_methods import APP_PREFIX, DEFAULT_SECONDS, Caller, check_method
+from palaver.signaling.router import DEFAULT_SECONDS
 
 if TYPE_CHECKING:
     from palaver.app.mounted import AsgiApp

@@ -9,8 +9,8 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from palaver.features.app_methods.types import encode_result, to_params
 from palaver.protocol.errors import ProtocolError
-from palaver.signaling.app_types import encode_result, to_params
 
 S = TypeVar("S")
 WAIT_SECONDS: Final = 10.0

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple, Unpack
 
 from palaver.app.room_handle import RoomHandle
+from palaver.auth.tokens import signing_key
 from palaver.errors import SettingsError
 from palaver.server import AsyncAdmin, TokenOptions
 from palaver.server.tokens import issue_and_warn
 from palaver.settings.addresses import local_address
-from palaver.signaling.tokens import signing_key
 from palaver.token_issuing import RoomScope, id_to_text
 
 if TYPE_CHECKING:

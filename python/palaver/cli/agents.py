@@ -13,7 +13,7 @@ from palaver.cli.rooms import describe_silent_nodes
 from palaver.cli.view import TableView, show_or_watch
 
 REGISTRY: Final = "agents:"
-"""Name prefix of the rooms in which agent workers wait for jobs. Copied from palaver.rooms.jobs, which is slow to import."""
+"""Name prefix of the rooms in which agent workers wait for jobs. Copied from `rooms.reserved`, which is slow to import."""
 COLUMNS: Final = TableLayout(
     ("room", "agent", "identity", "state", "takeovers"),
     right=frozenset({"takeovers"}),

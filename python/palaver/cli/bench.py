@@ -278,7 +278,7 @@ def _check_ramp(scenario: Scenario) -> None:
 
 def token_maker(config: Path | None, key: str | None, state_dir: Path | None) -> TokenMaker:
     """Return a function that signs tokens with the same key as `palaver token`."""
-    from palaver.signaling.tokens import mint
+    from palaver.auth.tokens import mint
 
     auth, key_id, secret = signing_settings(config, key, state_dir, "--token-key")
     now, ttl = time.time(), min(86_400.0, auth.max_ttl_seconds)

@@ -179,9 +179,9 @@ def with_node_number(node: NodeSettings, node_directory: Path) -> NodeSettings:
 
 def node_information(settings: Settings, room: str, gateway: tuple[str, int], http: tuple[str, int]) -> dict[str, Any]:
     """Return the URLs, admin token and join links of a development node, in the format of --json."""
+    from palaver.auth.tokens import mint
     from palaver.http.pages import gateway_url_for
     from palaver.settings import DEV_KEY_ID
-    from palaver.signaling.tokens import mint
 
     page = side_port_url(settings, http)
     participants = []
@@ -214,8 +214,8 @@ def node_information(settings: Settings, room: str, gateway: tuple[str, int], ht
 async def guest_code(administration: ModerationService, room: str) -> str:
     """Return the code of the room's permanent guest invitation. Creates the invitation unless an earlier run has stored one."""
     from palaver.protocol.methods.invitation import CreateInvitation
+    from palaver.records.write_queue import completed
     from palaver.signaling.administration import OPERATOR
-    from palaver.signaling.write_queue import completed
 
     request = CreateInvitation(ttl_s=None)
     wanted_terms = request.role, None, request.uses, request.knock, request.name

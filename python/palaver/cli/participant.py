@@ -52,7 +52,7 @@ def find_gateway(url: str | None, state_dir: Path | None) -> str:
 
 def development_token(room: str, identity: str, state_dir: Path | None, **grants: bool) -> str:
     """Return a token for the node that runs with the state directory, or else for `palaver dev`."""
-    from palaver.signaling.tokens import mint
+    from palaver.auth.tokens import mint
 
     auth, key_id, secret = signing_settings(None, None, state_dir, option=None)
     return mint(

@@ -53,8 +53,8 @@ def token(
       palaver token --room demo --identity bob --role observer --ttl 15m --json
       palaver token --room demo --identity cam --grant canPublishSources=camera,screen
     """
+    from palaver.auth.tokens import mint
     from palaver.server import read_token
-    from palaver.signaling.tokens import mint
     from palaver.token_issuing import find_mistakes
 
     auth, key_id, secret = signing_settings(config, key, state_dir)
@@ -217,8 +217,8 @@ def _parse_grants(texts: Iterable[str]) -> dict[str, Any]:
 
 def _verify_token(minted: str, auth: AuthSettings, now: float) -> Any:
     """Return the claims of a new token. Raises BadParameter if the node would reject it."""
+    from palaver.auth.tokens import TokenVerifier
     from palaver.protocol.errors import ProtocolError
-    from palaver.signaling.tokens import TokenVerifier
 
     try:
         return TokenVerifier(auth, lambda: now).verify(minted)

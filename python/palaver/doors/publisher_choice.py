@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from palaver.protocol import events
 from palaver.protocol.methods.producer import ProducerInfo
-from palaver.signaling.invitations import invitation_of
+from palaver.records.invitations import invitation_of
 
 Producer = ProducerInfo | events.ProducerAdded
 

@@ -12,8 +12,8 @@ from msgspec import Meta, Struct
 
 from palaver.admin import AdminResponse
 from palaver.admin.openapi import STATUS
+from palaver.auth.tokens import parts_of
 from palaver.gateway.handshake import Request
-from palaver.signaling.tokens import parts_of
 
 HTTP_STATUS: Final = STATUS | {
     "token_expired": 401,

@@ -8,13 +8,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Final
 
+from palaver.auth.keys import Keys, VerificationKey, read_key_set
 from palaver.errors import SettingsError
 from palaver.net.http_client import HttpClient
 from palaver.net.outgoing import RequestFailed
 from palaver.settings import AuthSettings
 from palaver.settings.addresses import redacted_source
 from palaver.settings.keys import decode
-from palaver.signaling.keys import Keys, VerificationKey, read_key_set
 from palaver.tasks import cancel_and_wait
 
 MAX_KEY_SET_BYTES: Final = 256 * 1024

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from palaver.signaling.bans import BanRecord
-from palaver.signaling.replicated_store import StoredEntry, VersionedEntry
+from palaver.records.bans import BanRecord
+from palaver.records.replicated_store import StoredEntry, VersionedEntry
 
 
 class MemoryBanStorage:

@@ -22,8 +22,8 @@ from typing import Final
 import msgspec
 
 from palaver.errors import StartError
-from palaver.signaling.bans import BanRecord
-from palaver.signaling.replicated_store import StoredEntry, VersionedEntry
+from palaver.records.bans import BanRecord
+from palaver.records.replicated_store import StoredEntry, VersionedEntry
 from palaver.storage.database import LOCKED_SECONDS, closing_on_error, open_database
 from palaver.storage.file_owner import explain_file_error
 

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
 from palaver.ledger.sqlite import PROBE_SECONDS, SqliteDatabase
-from palaver.signaling.write_queue import Write
+from palaver.records.write_queue import Write
 
 HANG_SECONDS: Final = 10.0
 """Duration of a single write above which the disk counts as failed, in seconds. Clients give up a request after this time."""

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 from palaver.observe.connection_outcomes import GIVE_UP_SECONDS, Outcome, Path
-from palaver.rooms.participant import MAX_LAYER, DataChannels
+from palaver.rooms.tracks import MAX_LAYER, DataChannels
 from palaver.sdp import Description, NegotiatedSections, SdpError, Section
 from palaver.sdp.translation import TranslatedOffer
 from palaver.signaling.ports import BadSdp, Candidate, Direction, TransportState

@@ -23,7 +23,7 @@ from palaver.media.connection import IncomingSection, LayerLimits, MediaConnecti
 from palaver.media.transport import Consumer, Producer, Transport
 from palaver.net.turn_share import TurnShare
 from palaver.observe.connection_outcomes import Attempt, ConnectionOutcomes, Outcome, Path
-from palaver.rooms.participant import BACKUP_SUFFIX, DataChannels
+from palaver.rooms.tracks import BACKUP_SUFFIX, DataChannels
 from palaver.sdp import (
     Codec,
     Description,

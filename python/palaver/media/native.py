@@ -49,7 +49,7 @@ from palaver.media.embedded import EmbeddedMediaNode, MediaHealthIssue, OnLayers
 from palaver.media.pipes import Pipes
 from palaver.media.shards import ShardPlacement, ShardSpeakers
 from palaver.media.transport import Producer
-from palaver.rooms.participant import BACKUP_SUFFIX, MAX_LAYER, DataChannels
+from palaver.rooms.tracks import BACKUP_SUFFIX, MAX_LAYER, DataChannels
 from palaver.sdp import Description, NegotiatedSections, SdpError, Section
 from palaver.sdp.codecs import NATIVE_CODECS
 from palaver.sdp.later_offers import LaterOffers

@@ -14,7 +14,7 @@ from aiortc import MediaStreamTrack, RTCRtpTransceiver
 
 from palaver.media.connection import LayerLimits, MediaConnection, is_incoming
 from palaver.media.embedded import EmbeddedMediaNode, OnLayersChanged, OnState
-from palaver.rooms.participant import DataChannels
+from palaver.rooms.tracks import DataChannels
 from palaver.rtc import (
     CODECS,
     FanOut,

@@ -21,6 +21,7 @@ from palaver.admin import (
 )
 from palaver.admin.open_rooms import OpenRoomsApi
 from palaver.admin.room_state import RoomStateApi
+from palaver.features.recording.feature import Recordings
 from palaver.node.cluster_admin import GossipClusterAdmin, MajoritySource, NatsClusterAdmin, StatusSource
 from palaver.node.gossip_membership import GossipMembership
 from palaver.node.report import node_report, node_view
@@ -64,7 +65,9 @@ def create_admin(node: NodeParts) -> NodeAdminService:
     events = EventsApi(sessions.rooms, webhooks, nodes)
     refusals = RefusedJoinsApi(plane.refused_joins.recent, nodes)
     agents = AgentsApi(administration, sessions)
-    recordings = RecordingsApi(administration, plane.recordings, node.recorders.mixes.current)
+    recordings = RecordingsApi(
+        administration, plane.sessions.features.get(Recordings).controller, node.recorders.mixes.current
+    )
     feature_operations = (
         *InvitationsApi(administration).operations,
         *recordings.operations,

@@ -26,17 +26,12 @@ from msgspec import Struct, field
 
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, AdminResponse, decode_response
-from palaver.links.port import NO_OWNER, NodeIncarnation
-from palaver.protocol.events import JobOffered
-from palaver.protocol.methods.agent import JobOfferStatus
-from palaver.protocol.types import Params, Result
-from palaver.protocol.webhooks import WebhookJob
-from palaver.rooms.agent_jobs import NO_CALLERS
-from palaver.rooms.jobs import (
+from palaver.auth.tokens import mint_for_room
+from palaver.features.agents.feature import NO_CALLERS, Agents
+from palaver.features.agents.jobs import (
     MAX_JOBS,
     PARTICIPANT_AGENT,
     PUBLISHER_AGENT,
-    REGISTRY,
     REPORT_SECONDS,
     ROOM_AGENT,
     Job,
@@ -46,18 +41,27 @@ from palaver.rooms.jobs import (
     find_offer_status,
     has_agent,
     has_callers,
+    heartbeat_of,
     is_caller,
+    jobs_of,
     list_conversation,
     list_missed_messages,
+    update_job,
 )
+from palaver.links.port import NO_OWNER, NodeIncarnation
+from palaver.protocol.events import JobOffered
+from palaver.protocol.methods.agent import JobOfferStatus
+from palaver.protocol.types import Params, Result
+from palaver.protocol.webhooks import WebhookJob
 from palaver.rooms.participant import Participant
-from palaver.rooms.rights import WorkerClaim
+from palaver.rooms.parts import Feature
+from palaver.rooms.reserved import REGISTRY
+from palaver.rooms.rights import Claims, WorkerClaim
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.sharing import wire
 from palaver.sharing.owner_requests import OwnerReplyCallback
-from palaver.signaling.tokens import mint_for_room
 
 log = logging.getLogger(__name__)
 R = TypeVar("R", bound=Result)
@@ -146,7 +150,7 @@ class JobDispatchState(Struct):
     """Time at which a worker first reported that it had accepted the offer in `status`, or at which the agent joined."""
 
 
-class AgentDispatcher:
+class AgentDispatcher(Feature):
     """Dispatcher that offers the jobs of this node's rooms to agent workers. Call `tick` about twenty times a second."""
 
     def __init__(
@@ -184,6 +188,7 @@ class AgentDispatcher:
         """Number of jobs that were given up."""
         self._failed: set[str] = set()
         """Ids of the failed jobs in this node's rooms."""
+        self._agents = sessions.features.get(Agents)
         self._ticked_at = clock()
         self._stalled_at = -math.inf
         """Time at which the last stall of this node ended."""
@@ -197,8 +202,7 @@ class AgentDispatcher:
         )  # fmt: skip
         """Internal admin operations that other nodes of the cluster call on this node."""
         if settings.tree.doors.livekit:
-            sessions.join_listeners.append(self._note_join)
-            sessions.publish_listeners.append(partial(self._note_arrival, PUBLISHER_AGENT))
+            sessions.features.add(self)
 
     def tick(self) -> None:
         now, dispatches = self._clock(), {}
@@ -208,8 +212,8 @@ class AgentDispatcher:
         if self._arrivals and now >= self._next_count_at:
             self._next_count_at = now + RETRY_SECONDS
             self._dispatch_arrivals()
-        for room in [*self._sessions.index.staffed.values()]:
-            for job in [*room.jobs.values()]:
+        for room in [*self._agents.staffed.values()]:
+            for job in [*jobs_of(room).values()]:
                 dispatches[job.id] = self._dispatches.get(job.id) or JobDispatchState(now, void_number=job.number)
                 self._update(room, job, dispatches[job.id], now)
         self._dispatches = dispatches
@@ -245,7 +249,7 @@ class AgentDispatcher:
         """Advance a job's dispatch: detect a lost agent, end the job if it needs no further agent, or send an offer when due."""
         if now >= dispatch.next_caller_check_at:
             self._check_callers(room, job, dispatch, now)
-        if job.id not in room.jobs:
+        if job.id not in jobs_of(room):
             return
         if job.error:
             self._failed.add(job.id)
@@ -287,7 +291,7 @@ class AgentDispatcher:
             dispatch.alone_since = now
         waited = now - dispatch.alone_since
         if job.is_deserted or job.participant:
-            if waited >= self._sessions.jobs.departure_seconds(room):
+            if waited >= self._agents.departure_seconds(room):
                 self._end(
                     room, job, "the participant of the job has left the room" if job.participant else NO_CALLERS, waited
                 )
@@ -299,20 +303,20 @@ class AgentDispatcher:
         agent = find_agent(room, job)
         if agent is None or agent.session.sink is None:
             return
-        is_reserved = agent.report is not None and job.id in agent.report.offers
+        is_reserved = (report := heartbeat_of(agent)) is not None and job.id in report.offers
         if dispatch.served_since is None or is_reserved:
             dispatch.healthy_since = now
         if dispatch.served_since is None:
             dispatch.served_since = dispatch.accepted_at = now
         if job.counted == job.number:  # the agent has returned before another one took over
-            room.update_job(job, counted=0, failures=max(0.0, job.failures - dispatch.charged))
+            update_job(room, job, counted=0, failures=max(0.0, job.failures - dispatch.charged))
         if (job.failures or dispatch.stalls) and now >= dispatch.healthy_since + self._settings.agents.healthy_seconds:
-            room.update_job(job, failures=0.0)
+            update_job(room, job, failures=0.0)
             dispatch.stalls = 0
 
     def _note_absence(self, room: Room, job: Job, dispatch: JobDispatchState, now: float) -> None:
         agent = find_agent(room, job)
-        report = None if agent is None else agent.report
+        report = None if agent is None else heartbeat_of(agent)
         # A node that is lost after the reports through it have stopped was frozen, so its clients are not reconnecting yet.
         dispatch.is_silent = agent is not None and (
             agent.session.sink is not None
@@ -331,7 +335,7 @@ class AgentDispatcher:
 
         def decide(result: AttemptResult | None) -> None:
             now, settings = self._clock(), self._settings.agents
-            is_current = self._sessions.rooms.get(room.id) is room and room.jobs.get(job.id) is job
+            is_current = self._sessions.rooms.get(room.id) is room and jobs_of(room).get(job.id) is job
             if not is_current or job.number != query.number or job.counted == job.number:
                 return
             if has_agent(room, job, now, settings.silent_seconds):
@@ -377,7 +381,7 @@ class AgentDispatcher:
     def _count_failure(self, room: Room, job: Job, dispatch: JobDispatchState, error: str, weight: float) -> None:
         """Count a failed attempt, and either schedule the next offer or give the job up."""
         settings = self._settings.agents
-        room.update_job(job, failures=job.failures + weight)
+        update_job(room, job, failures=job.failures + weight)
         dispatch.charged, dispatch.void_number, dispatch.status = weight, room.next_number(), None
         fields = {"room": room.id, "job": job.id, "attempts": job.attempts, "error": error}
         if job.restart and job.failures < settings.max_attempts:
@@ -391,13 +395,13 @@ class AgentDispatcher:
         room.observe("job_failed", details=WebhookJob(job.id, job.agent, job.attempts, error))
         if job.restart:
             dispatch.stalls = 0
-            self._sessions.jobs.fail(room, job, error)
+            self._agents.fail(room, job, error)
             self._sessions.deliver_all()
         else:
             self._end(room, job, "the agent is lost")
 
     def _end(self, room: Room, job: Job, reason: str, waited: float = 0.0) -> None:
-        self._sessions.jobs.end(room, job.id, reason, waited)
+        self._agents.end(room, job.id, reason, waited)
         self._sessions.deliver_all()
 
     def _request_offer(self, room: Room, job: Job, dispatch: JobDispatchState) -> None:
@@ -464,17 +468,18 @@ class AgentDispatcher:
 
     # --- automatic dispatch to LiveKit's workers without an agent name ---
 
-    def _note_join(self, room: Room, participant: Participant) -> None:
+    def before_join(self, room: Room, participant: Participant, claims: Claims) -> None:
         if room.id.startswith(REGISTRY):
             return
         self._note_arrival(PARTICIPANT_AGENT, room, participant)
-        claims = participant.session.claims
-        names_agents = claims is not None and claims.room_config is not None and claims.room_config.agents
-        if is_caller(participant) and not names_agents:
-            others = (other for other in room.dispatcher.listed.values() if other is not participant)
-            has_audience = room.dispatcher.audience_size > participant.is_unlisted
-            if not has_audience and not any(is_caller(other) for other in others):
-                self._arrivals.setdefault(ROOM_AGENT, {})[room.id, ""] = None
+        names_agents = claims.room_config is not None and claims.room_config.agents
+        if names_agents or room.dispatcher.audience_size or not is_caller(participant):
+            return
+        if not any(map(is_caller, room.dispatcher.listed.values())):
+            self._arrivals.setdefault(ROOM_AGENT, {})[room.id, ""] = None
+
+    def on_publish(self, room: Room, participant: Participant) -> None:
+        self._note_arrival(PUBLISHER_AGENT, room, participant)
 
     def _note_arrival(self, agent: str, room: Room, participant: Participant) -> None:
         if is_caller(participant):
@@ -497,10 +502,10 @@ class AgentDispatcher:
             return
         for name, identity in targets:
             room = self._sessions.rooms.get(name)
-            if room is None or not has_callers(room) or len(room.jobs) >= MAX_JOBS:
+            if room is None or not has_callers(room) or len(jobs_of(room)) >= MAX_JOBS:
                 continue
-            if not any((job.agent, job.participant) == (agent, identity) for job in room.jobs.values()):
-                self._sessions.jobs.request(room, agent).participant = identity
+            if not any((job.agent, job.participant) == (agent, identity) for job in jobs_of(room).values()):
+                self._agents.request(room, agent).participant = identity
 
     # --- at the owner of a registry ---
 
@@ -512,9 +517,9 @@ class AgentDispatcher:
         if (status := find_offer_status(room, now, request.offer.job, request.void_number)) is not None:
             return JobOfferResult(status=status)
         worker = choose_worker(room, now, request.tried)
-        if worker is None or worker.report is None:
+        if worker is None or (report := heartbeat_of(worker)) is None:
             return JobOfferResult()
-        worker.report.offered += 1
+        report.offered += 1
         room.notify(self._name_worker(request.offer, worker, registry), to=worker.peer)
         self._sessions.deliver_all()
         return JobOfferResult(worker.identity)

@@ -8,9 +8,9 @@ from contextvars import copy_context
 from types import TracebackType
 from typing import Final, TypeVar
 
+from palaver.features.app_methods.methods import AppCallTimeout
 from palaver.observe.logs import current_traceparent, trace_context
 from palaver.protocol.errors import NodeBusyError
-from palaver.signaling.app_methods import AppCallTimeout
 from palaver.signaling.media import BUSY_RETRY_MS
 from palaver.tasks import TaskSet
 

@@ -15,10 +15,10 @@ from palaver.node.connection_checks import check_peer_connections, check_sfu_con
 from palaver.node.expiry import find_expiries
 from palaver.node.health import HealthIssue
 from palaver.observe.load import Resource
+from palaver.records.record_kinds import kind_named
 from palaver.settings.addresses import redacted_source
 from palaver.settings.tls import certificate_expiry
 from palaver.sharing.wire import OLDEST_RELEASE
-from palaver.signaling.record_kinds import kind_named
 from palaver.webhooks.callbacks import EVENT_CALLBACK
 
 if TYPE_CHECKING:

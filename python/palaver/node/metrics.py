@@ -21,10 +21,10 @@ from palaver.observe import LoopLag, Metric, MetricSource, counters, gauges
 from palaver.observe.connection_outcomes import Outcome, Path
 from palaver.observe.load import LoadMeter
 from palaver.protocol.errors import REASONS
+from palaver.records.record_kinds import KINDS
 from palaver.settings import Settings
 from palaver.signaling.join_queue import JoinKind
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.record_kinds import KINDS
 from palaver.signaling.router import NATIVE_METHODS
 from palaver.version import VERSION, build
 

@@ -16,8 +16,12 @@ from typing import TYPE_CHECKING, Any, Final, Literal, cast
 from msgspec.structs import replace
 
 from palaver.admin import AdminApi
+from palaver.auth.tokens import mint_for_room
 from palaver.doors import ProtocolAdapters
 from palaver.errors import StartError
+from palaver.features.catalog import register_features
+from palaver.features.leases.handler import Leases
+from palaver.features.recording.feature import Recordings
 from palaver.gateway import ClientGateway
 from palaver.gossip.identity import node_name
 from palaver.http import KeySets, SidePortHttpServer
@@ -62,7 +66,6 @@ from palaver.sharing.router import DeferredRoomRouter
 from palaver.signaling.media import T
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import MediaEventListener, MediaNode
-from palaver.signaling.tokens import mint_for_room
 from palaver.tasks import TaskSet
 from palaver.timeouts import timeout_after
 from palaver.version import VERSION
@@ -257,7 +260,6 @@ class NodeComponents(NodeParts):
             observer=None if webhooks is None else webhooks.observe,
             tracer=self.spans,
             forwarding=None if rooms is None else rooms.forwarding,
-            run_app=self.app_calls.run,
             within=wait_for_media_node,
             join_policy=self.join_authorizer,
             expects_media=expects_media,
@@ -268,10 +270,11 @@ class NodeComponents(NodeParts):
                 lambda: rooms is None or rooms.forwarding.may_read(),
             ),
         )
+        register_features(plane, None if rooms is None else rooms.forwarding, self.app_calls.run)
         self.key_sets = KeySets(settings.auth, plane.verifier.set_published_keys)
         plane.auth.refetch_keys = self.key_sets.refresh_for_unknown_key
         if is_restart:
-            plane.reservations.mark_restarted()
+            plane.sessions.features.get(Leases).reservations.mark_restarted()
         if rooms is not None:
             media = cast("EmbeddedMediaNode | None", rooms.hosted_media.engine)
         elif media := create_engine(plane.media_reports):
@@ -317,11 +320,12 @@ class NodeComponents(NodeParts):
         self.recorders = RecorderManager(live, plane.sessions, gateway, lambda: drain.is_on, door_api.execute)
         mixes = self.recorders.mixes
         mixes.cluster = RecordingCluster(name, nodes.collect_replies if nodes else None, bool(nodes) and not is_new)
-        plane.recordings.unavailable_reason = self.recorders.why_no_recording
-        plane.recordings.check_capacity = self.recorders.check_capacity
-        plane.recordings.on_mix_requested = mixes.begin
-        plane.recordings.wait_until_stored = mixes.wait_until_stored
-        plane.recordings.why_no_upload = why_no_upload
+        recordings = plane.sessions.features.get(Recordings).controller
+        recordings.unavailable_reason = self.recorders.why_no_recording
+        recordings.check_capacity = self.recorders.check_capacity
+        recordings.on_mix_requested = mixes.begin
+        recordings.wait_until_stored = mixes.wait_until_stored
+        recordings.why_no_upload = why_no_upload
         self.finished_recordings = FinishedRecordings(mixes, plane.invitations.is_revoked)
         self.doors = ProtocolAdapters(
             settings.doors,

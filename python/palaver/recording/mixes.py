@@ -32,6 +32,7 @@ from msgspec import Struct
 from palaver.admin import AdminResponse
 from palaver.admin.operation import Operation, OperationCall
 from palaver.admin.requests import AdminRequest, decode_response
+from palaver.features.recording.state import RecordingState, requested_id
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import LOCK_FILE, Mix, RecordingPart
 from palaver.protocol.object_store import S3Store, store_problem
@@ -225,7 +226,9 @@ class MixManager:
             mix = recording.mix
             if mix.problem.startswith((STORE_FAILS, UPLOAD_WAITS)):
                 room = recording.room
-                requested = self._processor.requested_stores.get(id) if room is None else room.recording.store
+                requested = (
+                    self._processor.requested_stores.get(id) if room is None else room.part(RecordingState).store
+                )
                 yield CurrentProblem(id, mix.problem, mix.problem.partition(": ")[2], requested)
             elif mix.problem:
                 yield CurrentProblem(id, mix.problem)
@@ -247,13 +250,13 @@ class MixManager:
         self._update()
         if (recording := self._recordings.get(id)) is None or (room := recording.room) is None:
             return
-        folder, store = self.folder_of(id), room.recording.store
+        folder, store = self.folder_of(id), room.part(RecordingState).store
         await _wait_for_acceptance(recording)
         recording.folder, recording.part = folder, await asyncio.to_thread(part_folder.part_id, folder)
         part = self._own_part(recording)
         # A node that was cut off may have processed its part already, which further files make outdated.
         pending = RecordingPart(part.id, part.number, part.node, "pending", part.started, time.time())
-        room.recording.merge_parts(recording.mix, [pending])
+        room.part(RecordingState).merge_parts(recording.mix, [pending])
         if store is not None:
             await asyncio.to_thread(part_folder.write_store, folder, store)
         await asyncio.to_thread(part_folder.write_status, folder, copy(recording.mix))
@@ -329,8 +332,8 @@ class MixManager:
 
     def _update(self) -> None:
         """Pick up the recordings of new rooms, and advance those whose recorder has joined or which have ended."""
-        for room in self.sessions.index.recorded.values():
-            if (mix := room.recording.status) is not None:
+        for room in self.sessions.features.rooms_with[RecordingState].values():
+            if (mix := room.part(RecordingState).status) is not None:
                 self._track(room, mix)
         for id, recording in self._recordings.items():
             mix, owned = recording.mix, recording.room
@@ -338,7 +341,7 @@ class MixManager:
                 continue
             if owned.has_moved:
                 recording.room, mix.problem = None, ""
-            elif self.sessions.rooms.get(owned.id) is not owned or owned.recording.requested_id != id:
+            elif self.sessions.rooms.get(owned.id) is not owned or requested_id(owned) != id:
                 recording.room, mix.problem = None, ""
                 mix.state, mix.stopped = "mixing", time.time()
                 self._announce(mix)
@@ -352,7 +355,7 @@ class MixManager:
             if not (mix.parts or recording.acceptance) and self._settings.recording.folder:
                 recording.acceptance = asyncio.create_task(self._accept(recording), name=f"status of {mix.id}")
             self._follow(recording)
-        if room.recording.refresh(mix):
+        if room.part(RecordingState).refresh(mix):
             self._announce(mix)
 
     async def _accept(self, recording: _Recording) -> None:

@@ -35,6 +35,8 @@ from typing import IO, Final
 
 from palaver.admin import AdminResponse
 from palaver.admin.requests import AdminRequest
+from palaver.auth.tokens import mint_for_room
+from palaver.features.recording.state import RecordingState, recorders_of, requested_id
 from palaver.gateway import ClientGateway
 from palaver.observe.child_processes import CHILDREN
 from palaver.protocol.methods.recording import WANTS_REPLACEMENT
@@ -47,7 +49,6 @@ from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings, RecordingSettings
-from palaver.signaling.tokens import mint_for_room
 from palaver.tasks import cancel_and_wait, run_independently
 from palaver.timeouts import timeout_after
 
@@ -128,10 +129,8 @@ class RecorderManager:
 
     def check_capacity(self) -> str:
         """Return why this node has no capacity for a new recording, or an empty string. Note a refusal for the health report."""
-        rooms, now = self._sessions.index.recorded.values(), time.time()
-        expected = sum(
-            room.recording.requested_id not in self._started_at and _needs_recorder_soon(room, now) for room in rooms
-        )
+        rooms, now = self._sessions.features.rooms_with[RecordingState].values(), time.time()
+        expected = sum(requested_id(room) not in self._started_at and _needs_recorder_soon(room, now) for room in rooms)
         if reason := self._why_no_capacity(expected, is_new=True):
             self._refusal = reason, self._sessions.now()
         return reason
@@ -234,9 +233,9 @@ class RecorderManager:
         self._waiting = {id: reason for id, reason in self._waiting.items() if id in beginning}
         sessions = self._sessions
         wanted = {
-            room.recording.requested_id: room
-            for room in sessions.index.recorded.values()
-            if room.recording.requested_id
+            requested_id(room): room
+            for room in sessions.features.rooms_with[RecordingState].values()
+            if requested_id(room)
         }
         for id in wanted.keys() & self._tasks.keys():
             self._rooms[id] = wanted[id]  # a room that has moved away and back is a new object
@@ -250,28 +249,29 @@ class RecorderManager:
         self._disconnected_at = {
             id: self._disconnected_at.get(id, now)
             for id, room in wanted.items()
-            if room.recorders and not _connected_recorders(room)
+            if recorders_of(room) and not _connected_recorders(room)
         }
         for id in sorted(wanted.keys() - self._tasks.keys()):  # an id begins with its time, so the oldest comes first
             room = wanted[id]
+            recording = room.part(RecordingState)
             recorders = _connected_recorders(room)
             may_reconnect = id in self._disconnected_at and now - self._disconnected_at[id] <= RECONNECT_SECONDS
             if may_reconnect or any(WANTS_REPLACEMENT not in recorder.attributes for recorder in recorders):
                 continue
-            if room.recording.mix is not None and room.recording.mix.state == "starting" and not room.participants:
+            if recording.mix is not None and recording.mix.state == "starting" and not room.participants:
                 continue  # a recorder would give up on a room that waits for its first participant
             if reason := self._refusal_reason(id):
                 if not recorders:  # the end must not be announced while a recorder still records
                     log.warning("a room cannot be recorded", extra={"room": room.id, "recording": id, "why": reason})
                     self._failures.pop(id, None)
-                    room.recording.fail(reason)
+                    recording.fail(reason)
                     sessions.deliver_all()
             elif not (reason := self._why_no_capacity(is_new=False)):
                 self._rooms[id], self._started_at[id] = room, now
                 self._tasks[id] = asyncio.create_task(self._record(room.id, id), name=f"recording {id}")
             elif not recorders:
                 self._waiting[id] = reason
-                if room.recording.status is not None and not room.recording.status.parts:
+                if recording.status is not None and not recording.status.parts:
                     self._tasks[id] = asyncio.create_task(self._begin_part(id), name=f"part of recording {id}")
 
     async def _begin_part(self, id: str) -> None:
@@ -310,7 +310,7 @@ class RecorderManager:
 
     async def _run_recorder(self, room: str, id: str) -> str:
         """Run a recorder process until it exits. Return the last line of its stderr, its exit code, or why it did not start."""
-        status = self._rooms[id].recording.status
+        status = self._rooms[id].part(RecordingState).status
         needs_video = status is None or status.needs_video
         try:
             await self.mixes.store(id)
@@ -342,7 +342,7 @@ class RecorderManager:
 
     def _is_wanted(self, room: str, id: str) -> bool:
         found = self._sessions.rooms.get(room)
-        return found is not None and found.recording.requested_id == id
+        return found is not None and requested_id(found) == id
 
     async def _start(self, room: str, id: str, stderr: IO[bytes], *, needs_video: bool) -> Process:
         settings = self._settings
@@ -455,12 +455,12 @@ def _send_signal(process: Process, number: signal.Signals) -> None:
 
 
 def _needs_recorder_soon(room: Room, now: float) -> bool:
-    status = room.recording.status
+    status = room.part(RecordingState).status
     # An empty room may stay empty for hours, but usually gets its first participant at once.
     is_in_use = bool(room.participants) or (status is not None and now - status.started < STARTING_SECONDS)
-    return bool(room.recording.requested_id) and is_in_use and not _connected_recorders(room)
+    return bool(requested_id(room)) and is_in_use and not _connected_recorders(room)
 
 
 def _connected_recorders(room: Room) -> list[Participant]:
-    recorders = (room.participants[peer] for peer in room.recorders)
+    recorders = (room.participants[peer] for peer in recorders_of(room))
     return [recorder for recorder in recorders if recorder.session.sink is not None]

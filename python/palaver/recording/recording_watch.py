@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from copy import copy
 from typing import Final
 
+from palaver.features.recording.state import RecordingState, recorders_of, requested_id
 from palaver.protocol.events import RecordingProblem
 from palaver.protocol.mixes import Mix
 from palaver.protocol.object_store import S3Store
@@ -62,20 +63,21 @@ class RecordingWatch:
         `waiting` has the reason why a recorder cannot start yet, and `launched_at` the time at which this node has launched
         a recorder, both by recording id.
         """
-        rooms, now = self._sessions.index.recorded, self._sessions.now()
+        rooms, now = self._sessions.features.rooms_with[RecordingState], self._sessions.now()
         self._worked_at = {id: max(self._worked_at.get(id, now), _worked_at(room, now)) for id, room in rooms.items()}
         notified, self._notified = self._notified, {}
         self._update_probes()
         for id, room in rooms.items():
-            problem = next((problem for problem, _ in room.recording.reports.values() if problem), "")
+            recording = room.part(RecordingState)
+            problem = next((problem for problem, _ in recording.reports.values() if problem), "")
             if now - self._worked_at[id] >= SILENT_SECONDS:
-                problem = _why_silent(room, now - launched_at.get(room.recording.requested_id, -math.inf))
-            if reason := waiting.get(room.recording.requested_id):
+                problem = _why_silent(room, now - launched_at.get(requested_id(room), -math.inf))
+            if reason := waiting.get(requested_id(room)):
                 self._worked_at[id] = now  # the recorder gets the usual time for its start
                 problem = f"the recording waits, because {reason}"
-            if probe := self._probes.get(room.recording.requested_id):
+            if probe := self._probes.get(requested_id(room)):
                 problem = "; ".join(filter(None, (problem, probe.problem)))
-            if problem != room.recording.problem:
+            if problem != recording.problem:
                 self._announce(room, problem)
                 self._notify_moderators(room, {})
             elif problem:
@@ -87,17 +89,17 @@ class RecordingWatch:
 
     def _update_probes(self) -> None:
         previous, self._probes = self._probes, {}
-        for room in self._sessions.index.recorded.values():
-            if (mix := room.recording.status) is not None and mix.has_store:
+        for room in self._sessions.features.rooms_with[RecordingState].values():
+            if (mix := room.part(RecordingState).status) is not None and mix.has_store:
                 probe = previous.pop(mix.id, None)
-                self._probes[mix.id] = probe or _StoreProbe(self._uploads, mix, room.recording.store)
+                self._probes[mix.id] = probe or _StoreProbe(self._uploads, mix, room.part(RecordingState).store)
         for probe in previous.values():
             probe.task.cancel()
 
     def _announce(self, room: Room, problem: str) -> None:
-        recording = room.recording
+        recording = room.part(RecordingState)
         recording.set_problem(problem)
-        if not (problem or recording.requested_id or room.recorders):
+        if not (problem or recording.requested_id or recorders_of(room)):
             return  # the recording has stopped, which says nothing about its store
         if problem:
             details = {"room": room.id, "recording": recording.requested_id, "why": problem}
@@ -112,13 +114,15 @@ class RecordingWatch:
         sockets = self._notified[room.id] = {}
         for peer in room.dispatcher.moderators():
             session = room.participants[peer].session
-            if notified.get(peer) is session.sink or session.send_unnumbered(RecordingProblem(room.recording.problem)):
+            if notified.get(peer) is session.sink or session.send_unnumbered(
+                RecordingProblem(room.part(RecordingState).problem)
+            ):
                 sockets[peer] = session.sink
 
 
 def _why_silent(room: Room, launch_age: float) -> str:
     """Return the problem of a room without a working recorder, whose latest recorder was launched `launch_age` seconds ago."""
-    recording = room.recording
+    recording = room.part(RecordingState)
     recorder = room.find_participant(recording.requested_id)
     if launch_age >= LAUNCH_SECONDS or (recorder is not None and recorder.session.sink is not None):
         return "the recorder does not answer"
@@ -129,8 +133,8 @@ def _why_silent(room: Room, launch_age: float) -> str:
 
 def _worked_at(room: Room, now: float) -> float:
     """Return the time of the last sign of life of a room's requested recorder, or `now` if the room needs none."""
-    recording = room.recording
-    if not recording.requested_id or len(room.participants) == len(room.recorders):
+    recording = room.part(RecordingState)
+    if not recording.requested_id or len(room.participants) == len(recorders_of(room)):
         return now
     recorder = room.find_participant(recording.requested_id)
     if recorder is None or recorder.session.sink is None:

@@ -9,8 +9,8 @@ from typing import Final
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.rooms.entry import decide_entry
 from palaver.rooms.fault_injection import FaultInjector
-from palaver.rooms.jobs import REGISTRY
 from palaver.rooms.participant import Participant
+from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import RANK, Claims, is_moderator
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
@@ -57,7 +57,7 @@ class Capacity:
             replaced = room.find_participant(claims.identity)
             if replaced is not None and not replaced.is_unlisted:
                 return  # takes the place of that participant, so no limit applies
-            if not claims.grants.recorder:
+            if not claims.grants.takes_no_place:
                 self._check_room_size(room, replaced is None, self.joins_audience(room, claims, publishes))
             if replaced is not None:
                 return
@@ -69,7 +69,7 @@ class Capacity:
             raise NodeFullError("limit", rule, limit=limit)
 
     def _check_room_size(self, room: Room, is_additional: bool, is_unlisted: bool) -> None:
-        count, limit = len(room.participants) - len(room.recorders), self.settings.limits.room_participants
+        count, limit = len(room.participants) - len(room.dispatcher.uncounted), self.settings.limits.room_participants
         if is_additional and room.max_peers is not None and count >= room.max_peers:
             raise ProtocolError(
                 "room_full",
@@ -87,14 +87,7 @@ class Capacity:
         """Return whether the holder of a token would join a room as an unlisted participant."""
         listed_peers = room.listed_peers or self.settings.rooms.listed_peers
         grants, dispatcher = claims.grants, room.dispatcher
-        if (
-            not listed_peers
-            or publishes
-            or grants.recorder
-            or grants.agent
-            or claims.job
-            or room.id.startswith(REGISTRY)
-        ):
+        if not listed_peers or publishes or grants.is_service or claims.job or room.id.startswith(REGISTRY):
             return False
         replaced = room.find_participant(claims.identity)
         role = decide_entry(claims, room.rules, replaced, self.wall()).role

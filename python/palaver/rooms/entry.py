@@ -6,18 +6,16 @@ Unix epoch. The caller must check what the room's rules do not cover: grants, ba
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.protocol.types import Role
-from palaver.rooms.participant import Participant
 from palaver.rooms.rights import RANK, ClaimOverrides, Claims, is_moderator
 from palaver.rooms.rule_values import RoomLock
-
-if TYPE_CHECKING:
-    from palaver.rooms.rules.room_rules import RuleViews
+from palaver.rooms.rules.room_rules import RuleViews
+from palaver.rooms.standings import Member
 
 KNOCK_LOCK: Final = RoomLock("knock")
 """Stand-in for a room lock. Sends a guest whose invitation requires approval to the waiting room even if the room is unlocked."""
@@ -30,7 +28,7 @@ class Entry(Struct, frozen=True, gc=False):
 
 
 def decide_entry(
-    claims: Claims, rules: RuleViews, present: Participant | None, now: float, *, needs_approval: bool = False
+    claims: Claims, rules: RuleViews, present: Member | None, now: float, *, needs_approval: bool = False
 ) -> Entry:
     """Return whether the holder of a token may enter a room, and with which role.
 
@@ -52,9 +50,7 @@ def decide_entry(
     return Entry(role, KNOCK_LOCK if needs_approval else None)
 
 
-def decide_renewal(
-    token: Claims, rules: RuleViews, present: Participant, now: float
-) -> tuple[Role, ClaimOverrides | None]:
+def decide_renewal(token: Claims, rules: RuleViews, present: Member, now: float) -> tuple[Role, ClaimOverrides | None]:
     """Return the role and the application's overrides with which a participant continues after presenting another token.
 
     Clients fetch tokens by themselves, so a token with the role of the previous one is no decision about the role.

@@ -14,7 +14,7 @@ from palaver.protocol.events import Deletion, Event, LossyMessage, Message, Mess
 from palaver.rooms.audience import Audience, DeliveryContext
 from palaver.rooms.fault_injection import FaultInjector
 from palaver.rooms.observer import API_CALLER, EXTERNAL_ACTOR
-from palaver.rooms.participant import DataClient, Participant
+from palaver.rooms.participant import Participant
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession
 from palaver.settings import LimitSettings
 
@@ -96,10 +96,10 @@ class EventDispatcher:
         """Unlisted participants; None until the first one joins."""
         self.peer_of: dict[str, str] = {}
         """Peer ids by identity. Only `add` and `remove` may change the dictionary."""
-        self.recorders: set[str] = set()
-        """Peer ids of participants who record the room."""
-        self.data_clients: dict[str, DataClient] = {}
-        """Index of the participants with a `data_client`, by peer id."""
+        self.uncounted: set[str] = set()
+        """Peer ids of the participants who take none of the room's places."""
+        self.message_readers = 0
+        """Number of participants for whom a part needs `on_message`, so that chat messages cannot take the fast path."""
         self.disconnected: set[str] = set()
         """Peer ids of participants who have lost their WebSocket and may still resume."""
         self.subscribers = ProducerSubscribers()
@@ -130,10 +130,8 @@ class EventDispatcher:
             self.audience.add(self, participant)
         else:
             self._add_outside_audience(participant)
-        if participant.grants.recorder:
-            self.recorders.add(peer)
-        if participant.data_client is not None:
-            self.data_clients[peer] = participant.data_client
+        if participant.grants.takes_no_place:
+            self.uncounted.add(peer)
         heapq.heappush(self._ack_heap, (0, peer))
         if len(self._ack_heap) > 2 * len(self.participants):  # most entries belong to peers that have left
             self._ack_heap = [entry for entry in self._ack_heap if entry[1] in self.participants]
@@ -172,9 +170,7 @@ class EventDispatcher:
         self.listed.pop(peer, None)
         self._auto_subscribed.pop(peer, None)
         self.disconnected.discard(peer)
-        self.recorders.discard(peer)
-        if participant.data_client is not None:
-            del self.data_clients[peer]
+        self.uncounted.discard(peer)
         if self.peer_of.get(participant.identity) == peer:
             del self.peer_of[participant.identity]
 
@@ -184,8 +180,8 @@ class EventDispatcher:
 
     @property
     def count_outside_audience(self) -> int:
-        """Number of participants who count towards `limits.room_participants`: all except the audience and recorders."""
-        return len(self._sessions) - len(self.recorders)
+        """Number of participants who count towards `limits.room_participants`: all except the audience and `uncounted`."""
+        return len(self._sessions) - len(self.uncounted)
 
     @property
     def audience_size(self) -> int:
@@ -261,10 +257,10 @@ class EventDispatcher:
     def begin_native_broadcast(self) -> list[SignalingSession] | None:
         """Return the sessions to which the fast path sends a chat message, or None if the room needs `notify` and `deliver`.
 
-        These serve an audience and the clients of data channels, and charge the sender for the writes to a large room.
+        These serve an audience and the room's parts, and charge the sender for the writes to a large room.
         """
         count = len(self._sessions)
-        if self.data_clients or len(self.participants) > count or count >= EVENTS_PER_REQUEST:
+        if self.message_readers or len(self.participants) > count or count >= EVENTS_PER_REQUEST:
             return None
         if count >= MIN_BROADCAST_RECIPIENTS:
             self._context.has_broadcast = True
@@ -379,9 +375,6 @@ class EventDispatcher:
 
 Recipients = frozenset[str] | str | None
 """Peer ids of a message's recipients, or a single one. None: everybody except the sender."""
-MessageListener = Callable[["Room", Message, Recipients], None]
-"""Callback by which protocol adapters (LiveKit) forward chat messages to their clients. The fast path skips the callback, so it
-takes no messages in rooms with `data_clients`."""
 
 
 class ChatHistory(NamedTuple):
@@ -402,17 +395,16 @@ class ChatHistory(NamedTuple):
 class RoomChat:
     """Chat messages of one room: sending, and the history for participants who join or resume later."""
 
-    def __init__(self, room: Room, listeners: Sequence[MessageListener]) -> None:
+    def __init__(self, room: Room) -> None:
         self._room = room
-        self._listeners = listeners
         self.retained = RetainedMessages()
 
     def send(self, message: Message, to: Recipients = None) -> int:
         """Send a message to all participants except its sender, or only to the peers in `to`. Return the event's `seq`."""
         self._room.notify(message, to=to, but=message.from_)
         seq = self._room.log.seq
-        for listener in self._listeners:
-            listener(self._room, message, to)
+        for part in self._room.parts:
+            part.on_message(message, to)
         return seq
 
     def retain(self, message: Message, seq: int, limits: LimitSettings) -> None:
@@ -424,8 +416,8 @@ class RoomChat:
         room = self._room
         room.dispatcher.work += len(self.retained.messages)
         self._mark_changed(self.retained.delete(deletion))
-        for job in room.jobs.values():
-            job.messages = [message for message in job.messages if not deletion.covers(message)]
+        for part in room.parts:
+            part.on_deletion(deletion)
         room.mark_changed("")
         room.notify(MessagesDeleted(room.dispatcher.visible_actor(by), deletion.identity, deletion.until, deletion.id))
 

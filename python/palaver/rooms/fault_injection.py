@@ -6,14 +6,11 @@ Events keep their sequence numbers, so clients detect a gap and resume. The faul
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, Literal, get_args
+from typing import Final, Literal, Protocol, get_args
 
 from msgspec import Struct
 
 from palaver.rooms.timers import TimerQueue
-
-if TYPE_CHECKING:
-    from palaver.rooms.session import SignalingSession
 
 FaultKind = Literal[
     "drop", "delay", "duplicate", "reorder", "partition", "killSession", "slowConsumer", "drain", "mediaFail"
@@ -26,6 +23,16 @@ REORDER_MS: Final = 200.0
 """Maximum time that a message is held back so that the next one can overtake it, in milliseconds."""
 
 
+class Target(Protocol):
+    """Session whose messages a fault may affect."""
+
+    @property
+    def session_id(self) -> str: ...
+
+    @property
+    def room_id(self) -> str | None: ...
+
+
 class Fault(Struct, frozen=True):
     id: str
     kind: FaultKind
@@ -36,7 +43,7 @@ class Fault(Struct, frozen=True):
     probability: float = 1.0
     delay_ms: float = 0.0
 
-    def applies_to(self, session: SignalingSession) -> bool:
+    def applies_to(self, session: Target) -> bool:
         if self.scope == "node":
             return True
         return session.room_id == self.room if self.scope == "room" else session.session_id == self.session
@@ -67,11 +74,11 @@ class FaultInjector:
         """Whether an injected fault makes this node reject new participants."""
         return any(fault.kind == "drain" and fault.scope == "node" for fault in self.active)
 
-    def is_partitioned(self, session: SignalingSession) -> bool:
+    def is_partitioned(self, session: Target) -> bool:
         """Return whether an injected partition drops the messages from this session."""
         return any(fault.kind == "partition" and fault.applies_to(session) for fault in self.active)
 
-    def send(self, session: SignalingSession, send: Callable[[], object]) -> None:
+    def send(self, session: Target, send: Callable[[], object]) -> None:
         """Call `send` to deliver a message to a session, unless an injected fault drops, delays, duplicates or reorders it."""
         overtaken = self._reordered.pop(session.session_id, None)
         if overtaken is not None:
@@ -95,7 +102,7 @@ class FaultInjector:
     def _is_triggered(self, fault: Fault) -> bool:
         return fault.probability >= 1 or int.from_bytes(self._entropy(4), "big") < fault.probability * 2**32
 
-    def _reorder(self, session: SignalingSession, send: Callable[[], object], delay_ms: float) -> None:
+    def _reorder(self, session: Target, send: Callable[[], object], delay_ms: float) -> None:
         sent = False
 
         def send_once() -> None:

@@ -8,7 +8,7 @@ from typing import Final, Protocol
 from msgspec import Struct
 
 from palaver.protocol.types import Kind
-from palaver.rooms.participant import Consumer, Producer, SfuCommands, SfuTransportId
+from palaver.rooms.tracks import Consumer, Producer, SfuCommands, SfuTransportId
 
 PIPE_KEY_BYTES: Final = 16
 PIPE_ID_BYTES: Final = 4

@@ -68,13 +68,16 @@ API_CALLER: Final = "api:"
 value excludes nobody from the events: the person's own client gets no reply and needs them, too."""
 
 
+LeaveReason = Literal["left", "timeout", "kicked", "replaced", "closed"]
+
+
 class RemovalCause(Struct, frozen=True):
     """Actor and reason for the removal of a participant or the closing of a room."""
 
     by: WebhookActor
     note: str = ""
-    keeps_job: bool = False
-    """Whether another agent continues the job of a removed agent."""
+    is_replaceable: bool = False
+    """Whether the node may dispatch another participant in place of the removed one."""
 
 
 class RoomIncarnation(Struct):

@@ -13,10 +13,11 @@ from palaver.native import OfferAnswer, media_of_sdp, narrow_sdp
 from palaver.protocol.errors import ExceededLimit, ProtocolError, stale_generation
 from palaver.protocol.events import MediaMuted, MediaUnmuted, TransportAnswer, TransportOffer
 from palaver.protocol.types import Candidate, Source
-from palaver.rooms.participant import MAX_EARLY_CANDIDATES, EarlyCandidates, Participant
+from palaver.rooms.participant import Participant
 from palaver.rooms.rights import UNRESTRICTED, MediaRights
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.timers import TimerQueue
+from palaver.rooms.tracks import MAX_EARLY_CANDIDATES, EarlyCandidates
 
 if TYPE_CHECKING:
     from palaver.rooms.room import Room

@@ -7,6 +7,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from hashlib import blake2b
+from operator import attrgetter
 from typing import Annotated, Any, Final, Literal, NamedTuple, get_args
 
 import msgspec
@@ -18,13 +19,15 @@ from palaver.protocol.joins import JoinGrants
 from palaver.protocol.types import LIVEKIT_KIND, MAX_ATTRIBUTES, CallKind, Kind, Role, Source
 from palaver.protocol.webhooks import SOURCES as WEBHOOK_SOURCES
 from palaver.protocol.webhooks import EventName, TrackSource, WebhookMute
-from palaver.rooms.jobs import MAX_STATE, REGISTRY, check_not_reserved
+from palaver.rooms.reserved import REGISTRY, check_not_reserved
 
 SOURCES: Final[tuple[Source, ...]] = get_args(Source)
 OWNER_ENABLED_SOURCES: Final = frozenset({"microphone", "camera"})
 """Track sources that only their publisher can turn on. After a moderator's unmute, the publisher is asked to do so."""
 MAX_MUTES: Final = 1000
 """Maximum number of individually muted identities. The oldest are dropped first."""
+MAX_STATE: Final = 16 * 1024
+"""Maximum length of a job's metadata, and of the state that an agent saves for a replacement agent, in characters."""
 
 
 class ModeratorMutes(Struct):
@@ -143,6 +146,19 @@ class Grants(Struct, frozen=True, rename="camel"):
     recorder: bool = False
     agent: bool = False
 
+    takes_no_place = property(attrgetter("recorder"))
+    """Whether the holder counts towards no limit of a room's size."""
+    hears_closed_chat = property(attrgetter("agent"))
+
+    @property
+    def is_service(self) -> bool:
+        """Whether the holder is a program that serves the room, and therefore never belongs to its audience."""
+        return self.recorder or self.agent
+
+    def renewed_by(self, newer: Grants) -> Grants:
+        """Return newer grants with these values of `hidden` and `recorder`, which clients expect to last from join to leave."""
+        return replace(newer, hidden=self.hidden, recorder=self.recorder)
+
     def admits(self, room: str) -> bool:
         """Return whether the token allows joining this room. A token without a room name is valid for all rooms.
 
@@ -258,6 +274,11 @@ class Claims(Struct, frozen=True):
     """Private data of a login by the application's `authenticate`, whose token must never reach a client. Unset for others."""
     seen_at: float | None = None
     """Time at which a node first saw an undated token, in seconds since the Unix epoch. None for other tokens."""
+
+    @property
+    def has_own_entry(self) -> bool:
+        """Whether a feature has a say in the holder's joins, because the node may have dispatched the holder."""
+        return bool(self.job) or self.grants.recorder
 
     @property
     def is_undated(self) -> bool:
@@ -596,3 +617,18 @@ class RoleDemotions(Struct):
         if cutoff is None or not cutoff.covers(claims):
             return claims.role
         return min(self.roles[claims.identity][0], claims.role, key=RANK.__getitem__)
+
+
+def is_node_recorder(claims: Claims, room: str) -> bool:
+    """Return whether a token belongs to a recorder that a node has started for a room, as opposed to an application's recorder.
+
+    The identity tells them apart. A claim would be missing from tokens that a node of an earlier release has issued or renewed.
+    """
+    if not claims.grants.recorder:
+        return False
+    match = re.fullmatch(r"\d{4}-\d\d-\d\d-\d{6}-(.+)-[0-9a-f]{6}", claims.identity)
+    return match is not None and match[1] == name_in_recording_id(room)
+
+
+def name_in_recording_id(room: str) -> str:
+    return re.sub(r"[^\w.@-]+", "_", room)[:60]

@@ -1,14 +1,12 @@
-"""State of a room, with its participants, waiting room, leases, recording and history of takeovers."""
+"""State of a room, with its participants, rules, waiting room, history of takeovers and optional parts."""
 
 from __future__ import annotations
 
-import re
 import weakref
-from collections.abc import Callable, Iterable, Sequence
-from datetime import UTC, datetime
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal, Protocol, TypeVar
 
 from msgspec import UNSET, Struct
 from msgspec.structs import asdict, replace
@@ -16,24 +14,21 @@ from msgspec.structs import asdict, replace
 from palaver.protocol import events
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.conversation import SendMessageResult
-from palaver.protocol.methods.lease import Lease
 from palaver.protocol.methods.session import PeerInfo, RoomProperties
-from palaver.protocol.mixes import Mix, RecordingPart
-from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import CallKind, ChatMode, MediaLoss, Role
 from palaver.protocol.webhooks import WebhookActor, WebhookQuality, WebhookState
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.decisions import Key, Table
-from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener, RoomChat
+from palaver.rooms.event_dispatcher import EventDispatcher, RoomChat
 from palaver.rooms.event_ids import fencing_floor
 from palaver.rooms.fault_injection import FaultInjector
-from palaver.rooms.jobs import Job, keep_messages
 from palaver.rooms.observer import (
     API_CALLER,
     EXTERNAL_ACTOR,
     OPERATOR,
     EventDetails,
+    LeaveReason,
     ObservedEventName,
     Observer,
     RemovalCause,
@@ -41,7 +36,8 @@ from palaver.rooms.observer import (
     RoomIncarnation,
     UndeliveredEvents,
 )
-from palaver.rooms.participant import MIN_QUALITY_INTERVAL_SECONDS, DataClient, Participant, Producer, ReplyCache
+from palaver.rooms.participant import MIN_QUALITY_INTERVAL_SECONDS, Participant, ReplyCache
+from palaver.rooms.parts import RoomPart
 from palaver.rooms.peer_to_peer import PeerConnection, PeerNegotiation
 from palaver.rooms.rights import (
     RANK,
@@ -52,141 +48,16 @@ from palaver.rooms.rights import (
     RoleDemotions,
     TokenCutoff,
     combine_grants,
-    is_moderator,
 )
 from palaver.rooms.room_media import RoomMedia
-from palaver.rooms.rule_values import DEFAULT_OPTIONS, PreparedRoomSettings, RoomLock, RoomOptions
+from palaver.rooms.rule_values import DEFAULT_OPTIONS, PreparedRoomSettings, RoomLock, RoomOptions, Values
+from palaver.rooms.rules.room_rules import RoomRules, RuleChanges
 from palaver.rooms.session import RoomLog
 from palaver.rooms.speakers import SpeakerTracker
 from palaver.rooms.standings import Standings
 from palaver.rooms.term_history import TermHistory
 from palaver.rooms.timers import RoomUpdateTokenBucket, Timer
-
-if TYPE_CHECKING:
-    from palaver.rooms.rules.room_rules import RoomRules
-
-
-def make_recording_id(room: str, now: float, random_hex: str) -> str:
-    """Return the id of a room's new recording. `now` is in seconds since the Unix epoch; `random_hex` has six digits."""
-    return f"{datetime.fromtimestamp(now, UTC):%Y-%m-%d-%H%M%S}-{_name_in_recording_id(room)}-{random_hex}"
-
-
-def is_node_recorder(claims: Claims, room: str) -> bool:
-    """Return whether a token belongs to a recorder that a node has started for a room, as opposed to an application's recorder.
-
-    The identity tells them apart. A claim would be missing from tokens that a node of an earlier release has issued or renewed.
-    """
-    if not claims.grants.recorder:
-        return False
-    match = re.fullmatch(r"\d{4}-\d\d-\d\d-\d{6}-(.+)-[0-9a-f]{6}", claims.identity)
-    return match is not None and match[1] == _name_in_recording_id(room)
-
-
-def _name_in_recording_id(room: str) -> str:
-    return re.sub(r"[^\w.@-]+", "_", room)[:60]
-
-
-class RecordingState:
-    """Recording state of one room. The node starts a recorder, which joins as a participant, while `requested_id` is set."""
-
-    def __init__(self, room: Room) -> None:
-        self._room = room
-        self.requested_id = ""
-        """Id of the requested recording, which is also the identity of its recorder. Empty: none."""
-        self.status: Mix | None = None
-        """Status of the requested recording. The node updates this object in place."""
-        self.store: S3Store | None = None
-        """Store that the request has named, with its credentials."""
-        self.problem = ""
-        """Reason why media do not reach the disk or the store at present, as last announced."""
-        self.reports: dict[str, tuple[str, float]] = {}
-        """Problem and time of each recorder's latest report, by peer id. Not replicated, because reports are repeated."""
-        self._end_reason = ""
-        """Cause of an unexpected end that the recorder has reported, kept until the recorder leaves."""
-        self._replaced: Participant | None = None
-        """Recorder that is being replaced by a new session of its identity, remembered so that the recording does not end."""
-
-    @property
-    def mix(self) -> Mix | None:
-        """Status of the requested recording if it gives a mixed file."""
-        return None if self.status is None or self.status.layout == "none" else self.status
-
-    def request(self, id: str, status: Mix | None = None, store: S3Store | None = None) -> None:
-        """Set the id of the recording that the node must start. An empty id withdraws the request."""
-        self.requested_id, self.status, self.store = id, status, store
-        self._room.mark_changed("")
-
-    def set_problem(self, problem: str) -> None:
-        self.problem = problem
-        self._room.mark_changed("")
-
-    def merge_parts(self, status: Mix, parts: list[RecordingPart]) -> None:
-        status.merge_parts(parts)
-        self._room.mark_changed("")
-
-    def refresh(self, status: Mix) -> bool:
-        """Update the recording's status with the recorder's presence and problem. Return whether the status has changed."""
-        state = "recording" if status.id in self._room.peer_of else status.state
-        if has_changed := (state, self.problem) != (status.state, status.problem):
-            status.state, status.problem = state, self.problem
-            self._room.mark_changed("")
-        return has_changed
-
-    def is_requested_recorder(self, claims: Claims) -> bool:
-        """Return whether a token belongs to the recorder that the node has started for this room.
-
-        That recorder bypasses the room's lock and opening hours, and the application's join authorization.
-        """
-        return claims.grants.recorder and claims.identity == self.requested_id
-
-    def note_end_reason(self, recorder: Participant, reason: str) -> None:
-        """Store why a recorder is about to stop, and withdraw the request so that no new recorder is started."""
-        if self._room.recorders == {recorder.peer}:  # otherwise the recording continues, and ends for another reason
-            self._end_reason = reason
-        if self.requested_id == recorder.identity:
-            self._withdraw(reason)
-
-    def fail(self, reason: str) -> None:
-        """End a requested recording because no recorder has joined."""
-        self._withdraw(reason)
-        self._room.notify(events.RecordingEnded(reason))
-
-    def _withdraw(self, error: str) -> None:
-        if self.status is not None:
-            self.status.error = error
-        self.request("")
-
-    def on_join(self, participant: Participant) -> None:
-        """Announce a recording when its first recorder joins. A recorder that replaces the previous one is not announced."""
-        room = self._room
-        replaced, self._replaced = self._replaced, None
-        if participant.grants.recorder:
-            if room.recorders == {participant.peer} and replaced is None:
-                room.version += 1
-                room.notify(events.RecordingStarted())
-                room.observe("recording_started", participant)
-        elif replaced is not None:
-            self._end(replaced)
-
-    def on_leave(self, participant: Participant, reason: LeaveReason) -> None:
-        """Announce the end of a recording when its last recorder leaves."""
-        self.reports.pop(participant.peer, None)
-        if self._room.recorders != {participant.peer}:
-            return
-        if reason == "replaced":
-            self._replaced = participant
-        else:
-            self._end(participant, "the recorder is lost" if reason == "timeout" else "")
-
-    def _end(self, recorder: Participant, reason: str = "") -> None:
-        reason, self._end_reason = self._end_reason or reason, ""
-        self._room.version += 1
-        self._room.notify(events.RecordingEnded(reason))
-        self._room.observe("recording_ended", recorder, reason=reason)
-
-
-SEQUENCE_DELAY_SECONDS: Final = 0.1
-"""Delay with which the sequence numbers of senders are replicated, in seconds, so that not every packet causes a replication."""
+from palaver.rooms.tracks import Producer
 
 
 class DirtyRecords(Struct):
@@ -200,8 +71,6 @@ class DirtyRecords(Struct):
     """Serial numbers of the retained chat messages that were added or dropped."""
     replies: list[tuple[str, str, int]] = []
     """New entries of the reply cache for `sendMessage`: peer id, message id, time in ms since the Unix epoch."""
-    senders: dict[str, None] = {}
-    """Peer ids of the data clients whose sequence number has changed within SEQUENCE_DELAY_SECONDS."""
     rules: dict[Key, None] | None = None
     """Keys of the rules that were changed or dropped."""
 
@@ -264,58 +133,23 @@ class KnockThrottle(Struct, rename={"announced_at": "told"}):
         return True
 
 
-DISCONNECTED_LEASE_SECONDS: Final = 0.8
-"""Time that a disconnected participant keeps a lease, in seconds. Chosen so that the others learn of the loss within a second."""
-MAX_LEASES: Final = 100
-"""Maximum number of leases per room. Every join result contains the whole list."""
-
-
-class LeaseTable(Struct, omit_defaults=True):
-    """Leases of a room: named locks with a fencing token, which one participant holds at a time."""
-
-    held: dict[str, Lease] = {}
-    ends: dict[str, float] = {}
-    """Expiry time by lease name, on this node's monotonic clock. Leases without an expiry end with their holder's connection."""
-    last: int = 0
-    """Highest fencing token issued so far in the room, for a lease or a job offer."""
-    ended: dict[str, int] = {}
-    """Fencing token of the latest holder of each free lease, so that a merge does not bring a lease back. Has the MAX_LEASES
-    leases that have ended last."""
-
-    def record_end(self, name: str, number: int) -> None:
-        self.ended[name] = max(number, self.ended.pop(name, 0))
-        if len(self.ended) > MAX_LEASES:
-            del self.ended[next(iter(self.ended))]
-
-    def held_by(self, peer: str) -> list[str]:
-        return [name for name, lease in self.held.items() if lease.peer == peer]
-
-    def end_at(self, name: str, when: float | None) -> None:
-        self.ends.pop(name, None)
-        if when is not None:
-            self.ends[name] = when
-
-    def expired(self, now: float) -> list[str]:
-        return [name for name, ends in self.ends.items() if ends <= now]
-
-    @property
-    def next_expiry(self) -> float | None:
-        return min(self.ends.values(), default=None)
-
-    def shift_clock(self, offset: float) -> LeaseTable:
-        """Return a copy with `offset` seconds added to the expiry times, for the clock of another node."""
-        return replace(self, ends={name: ends + offset for name, ends in self.ends.items()})
-
-
-LeaveReason = Literal["left", "timeout", "kicked", "replaced", "closed"]
-RoomTimer = Literal["empty", "end", "log", "speakers", "leases"]
+RoomTimer = Literal["empty", "end", "log", "speakers"]
 """Timers of a room: "empty" closes the room after the last participant has left, "end" at its maximum duration. "log" drops old
-events, "speakers" expires active speakers, and "leases" expires leases."""
+events, and "speakers" expires active speakers."""
+Part = TypeVar("Part", bound=RoomPart)
 
 
 def _rule(name: str) -> Any:
     """Return a read-only property for an attribute of `Room.rules`. A getter in Python would slow down every join."""
     return property(attrgetter(f"rules.{name}"))
+
+
+class RoomHost(Protocol):
+    """Services of a node that reach beyond one room."""
+
+    def create_part(self, room: Room, kind: type[Part]) -> Part: ...
+
+    def enforce(self, room: Room, changes: RuleChanges, by: str | None, participant: Participant | None) -> None: ...
 
 
 class Room:
@@ -328,6 +162,7 @@ class Room:
     __slots__ = (
         "__weakref__",
         "_context",
+        "_host",
         "_listed_info",
         "_observer",
         "call",
@@ -338,10 +173,9 @@ class Room:
         "has_moved",
         "id",
         "incarnation",
-        "jobs",
+        "issued_number",
         "knocks",
         "last_leave_reason",
-        "leases",
         "log",
         "media",
         "messages",
@@ -349,9 +183,8 @@ class Room:
         "notify",
         "opened_at",
         "participants",
+        "parts",
         "peer_of",
-        "recorders",
-        "recording",
         "rules",
         "speakers",
         "term_history",
@@ -373,7 +206,7 @@ class Room:
     mutes: ModeratorMutes = _rule("mutes")
     role_revocations: RoleDemotions = _rule("role_revocations")
     standings: Standings = _rule("standings")
-    returning: dict[str, float] = _rule("returning")
+    returning: Mapping[str, float] = _rule("returning")
 
     def __init__(
         self,
@@ -385,27 +218,25 @@ class Room:
         context: DeliveryContext,
         on_change: Callable[[EventDispatcher], None],
         observer: Observer | None,
-        message_listeners: Sequence[MessageListener] = (),
+        host: RoomHost,
     ) -> None:
-        self._context, timers = context, context.timers
+        self._context, self._host, timers = context, host, context.timers
         self.id = id
         self.has_moved = False
         """Whether the room was handed over to another node, so that this object is no longer in use."""
         self.log = log
         self.rules = rules
-        # Parts refer to their room weakly. In a reference cycle, a closed room would wait for a full garbage collection.
+        # Components refer to their room weakly. In a reference cycle, a closed room would wait for a full garbage collection.
         room: Room = weakref.proxy(self)
         self.media = RoomMedia(room, timers)
         self.dispatcher = EventDispatcher(log, faults, context, on_change, self.media.send_lossy)
         self.notify, self.deliver = self.dispatcher.notify, self.dispatcher.deliver
         self.participants, self.peer_of = self.dispatcher.participants, self.dispatcher.peer_of
-        self.recorders = self.dispatcher.recorders
         self.negotiation = PeerNegotiation(room, timers)
         """Offer/answer state of the peer-to-peer connections between participants."""
-        self.messages = RoomChat(room, message_listeners)
-        self.recording = RecordingState(room)
-        self.jobs: dict[str, Job] = {}
-        """Jobs of the agents that were dispatched to the room, by job id."""
+        self.messages = RoomChat(room)
+        self.parts: tuple[RoomPart, ...] = ()
+        """State of the features that the room has used, in the order of their first use."""
 
         # Public attributes.
         self.version = 1
@@ -415,7 +246,8 @@ class Room:
         self.call: CallKind = "node"
         self.speakers = SpeakerTracker()
         self.knocks = KnockThrottle()
-        self.leases = LeaseTable()
+        self.issued_number = 0
+        """Highest fencing token that the room is known to have issued."""
         self.trace_subscribers: dict[str, Participant] = {}
         """Participants who subscribed to traces, by peer id."""
 
@@ -437,19 +269,52 @@ class Room:
     def find_participant(self, identity: str) -> Participant | None:
         return self.participants.get(self.peer_of.get(identity, ""))
 
+    def find_part(self, kind: type[Part]) -> Part | None:
+        for part in self.parts:
+            if isinstance(part, kind):
+                return part
+        return None
+
+    def part(self, kind: type[Part]) -> Part:
+        """Return the room's part of a kind, which is created at its first use. The part's feature must be registered."""
+        if (part := self.find_part(kind)) is None:
+            part = self._host.create_part(self, kind)
+            self.parts += (part,)
+        return part
+
+    def has_dispatched(self, claims: Claims) -> bool:
+        """Return whether one of the room's parts has asked the holder of a token to join."""
+        return any(part.has_dispatched(claims) for part in self.parts)
+
+    def is_owned(self, identity: str) -> bool:
+        """Return whether an identity belongs to one of the room's parts."""
+        return any(part.owns(identity) for part in self.parts)
+
+    def decide(self, values: Values, author: str, by: str | None, participant: Participant | None = None) -> None:
+        """Make and enforce decisions. A request must decide even a value that stays the same, which may differ in another copy.
+
+        `author` is an identity, or empty for a value that yields to any rival. `by` is the actor for the events. None skips the
+        effect, for a caller that knows more than the value, such as the reason of a kick. `participant` is given for its profile.
+        """
+        profile = None if participant is None else participant.decisions or {}
+        self._host.enforce(self, self.rules.propose(values, author, profile), by, participant)
+
     def cancel_timer(self, kind: RoomTimer) -> None:
         timer = self.timers.pop(kind, None)
         if timer is not None:
             timer.cancel()
 
     def cancel_timers(self) -> None:
+        """Cancel the timers of the room and of its parts, because the room closes or moves to another node."""
         for timer in self.timers.values():
             timer.cancel()
         self.timers.clear()
+        for part in self.parts:
+            part.close()
 
     @property
     def head(self) -> RoomProperties:
-        return RoomProperties(
+        head = RoomProperties(
             self.id,
             self.log.epoch,
             self.lock is not None,
@@ -458,12 +323,13 @@ class Room:
             UNSET if self.max_peers is None else self.max_peers,
             UNSET if self.lock is None else self.lock.mode,
             self.call,
-            dict(self.leases.held) or UNSET,
-            bool(self.recorders) or UNSET,
-            self.listed_peers or UNSET,
-            self.dispatcher.audience_size or UNSET,
-            self.chat or UNSET,
+            listed_peers=self.listed_peers or UNSET,
+            audience=self.dispatcher.audience_size or UNSET,
+            chat=self.chat or UNSET,
         )
+        for part in self.parts:
+            part.describe_room(head)
+        return head
 
     def role_in_chat(self, participant: Participant) -> Role:
         """Return the role whose right to send messages a participant has. The participant's grants still apply."""
@@ -471,7 +337,7 @@ class Room:
         return "participant" if is_admitted else participant.role
 
     def is_chat_closed_to(self, participant: Participant) -> bool:
-        """Return whether a participant may only send messages to moderators and agents."""
+        """Return whether a participant may only send messages to those who are exempt from a closed chat."""
         return self.chat_rules.mode == "moderators" and not participant.is_exempt_from_closed_chat
 
     def track_changes(self, dirty_rooms: list[str] | None) -> None:
@@ -493,12 +359,6 @@ class Room:
             dirty.rules = dirty.rules or {}
             dirty.rules.update(dict.fromkeys(keys))
             self.mark_changed("")
-
-    def update_job(self, job: Job, **changes: object) -> None:
-        """Set and replicate fields of one of the room's jobs. Raise AttributeError for an unknown field."""
-        for name, value in changes.items():
-            setattr(job, name, value)
-        self.mark_changed("")
 
     def cache_reply(self, participant: Participant, reply: SendMessageResult) -> None:
         """Cache and replicate the reply to a `sendMessage`, so that a repeated request does not send the message twice."""
@@ -553,9 +413,9 @@ class Room:
         )
 
     def _webhook_state(self, participant: Participant | None, reason: str) -> WebhookState:
-        state = WebhookState(
-            len(self.participants), self.media.count_publishers(), bool(self.recorders), self.max_peers
-        )
+        state = WebhookState(len(self.participants), self.media.count_publishers(), False, self.max_peers)
+        for part in self.parts:
+            part.describe_state(state)
         if self.plan is not None:
             state.wait_s, state.empty_s = self.plan.wait_seconds, self.plan.empty_seconds
         if participant is not None:
@@ -612,7 +472,7 @@ class Room:
             self.notify(event, to=participant.peer)
 
     def set_traits(self, participant: Participant, traits: dict[str, str] | None) -> None:
-        """Record the traits of another client program that continues a session, as an agent does. None changes nothing."""
+        """Record the traits of another client program that continues a session. None changes nothing."""
         if traits is None or traits == participant.traits:
             return
         peer, participant.traits = participant.peer, traits
@@ -723,40 +583,28 @@ class Room:
         if role == "observer":
             for producer in list(participant.producers.values()):
                 self.media.close_producer(producer, by=by, reason="role")
-            self.end_leases(participant.peer, "forbidden")
+            self._forbid_data(participant)
         self.negotiation.apply_rights(participant)
         return True
 
-    def remember_standing(self, participant: Participant, reason: LeaveReason, now: float) -> None:
-        """Let a participant who is about to leave return with the same role and past the lock, unless kicked or moved."""
-        lock, claims = self.lock, participant.session.claims
-        if reason == "kicked" or participant.session.moves_by:
-            self.withdraw_standing(participant.identity, now)
-        elif reason != "closed" and claims is not None and (lock is not None or self.standings.by_identity):
-            # Moderators and listed identities get no pass, which would outlast the loss of their role or place on the list.
-            is_exempt = (
-                lock is None or claims.identity in lock.admit or is_moderator(self.role_revocations.role_of(claims))
-            )
-            self.standings.record_leave(participant, self.role_revocations, now, needs_pass=not is_exempt)
-            self.trim_standings(now)
+    def _forbid_data(self, participant: Participant) -> None:
+        for part in self.parts:
+            part.on_data_forbidden(participant)
 
     def withdraw_standing(self, identity: str, now: float) -> None:
-        self.returning.pop(identity, None)
-        self.standings.withdraw(identity, now)
+        self.rules.withdraw(identity, now)
         self.trim_standings(now)
 
     def trim_standings(self, now: float) -> None:
-        self.standings.trim(self.peer_of, now)
+        self.rules.trim_standings(self.peer_of, now)
         self.mark_changed("")
 
     def set_grants(self, participant: Participant, grants: Grants, by: str = "") -> None:
         """Apply the grants of a newer token, and close producers and consumers that it forbids.
 
-        `hidden` and `recorder` keep their values: other clients expect them to be constant from join to leave. `by` is the
-        actor that the others are told, by default the participant.
+        `by` is the actor that the others are told, by default the participant.
         """
-        previous = participant.grants
-        grants = participant.grants = replace(grants, hidden=previous.hidden, recorder=previous.recorder)
+        grants = participant.grants = participant.grants.renewed_by(grants)
         self.mark_changed(participant.peer)
         if (shown := grants.shown_to_others()) != participant.shown_grants:
             participant.shown_grants = shown
@@ -768,7 +616,7 @@ class Room:
             if not grants.may_publish(producer.source):
                 self.media.close_producer(producer, by="", reason="grants")
         if not grants.may_publish("data"):
-            self.end_leases(participant.peer, "forbidden")
+            self._forbid_data(participant)
         if not grants.can_subscribe:
             self.dispatcher.work += len(participant.consumers)
             for consumer in list(participant.consumers.values()):
@@ -790,47 +638,20 @@ class Room:
         if could_publish:
             self.return_to_audience(participant)
 
-    # --- leases ---
+    # --- fencing tokens ---
 
     @property
     def last_number(self) -> int:
         """Upper bound of the fencing tokens that this or an earlier owner of the room has issued.
 
-        A reopened room has a greater epoch, and a takeover from an outdated replica leaves a gap after `leases.last`.
+        A reopened room has a greater epoch, and a takeover from an outdated replica leaves a gap after `issued_number`.
         """
-        return max(self.leases.last, fencing_floor(self.log.epoch, self.log.seq))
+        return max(self.issued_number, fencing_floor(self.log.epoch, self.log.seq))
 
     def next_number(self) -> int:
         """Issue a new fencing token."""
-        self.leases.last = self.last_number + 1
-        return self.leases.last
-
-    def grant_lease(self, name: str, lease: Lease, by: str | None = None) -> None:
-        """Give a free lease to the holder for whom a majority has reserved it."""
-        self.list_participant(self.participants[lease.peer])
-        self.leases.held[name], self.leases.last = lease, max(self.leases.last, lease.number)
-        self.leases.ended.pop(name, None)
-        self.version += 1
-        self.mark_changed(lease.peer)
-        self.notify(events.LeaseTaken(name, lease.peer, lease.number), but=by)
-
-    def set_lease_expiry(self, name: str, when: float | None) -> None:
-        self.leases.end_at(name, when)
-        self.mark_changed(self.leases.held[name].peer)
-
-    def end_lease(self, name: str, reason: events.LeaseEnd, by: str | None = None, *, is_final: bool = True) -> None:
-        """End a lease. Unless `is_final`, the lease may continue in the room's copy on the other side of a partition."""
-        lease = self.leases.held.pop(name)
-        self.leases.record_end(name, lease.number if is_final else lease.number - 1)
-        self.leases.end_at(name, None)
-        self.version += 1
-        self.mark_changed(lease.peer)
-        actor = by and self.dispatcher.visible_actor(by)
-        self.notify(events.LeaseEnded(name, lease.peer, lease.number, reason, actor), but=by)
-
-    def end_leases(self, peer: str, reason: events.LeaseEnd) -> None:
-        for name in self.leases.held_by(peer):
-            self.end_lease(name, reason)
+        self.issued_number = self.last_number + 1
+        return self.issued_number
 
     # --- presence ---
 
@@ -840,7 +661,8 @@ class Room:
         self.bump_version(participant)
         self.observe("participant_joined", participant)
         self._announce_join(participant)
-        self.recording.on_join(participant)
+        for part in self.parts:
+            part.on_join(participant)
 
     def _announce_join(self, participant: Participant) -> None:
         if participant.is_listed:
@@ -882,11 +704,9 @@ class Room:
 
     def unlist_participant(self, participant: Participant) -> None:
         """Move a listed participant to the audience, unless the others must know the participant. The others see a leave."""
-        peer, grants = participant.peer, participant.grants
-        is_always_listed = (
-            participant.is_moderator or grants.recorder or grants.agent or participant.identity in self.jobs
-        )
-        is_referenced = participant.producers or participant.peer_connections or self.leases.held_by(peer)
+        peer, is_always_listed = participant.peer, participant.is_moderator or participant.grants.is_service
+        is_kept = any(part.keeps_listed(participant) for part in self.parts)
+        is_referenced = participant.producers or participant.peer_connections or is_kept
         if not participant.is_listed or is_always_listed or is_referenced:
             return
         self.notify(events.PeerLeft(peer, "left", identity=participant.identity, unlisted=True), but=peer)
@@ -905,7 +725,7 @@ class Room:
             self.notify(kind(participant.peer), but=participant.peer)
 
     def _close_all_of(self, participant: Participant, reason: LeaveReason) -> None:
-        """Close all media, connections and leases of a participant."""
+        """Close all media and connections of a participant, and whatever it holds in the room's parts."""
         self.dispatcher.work += len(participant.consumers) + len(participant.peer_connections)
         for producer in list(participant.producers.values()):
             self.media.close_producer(producer, by=participant.peer, reason=reason)
@@ -917,49 +737,16 @@ class Room:
             self.media.set_node(participant, "")
         if participant.peer_connections:
             self.negotiation.connections.close_all_of(participant, self.participants)
-        if self.leases.held:
-            self.end_leases(participant.peer, "left")
-
-    def expect_data_channel(self, participant: Participant) -> None:
-        """Record that a participant's client gets reliable data over a data channel, and has neither sent nor missed any."""
-        participant.data_client = self.dispatcher.data_clients[participant.peer] = DataClient()
-        self.mark_changed(participant.peer)
-
-    def set_data_backlog(self, peer: str, *, is_behind: bool) -> None:
-        self.dispatcher.data_clients[peer].is_behind = is_behind
-        self.mark_changed(peer)
-
-    def accept_sequence(self, sender: Participant, sequence: int) -> bool:
-        """Record the sequence number of a client's packet. Return False if the client has repeated the packet after a resume."""
-        client = self.dispatcher.data_clients.get(sender.peer)
-        if client is None or not sequence:
-            return True
-        if sequence <= client.last_sequence:
-            return False
-        client.last_sequence = sequence
-        if (dirty := self.dirty_records) is not None:
-            if not dirty.senders:
-                when = self._context.clock() + SEQUENCE_DELAY_SECONDS
-                self._context.timers.call_at(when, partial(self._mark_senders, dirty.senders))
-            dirty.senders[sender.peer] = None
-        return True
-
-    def _mark_senders(self, senders: dict[str, None]) -> None:
-        for peer in senders:
-            if peer in self.participants and not self.has_moved:
-                self.mark_changed(peer)
-        senders.clear()
+        for part in self.parts:
+            part.on_clear(participant)
 
     def clear_seat(self, participant: Participant) -> None:
-        """Clear the media, leases and cached replies of a lost agent, so that its replacement can reuse the same peer id."""
+        """Clear the media and cached replies of a lost client, so that its replacement can reuse the same peer id."""
         self._close_all_of(participant, "replaced")
         self.media.lose_data_channels(participant.peer)
-        if participant.data_client is not None:
-            self.expect_data_channel(participant)
         participant.closed_ids.clear()
         participant.lost_producers.clear()
         participant.reply_cache = ReplyCache()
-        participant.report = None
         self.mark_changed(participant.peer)
 
     def remove(
@@ -971,13 +758,9 @@ class Room:
         """
         peer, is_listed = participant.peer, participant.is_listed
         media_loss = self.media.loss_of(participant) if participant.transports else None
-        if self.recorders:
-            self.recording.on_leave(participant, reason)
+        for part in self.parts:
+            part.before_leave(participant, reason, cause)
         self._close_all_of(participant, reason)
-        if reason not in ("timeout", "replaced") and not (cause is not None and cause.keeps_job):
-            self.jobs.pop(participant.identity, None)
-        elif (job := self.jobs.get(participant.identity)) is not None:
-            keep_messages(self, job, self.log.seq)
         if is_listed:
             visible_by = by and self.dispatcher.visible_actor(by)
             self.notify(events.PeerLeft(peer, reason, visible_by, participant.identity, media_loss), but=peer)
@@ -994,7 +777,7 @@ class Room:
         if is_listed:
             self.version += 1
         actor, note = (by, "") if cause is None else (cause.by, cause.note)
-        history = None if participant.grants.recorder else participant.history  # a recording is nobody's call
+        history = None if participant.grants.takes_no_place else participant.history  # such a participant has no call
         quality = None if history is None else history.summarize(self._context.clock())
         self.observe(
             "participant_left", participant, reason=reason, by=actor, note=note, details=quality, media_loss=media_loss

@@ -11,19 +11,19 @@ from palaver.protocol import events
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.types import Encoding, MediaLoss, Source
 from palaver.rooms.media_router import RoomMediaRouter, RoutedSfu
-from palaver.rooms.participant import (
+from palaver.rooms.participant import Participant
+from palaver.rooms.session import LogEntry, SignalingSession
+from palaver.rooms.timers import TimerQueue
+from palaver.rooms.tracks import (
     BACKUP_SUFFIX,
     LOSSY_CHANNEL,
     Consumer,
     EarlyCandidates,
-    Participant,
     Producer,
     ProducerRegistry,
     SfuTransportId,
     WebRtcTransport,
 )
-from palaver.rooms.session import LogEntry, SignalingSession
-from palaver.rooms.timers import TimerQueue
 
 if TYPE_CHECKING:
     from palaver.rooms.room import Room

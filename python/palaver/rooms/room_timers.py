@@ -13,7 +13,7 @@ from palaver.rooms.room import Room, RoomTimer
 
 @dataclass(eq=False, repr=False)
 class RoomTimers:
-    """Scheduler of each `RoomTimer`. Expires the active speakers, leases and events of rooms, and the rooms themselves."""
+    """Scheduler of each `RoomTimer`. Expires the active speakers and events of rooms, and the rooms themselves."""
 
     context: DeliveryContext
     close_room: Callable[[Room, str], object]
@@ -39,8 +39,6 @@ class RoomTimers:
                 self._update_speakers(room)
                 if not room.speakers.announced_levels:  # see `repeat_speakers`
                     self.announce_audio_levels(room)
-            case "leases":
-                self.expire_leases(room)
 
     def report_audio_level(self, room: Room, peer: str, level: float, seconds: float) -> None:
         """Count a participant as speaking for `seconds`, and announce changes of the active speakers.
@@ -83,12 +81,6 @@ class RoomTimers:
         if room.speakers.expire(self.context.clock()):
             room.notify(room.speakers.announce())
         self.set(room, "speakers", room.speakers.next_expiry)
-
-    def expire_leases(self, room: Room) -> None:
-        """End expired leases, and schedule the next check."""
-        for name in room.leases.expired(self.context.clock()):
-            room.end_lease(name, "expired")
-        self.set(room, "leases", room.leases.next_expiry)
 
     def trim_log(self, room: Room) -> None:
         """Drop the room's events that are older than `limits.log_seconds`, and schedule the next such cleanup."""

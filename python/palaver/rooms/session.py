@@ -29,8 +29,9 @@ from palaver.rooms.term_history import renumber
 from palaver.rooms.timers import Timer
 
 if TYPE_CHECKING:
-    from palaver.rooms.participant import Participant, SfuTransportId
+    from palaver.rooms.participant import Participant
     from palaver.rooms.room import Room
+    from palaver.rooms.tracks import SfuTransportId
 
 _P = TypeVar("_P", SdpOffer, IceCandidate)
 
@@ -361,12 +362,14 @@ class SignalingSession(RoomEventListener):
         """Return the encoded events for a client that resumes after `last_seq`, or None if the client needs a snapshot.
 
         An unreachable owner may have answered requests that it has not replicated, so clients get a snapshot after its loss.
-        LiveKit's protocol has no snapshots. Its door gets the events from before the takeover, and compares the state itself.
+        A client whose protocol has no snapshots gets the events from before the takeover, and must compare the state itself.
         """
         room, participant = self.room, self.participant
         assert room is not None and participant is not None, "only a joined session can resume"
         seq = self.first_missed(last_seq)
-        entries = room.log.after(seq if participant.data_client is None else renumber(room.term_history, seq))
+        if any(part.resumes_without_snapshot(participant) for part in room.parts):
+            seq = renumber(room.term_history, seq)
+        entries = room.log.after(seq)
         if entries is None:
             return None
         prev, missed = last_seq, []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import os
+import weakref
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
@@ -16,24 +17,23 @@ from msgspec import Struct
 from palaver.construction import part_of_node
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.mixes import Mix
-from palaver.protocol.object_store import S3Store
 from palaver.protocol.types import LIVEKIT_METADATA, CallKind, Role
-from palaver.rooms.agent_jobs import AgentJobs
 from palaver.rooms.audience import DeliveryContext
 from palaver.rooms.capacity import Capacity
 from palaver.rooms.entry import decide_entry, decide_renewal
-from palaver.rooms.event_dispatcher import EventDispatcher, MessageListener
+from palaver.rooms.event_dispatcher import EventDispatcher
 from palaver.rooms.event_ids import EventIdAllocator
 from palaver.rooms.fault_injection import FaultInjector
-from palaver.rooms.jobs import REGISTRY, keep_messages
-from palaver.rooms.observer import Observer, RemovalCause, RoomChangeEvent
+from palaver.rooms.observer import LeaveReason, Observer, RemovalCause, RoomChangeEvent
 from palaver.rooms.participant import Participant
+from palaver.rooms.parts import Features, RoomPart
+from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import ClaimOverrides, Claims, RoomConfigClaim, is_moderator
-from palaver.rooms.room import DISCONNECTED_LEASE_SECONDS, LeaveReason, Room
+from palaver.rooms.room import Part, Room
 from palaver.rooms.room_timers import ParticipantUpdateThrottle, RoomTimers
-from palaver.rooms.rule_values import PreparedRoomSettings, Values
-from palaver.rooms.rules.room_rules import NO_RULES, RoomRules, RuleViews
+from palaver.rooms.rule_effects import RuleEnforcer
+from palaver.rooms.rule_values import PreparedRoomSettings
+from palaver.rooms.rules.room_rules import NO_RULES, RuleChanges, RuleViews
 from palaver.rooms.session import REJOINED, IdentityIndex, MessageSink, RoomLog, SignalingSession
 from palaver.rooms.speakers import HOLD_SECONDS
 from palaver.rooms.term_history import is_unreplicated
@@ -162,7 +162,8 @@ RoomOrder = Literal["name", "people", "newest", "oldest"]
 class RoomIndex:
     """Sorted indexes of a node's rooms and sessions, for paginated listings and lookups by identity."""
 
-    def __init__(self) -> None:
+    def __init__(self, with_part: dict[type[RoomPart], dict[str, Room]]) -> None:
+        self._with_part = with_part
         self._names: SortedKeys[str] = SortedKeys()
         self._by_age: SortedKeys[tuple[int, str]] = SortedKeys()
         """Epoch and name of each room, oldest first."""
@@ -173,10 +174,6 @@ class RoomIndex:
         self.sessions: dict[str, SignalingSession] = {}
         """Joined and suspended sessions by id."""
         self.session_ids: SortedKeys[str] = SortedKeys()
-        self.recorded: dict[str, Room] = {}
-        """Rooms for which a recording was requested, by name. Includes rooms whose recording has ended."""
-        self.staffed: dict[str, Room] = {}
-        """Rooms that the agent dispatcher must check for jobs, by name. Includes rooms whose agents have finished."""
         self.with_standings: dict[str, Room] = {}
         """Rooms that may remember promotions or admissions of absent identities, by name."""
         self._joined = IdentityIndex()
@@ -191,6 +188,8 @@ class RoomIndex:
         self._sizes[room.id] = 0
         self._by_size.add((0, room.id))
         self.note_standings(room)
+        for part in room.parts:
+            self._with_part[type(part)][room.id] = room
 
     def note_standings(self, room: Room) -> None:
         if room.standings.by_identity or room.lock is not None:
@@ -200,14 +199,9 @@ class RoomIndex:
         self._names.remove(room.id)
         self._by_age.remove((room.log.epoch, room.id))
         self._by_size.remove((-self._sizes.pop(room.id), room.id))
-        self.recorded.pop(room.id, None)
-        self.staffed.pop(room.id, None)
+        for part in room.parts:
+            del self._with_part[type(part)][room.id]
         self.with_standings.pop(room.id, None)
-
-    def record(self, room: Room, id: str, status: Mix | None = None, store: S3Store | None = None) -> None:
-        """Request a recording of the room under this id, and index the room so that the node starts a recorder."""
-        self.recorded[room.id] = room
-        room.recording.request(id, status, store)
 
     def _resize(self, room: Room) -> None:
         size = len(room.participants)
@@ -339,7 +333,8 @@ class SessionManager:
         """
         self.settings = settings
         self.rooms: dict[str, Room] = {}
-        self.index = RoomIndex()
+        self.features = Features()
+        self.index = RoomIndex(self.features.rooms_with)
         self.sessions = self.index.sessions
         self.resumes = {"replayed": 0, "snapshot": 0}
         self.rated_calls = {"good": 0, "poor": 0}
@@ -351,12 +346,9 @@ class SessionManager:
         self.entropy = entropy
         self._owner = owner
         self._on_closed = closed
-        self.on_holder_left: Callable[[Room, Participant], None] = lambda room, participant: None
-        """Called before a participant leaves a room with leases of their own accord."""
         self.record_end: Callable[[SignalingSession, int, str], None] = lambda session, code, text: None
         """Called with close code and close reason before a decision ends a session."""
         self.record_closed: Callable[[Room, str], None] = lambda room, text: None
-        self.on_rules_changed: Callable[[Room, Values], None] = lambda room, values: None
         self.epoch = 0
         """Highest epoch (incarnation number) used or seen. All rooms share it, so closed rooms need not be remembered."""
         self.event_ids = EventIdAllocator(self.wall)
@@ -364,16 +356,10 @@ class SessionManager:
         """Highest version that any closed room had. New rooms start above it, so that a reopened room never repeats a version."""
         self.handle_join: Callable[[Any], Any] | None = None
         """Function that checks a JoinMessage and then calls `create_or_join` with a JoinRequest. Set by the message handler."""
-        self.message_listeners: list[MessageListener] = []
-        """Functions that are called for the messages in the rooms of this node."""
-        self.join_listeners: list[Callable[[Room, Participant], None]] = []
-        """Functions that are called for each new participant in a room of this node."""
         self.leave_listeners: list[Callable[[Room, Participant, LeaveReason], None]] = []
         self.close_listeners: list[Callable[[Room], None]] = []
         self.ban_listeners: list[Callable[[str, str], None]] = []
         """Functions (identity, room or "" for all) that are called after a ban or a token revocation has ended its sessions."""
-        self.publish_listeners: list[Callable[[Room, Participant], None]] = []
-        """Functions that are called when a participant without producers creates one."""
         self.suspension_listeners: list[Callable[[SignalingSession], None]] = []
         """Functions that are called when the grace period of a session starts, also in a room that this node takes over."""
         self.undelivered: list[EventDispatcher] = []
@@ -384,7 +370,7 @@ class SessionManager:
         self.faults = FaultInjector(self.timers, clock, entropy)
         self.updates = ParticipantUpdateThrottle(self.delivery, self.rooms)
         self.room_timers = RoomTimers(self.delivery, self.close_room, self._discard_room)
-        self.jobs = AgentJobs(settings, self.index.staffed, entropy, self._dismiss_agent, self._close_if_empty)
+        self.rules = RuleEnforcer(self, self.index.note_standings)
         self.capacity = Capacity(
             rooms=self.rooms,
             sessions=self.sessions,
@@ -412,6 +398,16 @@ class SessionManager:
     def new_session(self, sink: MessageSink, id: str | None = None) -> SignalingSession:
         """Create a session for a new socket, with a new id or the client's previous one. Joining a room registers the session."""
         return SignalingSession(id or self.new_id("s"), sink)
+
+    def create_part(self, room: Room, kind: type[Part]) -> Part:
+        """Create a part for `Room.part`."""
+        if self.rooms.get(room.id) is room:
+            self.features.rooms_with[kind][room.id] = room
+        return kind(weakref.proxy(room), self.features.feature_of[kind])
+
+    def enforce(self, room: Room, changes: RuleChanges, by: str | None, participant: Participant | None) -> None:
+        """Apply the changes of `Room.decide`."""
+        self.rules.enforce(room, changes, by, participant)
 
     # --- participants ---
 
@@ -484,10 +480,8 @@ class SessionManager:
         is_unlisted = self.capacity.joins_audience(room, claims, request.publishes)
         if (duplicate := room.find_participant(claims.identity)) is not None:
             self.replace_session(duplicate, is_own=duplicate.session.has_holder(request.previous_ticket))
-        if not claims.job:  # an agent alone does not keep a room open that was opened in advance
+        if not (room.parts and room.is_owned(claims.identity)):
             room.cancel_timer("empty")
-        if config is not None:
-            self.jobs.request_missing(room, config.agents)
         participant = Participant(
             request.peer,
             session,
@@ -505,14 +499,14 @@ class SessionManager:
         session.room, session.participant = room, participant
         session.ticket, session.connected_at = self._new_ticket(), self.now()
         session.previous_ticket = request.previous_ticket and REJOINED + request.previous_ticket
-        room.standings.record_join(participant, claims)
+        room.rules.record_join(participant, claims, self.wall)
+        for notify in self.features.before_join:
+            notify(room, participant, claims)
         room.add(participant)
         self.index.add_session(session)
         session.last_seq = session.joined_seq = session.seq_seen = session.seq_done = room.log.seq
         session.cork(session.last_seq)
         session.awaits_join_reply = True
-        for listener in self.join_listeners:
-            listener(room, participant)
         return participant
 
     def resume(
@@ -582,8 +576,8 @@ class SessionManager:
         room, participant = session.room, session.participant
         if room is not None and participant is not None:
             room.dispatcher.disconnected.add(participant.peer)
-            end_leases = partial(room.end_leases, participant.peer, "disconnected")
-            session.timers.append(call_at(disconnected_at + DISCONNECTED_LEASE_SECONDS, end_leases))
+            for part in room.parts:
+                part.on_suspend(participant)
         if not session.suspended_shown:
             announce_at = disconnected_at + self.settings.rooms.flap_ms / 1000
             session.timers.append(call_at(announce_at, partial(self._announce_suspension, session)))
@@ -611,16 +605,10 @@ class SessionManager:
         self, session: SignalingSession, reason: LeaveReason, by: str | None = None, cause: RemovalCause | None = None
     ) -> None:
         """End a session and remove its participant. A room that is now empty closes after a delay."""
-        room, participant = session.room, session.participant
-        if reason == "left" and room is not None and participant is not None and room.leases.held:
-            self.on_holder_left(room, participant)
+        room = session.room
         self._remove_participant(session, reason, by, cause)
-        if room is None:
-            return
-        if room.id in self.index.staffed and participant is not None:
-            self.jobs.on_leave(room, participant)
-        if not room.participants:
-            self._close_if_empty(room)
+        if room is not None and not room.participants:
+            self.close_if_empty(room)
 
     def kick(self, session: SignalingSession, code: int = CloseCode.KICKED, text: str = "kicked") -> None:
         """End a session for good, and close its socket."""
@@ -630,20 +618,19 @@ class SessionManager:
         if sink is not None:
             sink.close(code, text)
 
-    def _dismiss_agent(self, session: SignalingSession, reason: LeaveReason, text: str) -> None:
+    def dismiss(self, session: SignalingSession, reason: LeaveReason, text: str) -> None:
+        """End a session as if its room had closed. The caller must then call `close_if_empty`."""
         sink = session.sink
-        if session.claims is not None and not session.claims.job:  # the end of a job keeps its agent out
-            self.record_end(session, CloseCode.ROOM_CLOSED, text)
         self._remove_participant(session, reason)
         if sink is not None:
             sink.close(CloseCode.ROOM_CLOSED, text)
 
-    def _close_if_empty(self, room: Room, waited: float = 0.0) -> None:
+    def close_if_empty(self, room: Room, waited: float = 0.0) -> None:
         """Close an empty room, now or after its delay. `waited` is the part of the delay that has passed, in seconds."""
         if room.participants or "empty" in room.timers or self.rooms.get(room.id) is not room:
             return
         if room.id in self.turns.operations:  # a merge may still add participants
-            self.turns.after_operation(room.id, partial(self._close_if_empty, room))
+            self.turns.after_operation(room.id, partial(self.close_if_empty, room))
             return
         seconds = None if room.plan is None else room.plan.empty_seconds
         seconds = self.settings.rooms.empty_seconds if seconds is None else seconds
@@ -687,7 +674,7 @@ class SessionManager:
 
         yield from in_steps(sinks, remove)
         room.last_leave_reason = "closed"
-        room.returning.clear()
+        room.rules.end_returns()
         self._discard_room(room, cause)
 
     def hand_over(self, id: str) -> None:
@@ -729,9 +716,8 @@ class SessionManager:
         if self.settings.rooms.max_seconds:
             self.room_timers.set(room, "end", self.now() + self.settings.rooms.max_seconds)
         self.room_timers.trim_log(room)
-        if not id.startswith(REGISTRY):
-            for agent in self.settings.rooms.agents:
-                self.jobs.request(room, agent)
+        for notify in self.features.on_open:
+            notify(room)
         return room
 
     def raise_epoch(self, epoch: int) -> None:
@@ -745,12 +731,12 @@ class SessionManager:
         room = Room(
             id=id,
             log=log,
-            rules=RoomRules(id, self, self.wall() - now),
+            rules=self.rules.create(now),
             faults=self.faults,
             context=self.delivery,
             on_change=self.undelivered.append,
             observer=self._observer,
-            message_listeners=self.message_listeners,
+            host=self,
         )
         room.opened_at = now
         return room
@@ -771,7 +757,7 @@ class SessionManager:
         self.index.close(room)
         for listener in self.close_listeners:
             listener(room)
-        self.raise_epoch(max(room.log.epoch, room.leases.last))  # before `_on_closed` sends the epoch to other nodes
+        self.raise_epoch(max(room.log.epoch, room.issued_number))  # before `_on_closed` sends the epoch to other nodes
         self._on_closed(room.id)
         self._version = max(self._version, room.version)
         actor, note = (None, "") if cause is None else (cause.by, cause.note)
@@ -782,7 +768,8 @@ class SessionManager:
     ) -> None:
         room, participant = session.room, session.participant
         if room is not None and participant is not None:
-            room.remember_standing(participant, reason, self.wall())
+            if room.rules.record_leave(participant, reason, now := self.wall()):
+                room.trim_standings(now)
             self.index.note_standings(room)
             if (quality := room.remove(participant, reason, by, cause)) is not None:
                 self.rated_calls["poor" if quality.poor else "good"] += 1
@@ -792,6 +779,9 @@ class SessionManager:
         session.room = session.participant = session.sink = None
         if session.state != "gone":
             session.transition("end")
+        if room is not None and participant is not None:
+            for part in room.parts:
+                part.after_leave(participant, reason)
 
     def replace_session(self, participant: Participant, *, is_own: bool = False) -> None:
         """End the session of a participant whose identity joins the room again. `is_own`: the same client joins."""
@@ -834,20 +824,14 @@ class SessionManager:
         room, participant = session.room, session.participant
         if room is None or participant is None or not session.seq_seen <= seq <= session.last_seq:
             return
-        if seq > session.seq_seen:
-            if participant.data_client is not None and not participant.is_unlisted:
-                newest = next(reversed(room.participants.values()))
-                if newest.session.joined_seq > session.seq_seen:
-                    session.mark_changed()  # the replay of LiveKit's packets depends on the joins that a client has seen
-            session.seq_seen = seq
+        seen_before, session.seq_seen = session.seq_seen, seq
         room.deliver()
         room.dispatcher.catch_up(participant)
         if session.is_up_to_date:
             seq = room.log.seq
+        for part in room.parts:
+            part.on_acknowledge(participant, seen_before, seq)
         if seq > session.seq_done:
-            if room.jobs and (job := room.jobs.get(session.client_id or "")) is not None:
-                keep_messages(room, job, seq)
-                session.mark_changed()  # a successor would keep the same messages again
             session.seq_done = seq
             # A client tells a successor which events it has received, but not which later ones had other recipients.
             if seq > session.last_seq:

@@ -3,19 +3,53 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable
-from typing import Final
+from typing import Final, Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.protocol.types import Role
-from palaver.rooms.participant import Participant
-from palaver.rooms.rights import RANK, SOURCES, Claims, Grants, RoleDemotions, is_moderator, token_identity
+from palaver.rooms.rights import (
+    RANK,
+    SOURCES,
+    ClaimOverrides,
+    Claims,
+    Grants,
+    RoleDemotions,
+    is_moderator,
+    token_identity,
+)
 
 RETURN_SECONDS: Final = 300.0
 """Time that participants have to return, in seconds. Enough for a reload, an upgrade or a reboot."""
 MAX_STANDINGS: Final = 200
 """Maximum number of identities that a room remembers. The table is replicated with every change of the room."""
+
+
+class MemberSession(Protocol):
+    """Attributes of a SignalingSession that the rules read."""
+
+    claims: Claims | None
+    decision: ClaimOverrides | None
+    moves_by: int
+
+    @property
+    def token_claims(self) -> Claims | None: ...
+
+
+class Member(Protocol):
+    """Attributes of a Participant that the rules read."""
+
+    peer: str
+    identity: str
+    role: Role
+    media_session: bytes
+
+    @property
+    def rank(self) -> int: ...
+
+    @property
+    def session(self) -> MemberSession: ...
 
 
 def _rights_of(grants: Grants) -> frozenset[str]:
@@ -60,7 +94,7 @@ class Standing(Struct, frozen=True, array_like=True):
 class Standings(Struct):
     """Standings in one room, by identity, oldest first. `now` is in seconds since the Unix epoch.
 
-    The room must report every assigned role, join and leave, and then replicate the table.
+    Only `RoomRules` may change a room's standings.
     """
 
     by_identity: dict[str, Standing] = {}
@@ -75,7 +109,7 @@ class Standings(Struct):
         return standing is not None and standing.is_admitted and now < standing.until
 
     def promotion_of(
-        self, identity: str, demotions: RoleDemotions, present: Participant | None, now: float
+        self, identity: str, demotions: RoleDemotions, present: Member | None, now: float
     ) -> Promotion | None:
         """Return the promotion of an identity that has a standing. `present` is the identity's participant."""
         standing = self.by_identity[identity]
@@ -83,7 +117,7 @@ class Standings(Struct):
             return _promotion_held(standing, present, demotions)
         return standing.promotion if now < standing.until else None
 
-    def record_role(self, participant: Participant, claims: Claims, now: float) -> None:
+    def record_role(self, participant: Member, claims: Claims, now: float) -> None:
         """Record the role that a moderator has just assigned."""
         role, promotion = participant.role, None
         if is_moderator(role) and token_identity(claims.identity) != claims.identity:
@@ -93,7 +127,7 @@ class Standings(Struct):
         standing = Standing(participant.peer, now + RETURN_SECONDS, promotion, is_withdrawn=promotion is None)
         self._put(claims.identity, standing)
 
-    def record_join(self, participant: Participant, claims: Claims) -> None:
+    def record_join(self, participant: Member, claims: Claims) -> None:
         """Use up an admission, and end a promotion that a new session or token has not got."""
         if (standing := self.by_identity.get(participant.identity)) is None:
             return
@@ -101,7 +135,7 @@ class Standings(Struct):
             standing = replace(standing, promotion=None, is_withdrawn=True)
         self.by_identity[participant.identity] = replace(standing, peer=participant.peer, is_admitted=False)
 
-    def record_leave(self, participant: Participant, demotions: RoleDemotions, now: float, *, needs_pass: bool) -> None:
+    def record_leave(self, participant: Member, demotions: RoleDemotions, now: float, *, needs_pass: bool) -> None:
         """Start the time in which a participant may return. `needs_pass`: the room's lock would refuse the participant."""
         is_admitted = needs_pass and not _has_shared_identity(participant)
         before = self.by_identity.get(participant.identity)
@@ -157,13 +191,13 @@ class Standings(Struct):
         self.by_identity[identity] = standing
 
 
-def _has_shared_identity(participant: Participant) -> bool:
+def _has_shared_identity(participant: Member) -> bool:
     """Return whether a participant is an encoder or player with an invitation, whose encoders all have one identity."""
     claims = participant.session.claims
     return bool(participant.media_session and claims is not None and claims.invitation)
 
 
-def _promotion_held(standing: Standing, participant: Participant, demotions: RoleDemotions) -> Promotion | None:
+def _promotion_held(standing: Standing, participant: Member, demotions: RoleDemotions) -> Promotion | None:
     """Return what is left of a promotion after merges, new tokens and a move of the participant."""
     promotion, claims = standing.promotion, participant.session.claims
     if (

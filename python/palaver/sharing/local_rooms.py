@@ -9,8 +9,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from palaver.features.leases.handler import Leases
 from palaver.links.port import CallSoon, NodeIncarnation
-from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.rooms.term_history import KEEPS_NUMBERS, has_final_gap
 from palaver.rooms.turns import Steps
 from palaver.sharing import placement, wire
@@ -18,8 +18,10 @@ from palaver.sharing.clients.remote_clients import RemoteClients
 from palaver.sharing.media.media_nodes import MediaNodes
 from palaver.sharing.owner_requests import OwnerRequestForwarder
 from palaver.sharing.ownership import Ownership
+from palaver.sharing.replica.continuation import continue_room, merge_copy
 from palaver.sharing.replica.replica_sender import ReplicaSender, is_large
 from palaver.sharing.replica.replica_store import Replica, with_gap
+from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 from palaver.sharing.takeover import (
     Offer,
     OrphanedReplicas,
@@ -105,7 +107,8 @@ class LocalRooms:
             snapshot = replace(snapshot, undelivered_events={})
         self._reserved_for.pop(room, None)
         self._capacity.reserve(room, len(replica.participants))
-        self.plane.continue_room(
+        continue_room(
+            self.plane,
             snapshot,
             replica.clock_offset,
             fell_silent=replica.is_owner_unreachable,
@@ -168,11 +171,11 @@ class LocalRooms:
         """Merge state from the other side of a partition into a room of this node, and replicate the result."""
         room, sessions = snapshot.room.id, self.plane.sessions
         if sessions.find_room(room) is not None:
-            self.plane.merge_rooms(snapshot, clock_offset)
+            merge_copy(self.plane, snapshot, clock_offset)
         elif not snapshot.last_epoch:  # The room has no other owner any more. The sender may offer its state again.
             snapshot = with_gap(snapshot, self.links.me, sessions.event_ids)
             release = partial(self.media.hosted_media.release, room)
-            self.plane.continue_room(snapshot, clock_offset, on_open=release)
+            continue_room(self.plane, snapshot, clock_offset, on_open=release)
             self.ownership.opened(room)
             sessions.turns.after_operation(room, partial(self.replica_sender.opened, room))
         sessions.turns.after_operation(room, partial(self.replica_sender.confirm, room, on_replicated))
@@ -347,9 +350,7 @@ class LocalRooms:
         for replica in self.replicas.values():
             if replica.owner not in self.roster.members:
                 replica.expire_leases()
-        for room in [room for room in sessions.rooms.values() if room.leases.held]:
-            for name in [*room.leases.held]:
-                room.end_lease(name, "expired", is_final=False)
+        sessions.features.get(Leases).give_up()
         sessions.deliver_all()
 
     def set_members(self, members: frozenset[NodeIncarnation], weights: dict[str, int], is_settled: bool) -> None:

@@ -23,11 +23,11 @@ from msgspec import Struct
 
 from palaver.core import rendezvous
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
-from palaver.rooms.replica import Snapshot
 from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import placement, wire
 from palaver.sharing.census import FEW_MEMBERS, RoomCensus
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
+from palaver.sharing.replica.snapshot import Snapshot
 from palaver.sharing.roster import NodeRoster
 
 FIND_TIMEOUT_SECONDS: Final = 3.0

@@ -17,10 +17,10 @@ from typing import Final, Generic
 import msgspec
 
 from palaver.links.port import Links, NodeIncarnation
+from palaver.records.bans import BanRecord
+from palaver.records.replicated_store import R, ReplicatedEntryStore, ReplicatedStore, VersionedEntry
 from palaver.sharing import wire
 from palaver.signaling.administration import ModerationService
-from palaver.signaling.bans import BanRecord
-from palaver.signaling.replicated_store import R, ReplicatedEntryStore, ReplicatedStore, VersionedEntry
 
 log = logging.getLogger(__name__)
 

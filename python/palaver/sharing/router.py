@@ -19,10 +19,11 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, get_args
 
+from palaver.features.leases.handler import Leases
+from palaver.features.leases.reservations import LeaseRequest, VoteCallback
 from palaver.links.indirect import IndirectLinks
 from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
 from palaver.native import HeartbeatReplyContext, ProcessStallDetector
-from palaver.rooms.reservations import LeaseRequest, VoteCallback
 from palaver.sharing import wire
 from palaver.sharing.client_links import ClientTrafficLinks
 from palaver.sharing.clients.proxies import (
@@ -149,7 +150,7 @@ class RoomRouter:
         self.majority: Majority = Majority(
             links=links,
             roster=self.roster,
-            reservations=plane.reservations,
+            reservations=plane.sessions.features.get(Leases).reservations,
             voter=voter,
             writes=plane.writes,
             later=later,

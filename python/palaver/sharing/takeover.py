@@ -15,12 +15,12 @@ from msgspec.structs import replace
 
 from palaver.links.port import NO_OWNER, CallLater, Links, NodeIncarnation
 from palaver.rooms.decisions import is_decided
-from palaver.rooms.replica import DecisionsRecord, Snapshot, room_record, take_snapshot
 from palaver.rooms.room import Room
 from palaver.sharing import wire
 from palaver.sharing.owner_requests import OwnerRequestForwarder
 from palaver.sharing.ownership import Ownership
 from palaver.sharing.replica.replica_store import Replica, ReplicaStore
+from palaver.sharing.replica.snapshot import DecisionsRecord, Snapshot, room_record, take_snapshot
 
 log = logging.getLogger(__name__)
 

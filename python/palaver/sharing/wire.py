@@ -11,10 +11,10 @@ from typing import Any, ClassVar, Final, Literal, Union
 import msgspec
 from msgspec import Struct
 
+from palaver.features.leases.reservations import LeaseRequest
 from palaver.links.port import MAX_MESSAGE_BYTES, Links, NodeIncarnation
 from palaver.protocol.errors import ExceededLimit
 from palaver.rooms.peer_to_peer import Key
-from palaver.rooms.reservations import LeaseRequest
 from palaver.sharing.voters import ClusterId, VoterList
 
 PIECE_BYTES: Final = MAX_MESSAGE_BYTES // 2

@@ -34,24 +34,15 @@ from palaver.protocol.methods.room_admin import (
     SetRole,
     SetRoleResult,
 )
-from palaver.protocol.mixes import (
-    Channels,
-    Format,
-    LayoutOrNone,
-    Mix,
-    Mp4Options,
-    default_file,
-    encoding_problem,
-    file_problem,
-    format_of,
-)
-from palaver.protocol.object_store import S3Store, key_problem, store_problem
 from palaver.protocol.types import Source
 from palaver.protocol.webhooks import EventName, WebhookActor, WebhookBanOrRevocation, WebhookInvitation
+from palaver.records.bans import OPERATOR_RANK, BanRecord, BanStore
+from palaver.records.invitations import Invitations
+from palaver.records.write_queue import Change, Deferred, WriteQueue, durable
 from palaver.rooms import observer
-from palaver.rooms.jobs import REGISTRY, check_not_reserved, list_agents, release_job
 from palaver.rooms.observer import EXTERNAL_ACTOR, RemovalCause, RoomChangeEvent
-from palaver.rooms.participant import Participant, Producer
+from palaver.rooms.participant import Participant
+from palaver.rooms.reserved import REGISTRY, check_not_reserved
 from palaver.rooms.rights import (
     OWNER_ENABLED_SOURCES,
     RANK,
@@ -59,22 +50,19 @@ from palaver.rooms.rights import (
     GrantChange,
     RoleAssignment,
     TokenCutoff,
-    WorkerClaim,
     check_kind_unchanged,
     given_grants,
     sources_of,
 )
-from palaver.rooms.room import Room, make_recording_id
-from palaver.rooms.rule_values import LOCK, RECORDING, RoomLock, Values, new_lock, setting_values
+from palaver.rooms.room import Room
+from palaver.rooms.rule_values import LOCK, RoomLock, Values, new_lock, setting_values
 from palaver.rooms.rules.kinds import deletion_values, mute_values, room_mute_values
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
-from palaver.settings import LiveSettings
+from palaver.rooms.tracks import Producer
 from palaver.signaling.admission import changed_attributes, check_data, check_retention, require_moderator
-from palaver.signaling.bans import OPERATOR_RANK, BanRecord, BanStore
-from palaver.signaling.invitations import Invitations
+from palaver.signaling.feature import SignalingFeature
 from palaver.signaling.message import Message
-from palaver.signaling.write_queue import Change, Deferred, WriteQueue, durable
 
 if TYPE_CHECKING:
     from palaver.signaling.prepared_rooms import PreparedRooms
@@ -148,6 +136,7 @@ class ModerationService:
     """Prepared rooms, which the caller must assign before the first use. PreparedRooms needs this service, too."""
     send_token: Callable[[SignalingSession], None] = field(init=False, default=lambda session: None)
     """Function that sends a participant a token with its changed grants, if this node can sign one."""
+    features: list[SignalingFeature] = field(init=False, default_factory=list)
 
     @property
     def writes(self) -> WriteQueue:
@@ -170,7 +159,7 @@ class ModerationService:
         _check_version(room, if_version)
         has_changed = lock != room.lock
         readmitted: Values = {("removal", *key): False for key in room.rules.removed if lock and key[0] in lock.admit}
-        room.rules.decide({LOCK: lock, **readmitted}, actor.identity, actor.peer)
+        room.decide({LOCK: lock, **readmitted}, actor.identity, actor.peer)
         return RoomVersionResult(room.version, has_changed)
 
     @durable
@@ -185,7 +174,7 @@ class ModerationService:
         lock = room.lock
         if lock is None and (identity, "invitation") in room.rules.removed:
             check_not_moved(room)
-            room.rules.decide({("removal", identity, "invitation"): False}, actor.identity, by=None)
+            room.decide({("removal", identity, "invitation"): False}, actor.identity, by=None)
             return True
         if lock is None or identity in lock.admit:
             return invitation is not None
@@ -201,7 +190,7 @@ class ModerationService:
         _check_version(room, params.if_version)
         changed_attributes(room.attributes, params.attributes)  # checks the limits
         version = room.version
-        room.rules.decide(setting_values(params.attributes, params), actor.identity, actor.peer)
+        room.decide(setting_values(params.attributes, params), actor.identity, actor.peer)
         return RoomVersionResult(room.version, room.version != version)
 
     def update_peer(self, room: Room, target: Participant, params: UpdatePeer, actor: Principal) -> UpdatePeerResult:
@@ -221,7 +210,7 @@ class ModerationService:
                 room.list_participant(target)  # applications raise a viewer's hand through their server
         values: Values = {} if params.name is None else {("participant_name", target.identity, ""): name}
         values |= {("participant_attribute", target.identity, key): value for key, value in params.attributes.items()}
-        room.rules.decide(values, actor.identity, actor.peer, target)
+        room.decide(values, actor.identity, actor.peer, target)
         return UpdatePeerResult(room.version, name, attributes)
 
     def set_grants(self, room: Room, target: Participant, grants: JoinGrants, actor: Principal = OPERATOR) -> None:
@@ -236,7 +225,7 @@ class ModerationService:
         cutoff = TokenCutoff.of_change(token, self.wall()).after(demotions.grant_cutoff(token.identity))
         changes = (demotions.grants_replaced_by(token) | given_grants(grants)).items()
         values = {("grant", token.identity, name): GrantChange(value, *cutoff) for name, value in changes}
-        room.rules.decide(values, actor.identity, by=None)
+        room.decide(values, actor.identity, by=None)
         by, could_publish = room.dispatcher.visible_actor(actor.peer), target.may_publish_media
         room.override_grants(target, grants, cutoff, by)
         if not could_publish and target.may_publish_media and self.sessions.capacity.can_list(room, by_moderator=True):
@@ -269,7 +258,7 @@ class ModerationService:
         # A previous owner of the room, whose clock may be ahead, has set the time of some messages.
         until = max([int(self.wall() * 1000), *(message.at for message in room.messages.retained.messages.values())])
         deletion = events.Deletion(params.identity, until, params.id or "")
-        room.rules.decide(deletion_values([deletion]), actor.identity, actor.peer)
+        room.decide(deletion_values([deletion]), actor.identity, actor.peer)
 
     def set_role(self, room: Room, params: SetRole, actor: Principal) -> SetRoleResult:
         """Assign a role to a participant. In a large room, an observer goes back to the audience.
@@ -298,7 +287,7 @@ class ModerationService:
             cutoff = TokenCutoff.of_change(token, self.wall()).after(room.role_revocations.role_cutoff(target.identity))
             is_demotion = RANK[params.role] < _rank_by_token(target)
             assigned = RoleAssignment.of(params.role, target.peer, cutoff if is_demotion else None)
-            room.rules.decide({("role", target.identity, ""): assigned}, actor.identity, actor.peer)
+            room.decide({("role", target.identity, ""): assigned}, actor.identity, actor.peer)
         return SetRoleResult(target.role, target.effective_grants, room.version)
 
     def kick(self, room: Room, params: KickUser, actor: Principal) -> Deferred[KickUserResult]:
@@ -350,10 +339,10 @@ class ModerationService:
             if params.delete_messages:
                 self._delete_messages(room, DeleteMessages(identity), _as_seen_in(room, actor))
             if target is not None and target.session.room is room:
-                room.rules.decide({("kick", target.peer, ""): True}, actor.identity, by=None)
+                room.decide({("kick", target.peer, ""): True}, actor.identity, by=None)
                 self._end_sessions([target.session], actor, params.reason, ban_id)
         removed_elsewhere = self._remove_identity(identity, records, actor, params.reason, ban_id)
-        removed_elsewhere += self._remove_agents_of_workers(in_force)
+        removed_elsewhere += self._enforce_in_features(in_force)
         if params.delete_messages or params.ban is None:  # the room's new owner only enforces the records
             check_not_moved(room)
         has_converged = not records or not self.ban_store.has_others()
@@ -372,7 +361,7 @@ class ModerationService:
         records = [self._new_ban(identity, room, ttl_seconds, reason, actor)]
         (ban,) = yield from self._store_records(records, actor, room)
         ended = self._remove_identity(identity, records, actor, reason, ban.id)
-        return ban, ended + self._remove_agents_of_workers([ban])
+        return ban, ended + self._enforce_in_features([ban])
 
     def catch_up(self) -> None:
         """Load the bans and revocations that the node's other worker processes have stored, and remove the affected participants.
@@ -398,8 +387,7 @@ class ModerationService:
         room, now = self.sessions.rooms.get(id), self.wall()
         if room is None:
             return
-        workers = filter(None, (_worker_of(agent) for _, agent in list_agents(room)))
-        identities = [*room.peer_of, *(worker.identity for worker in workers)]
+        identities = [*room.peer_of, *(name for feature in self.features for name in feature.other_identities(room))]
         records = {record.id: record for identity in identities for record in self.ban_store.covering(identity, now)}
         self._enforce([*records.values()])
 
@@ -407,30 +395,14 @@ class ModerationService:
         records = [record for record in records if not record.has_expired(self.wall())]
         for record in records:
             self._remove_identity(record.identity, [record], _author_of(record), record.reason, _ban_id_of(record))
-        self._remove_agents_of_workers(records)
+        self._enforce_in_features(records)
 
-    def _remove_agents_of_workers(self, records: list[BanRecord]) -> int:
-        """Remove the agents whose workers these bans exclude, and pass their jobs on. Return the number of agents."""
-        by_identity: dict[str, list[BanRecord]] = {}
-        for record in records:
-            if not record.room or record.room.startswith(REGISTRY):
-                by_identity.setdefault(record.identity, []).append(record)
-        if not by_identity:
-            return 0
-        removed = 0
-        agents = [(room, *entry) for room in self.sessions.index.staffed.values() for entry in list_agents(room)]
-        for room, job, agent in agents:
-            if (worker := _worker_of(agent)) is None:
-                continue
-            for record in by_identity.get(worker.identity, ()):
-                if record.bans_from(worker.room) or record.revokes(worker.as_claims(), worker.room):
-                    release_job(room, job, job.number)
-                    self._end_sessions(
-                        [agent.session], _author_of(record), record.reason, _ban_id_of(record), keeps_jobs=True
-                    )
-                    removed += 1
-                    break
-        return removed
+    def _enforce_in_features(self, records: list[BanRecord]) -> int:
+        return sum(feature.enforce_bans(records) for feature in self.features)
+
+    def replace_banned(self, session: SignalingSession, record: BanRecord) -> None:
+        """End a session because of a ban or revocation, and let the node dispatch another participant in its place."""
+        self._end_sessions([session], _author_of(record), record.reason, _ban_id_of(record), is_replaceable=True)
 
     def _remove_identity(
         self, identity: str, records: list[BanRecord], actor: Principal, reason: str, ban_id: str | None
@@ -468,7 +440,7 @@ class ModerationService:
             values["removal", identity, "lock"] = True
         if self.invitations.is_approved(room.id, identity):
             values["removal", identity, "invitation"] = True
-        room.rules.decide(values, actor.identity, _as_seen_in(room, actor).peer)
+        room.decide(values, actor.identity, _as_seen_in(room, actor).peer)
 
     def bans_after(self, id: str) -> Iterator[BanRecord]:
         """Yield the bans with ids greater than `id`, sorted by id, for pagination."""
@@ -565,11 +537,11 @@ class ModerationService:
         reason: str,
         ban_id: str | None,
         *,
-        keeps_jobs: bool = False,
+        is_replaceable: bool = False,
     ) -> None:
         """Send `youKicked` to the sessions that are in a room, end all sessions, and close their connections."""
         sinks = [(session.sink, session.room is not None) for session in sessions]
-        causes = [RemovalCause(_actor_in(session.room, actor), reason, keeps_jobs) for session in sessions]
+        causes = [RemovalCause(_actor_in(session.room, actor), reason, is_replaceable) for session in sessions]
         for session, cause in zip(sessions, causes, strict=True):
             room, target = session.room, session.participant
             if room is not None and target is not None:
@@ -645,11 +617,6 @@ def _ban_id_of(record: BanRecord) -> str | None:
     return record.id if record.kind == "ban" else None
 
 
-def _worker_of(agent: Participant) -> WorkerClaim | None:
-    claims = agent.session.claims
-    return None if claims is None else claims.worker
-
-
 def _rank_of(session: SignalingSession) -> int:
     """Return the rank of an authenticated session's role in its room, or of the role in its token before a join."""
     assert session.claims is not None, "the session has authenticated"
@@ -664,114 +631,6 @@ def _excludes(record: BanRecord, session: SignalingSession) -> bool:
     assert session.claims is not None, "the session has authenticated"
     room = session.room_id or session.claims.grants.room
     return record.bans_from(room) or record.revokes(session.claims, room)
-
-
-RECORDING_RETRY_MS: Final = 5000
-"""Retry delay for a recording that a node has no capacity for, in milliseconds. The node's load changes no faster."""
-
-
-@dataclass(eq=False, repr=False)
-class RecordingController:
-    """Start and stop of server-side recordings, for moderators and the admin API."""
-
-    administration: ModerationService
-    settings: LiveSettings
-    wall: Callable[[], float]
-    sessions: SessionManager
-    unavailable_reason: Callable[[], str] = lambda: ""
-    """Function that returns why the node cannot record now, or an empty string."""
-    check_capacity: Callable[[], str] = lambda: ""
-    """Function that returns why the node has no capacity for another recording, or an empty string."""
-    on_mix_requested: Callable[[Mix], None] = lambda mix: None
-    wait_until_stored: Callable[[str], Deferred[None]] = lambda id: None
-    """Function that waits until the recording with an id is on the disk. The reply to `start` must follow this wait."""
-    why_no_upload: Callable[[], str] = lambda: ""
-
-    def start(
-        self,
-        room: Room,
-        layout: LayoutOrNone | None = None,
-        mp4: Mp4Options | None = None,
-        store: S3Store | None = None,
-        *,
-        format: Format | None = None,
-        channels: Channels = "mixed",
-        labels: bool = True,
-        key: str = "",
-        actor: Principal = OPERATOR,
-    ) -> bool:
-        """Start to record a room, and return False if it is recorded already.
-
-        The other arguments describe the mix that is made afterwards. `key` names the mix in a store, in place of `mp4.file`.
-        Raise ProtocolError invalid_params, conflict or unavailable.
-        """
-        has_options = bool(mp4 or format or channels != "mixed" or not labels)
-        has_store = store is not None or bool(self.settings.recording.s3_bucket)
-        mp4 = mp4 or Mp4Options()
-        if key and not (has_store or mp4.file):  # the local file is the only result, so it must have the requested name
-            mp4 = replace(mp4, file=key)
-        format = format or format_of(mp4.file)
-        layout = layout or (self.settings.recording.mix if format == "mp4" else "audio")
-        if has_options:
-            _check_mix_options(format, layout, mp4, channels)
-        if not self.settings.recording.folder:
-            raise ProtocolError(
-                "unavailable", "recording is disabled on this node: recording.folder is not set", retry="never"
-            )
-        if store is not None and (problem := store_problem(store, self.settings.recording) or self.why_no_upload()):
-            raise ProtocolError("invalid_params", problem, path="$.s3")
-        if room.call == "p2p":
-            raise ProtocolError(
-                "conflict", "a peer-to-peer call cannot be recorded, because its media do not pass through the node"
-            )
-        if room.recording.requested_id or room.recorders:
-            return False
-        if reason := self.unavailable_reason():
-            raise ProtocolError("unavailable", f"the node cannot record right now: {reason}", retry="never")
-        now = self.wall()
-        id = make_recording_id(room.id, now, self.sessions.new_id("")[-6:])
-        if format != format_of(mp4.file):
-            mp4 = replace(mp4, file=f"{id}/{default_file(format)}")
-        status = Mix(id, room.id, room.log.epoch, layout, mp4, "starting", now, now, channels=channels, labels=labels)
-        status.key, status.has_store = key, has_store
-        if has_store:
-            _check_object_keys(status, store, self.settings.recording.s3_prefix)
-        if reason := self.check_capacity():
-            raise ProtocolError("unavailable", f"{reason}: try again later", after_ms=RECORDING_RETRY_MS)
-        self.sessions.index.record(room, id, status, store)
-        room.rules.decide({RECORDING: id}, actor.identity, by=None)
-        self.on_mix_requested(status)
-        return True
-
-    def stop(self, room: Room, actor: Principal) -> bool:
-        """Remove all recorders from the room, which finalizes their files. Return False if nobody records the room."""
-        has_changed = bool(room.recording.requested_id or room.recorders)
-        room.recording.request("")
-        room.rules.decide({RECORDING: None}, actor.identity, by=None)
-        for peer in sorted(room.recorders):
-            self.administration.kick(room, KickUser(peer, reason="stopped"), actor)
-        return has_changed
-
-
-def _check_mix_options(format: Format, layout: LayoutOrNone, mp4: Mp4Options, channels: Channels) -> None:
-    """Raise ProtocolError invalid_params if the options of a recording's mix cannot take effect."""
-    if layout == "none":
-        raise ProtocolError("invalid_params", "mp4, format, channels and labels need a layout in mix", path="$.mix")
-    if conflict := encoding_problem(format, layout, mp4, channels):
-        raise ProtocolError("invalid_params", conflict[1], path=f"$.{conflict[0]}")
-    if mp4.file and format_of(mp4.file) != format:
-        raise ProtocolError("invalid_params", f"the file must end in .{format}", path="$.mp4.file")
-    if mp4.file and (problem := file_problem(mp4.file)):
-        raise ProtocolError("invalid_params", f"the file {problem}", path="$.mp4.file")
-
-
-def _check_object_keys(mix: Mix, requested: S3Store | None, configured_prefix: str) -> None:
-    """Raise ProtocolError invalid_params if a key of a recording's files would be too long for its store."""
-    prefix = "" if requested else configured_prefix
-    longest_participant_key = f"{mix.id}/{'x' * 255}"  # file systems allow names of 255 bytes
-    for key in (mix.object_key, longest_participant_key):
-        if problem := key_problem(prefix + key):
-            raise ProtocolError("invalid_params", f"with recording.s3_prefix, {problem}" if prefix else problem)
 
 
 class _MuteScope(Struct, frozen=True):
@@ -806,7 +665,7 @@ def mute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget, 
         affected += len(paused)
         _announce_mutes(room, actor, owner, paused, events.MediaMuted)
     if is_lasting:
-        room.rules.decide(values, actor.identity, actor.peer)
+        room.decide(values, actor.identity, actor.peer)
     return MuteResult(affected, 0)
 
 
@@ -828,7 +687,7 @@ def unmute_as(room: Room, actor: Principal, target: Literal["self"] | MuteTarget
                 events.YouUnmuteRequested(room.dispatcher.visible_actor(actor.peer), self_paused), to=owner.peer
             )
             requests_sent += 1
-    room.rules.decide(values, actor.identity, actor.peer)
+    room.decide(values, actor.identity, actor.peer)
     return MuteResult(affected, requests_sent)
 
 

@@ -18,6 +18,7 @@ from palaver.observe.logs import remove_secrets
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import AppMethodError, ExceededLimit, NodeBusyError, ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA, SendMessage
+from palaver.protocol.methods.session import Join
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.types import MAX_ATTRIBUTES, Role, Source
 from palaver.rooms.rights import Claims, Grants, RequiredGrant, is_moderator, token_identity
@@ -629,3 +630,9 @@ class RefusedJoins:
             self._of_address[source] -= 1
             if not self._of_address[source]:
                 del self._of_address[source]
+
+
+def refuse_media(params: Join, rule: str) -> None:
+    """Raise ProtocolError invalid_params with the message `rule` if a join contains an offer or producers."""
+    if params.offer is not None or params.producers:
+        raise ProtocolError("invalid_params", rule, path="$.producers" if params.offer is None else "$.offer")

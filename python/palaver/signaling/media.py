@@ -24,19 +24,13 @@ from palaver.protocol.methods.session import JoinOffer, RoomInfoResult, RoomProp
 from palaver.protocol.methods.transport import SdpOfferResult
 from palaver.protocol.types import CallKind, IceServer, Kind, Role, Source
 from palaver.rooms.media_router import RoomMediaRouter
-from palaver.rooms.participant import (
-    BACKUP_SUFFIX,
-    LOSSY_CHANNEL,
-    Consumer,
-    Participant,
-    Producer,
-    WebRtcTransport,
-)
+from palaver.rooms.participant import Participant
 from palaver.rooms.peer_to_peer import filter_sdp, requested_rights
 from palaver.rooms.rights import NO_MEDIA, SOURCES_OF, UNRESTRICTED, Grants, MediaRights
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import JoinRequest, SessionManager
+from palaver.rooms.tracks import BACKUP_SUFFIX, LOSSY_CHANNEL, Consumer, Producer, WebRtcTransport
 from palaver.rooms.turns import Steps, in_steps
 from palaver.settings import LiveSettings, MediaSettings
 from palaver.signaling.admission import require_publishing
@@ -703,8 +697,8 @@ class ProducerManager:
         )
         room.media.add_producer(owner, producer)
         if len(owner.producers) == 1:
-            for listener in self.sessions.publish_listeners:
-                listener(room, owner)
+            for notify in self.sessions.features.on_publish:
+                notify(room, owner)
         if (media := self.streams.find_node(room, owner)) is not None:
             declare_producer(room, owner, producer, media)
         producer.first_result = CreateProducerResult(

@@ -351,3 +351,6 @@ def apply_idempotently(
 
 def ask_again() -> ProtocolError:
     return ProtocolError("unavailable", "ask again", after_ms=100)
+
+
+HandlerMethod = Callable[[Message, Any], Outcome]

@@ -26,6 +26,7 @@ from palaver.protocol.methods.session import Join
 from palaver.protocol.methods.transport import IceCandidate, SdpAnswer, SdpOffer
 from palaver.protocol.request import Envelope, Request, UndecodableRequest
 from palaver.protocol.types import Params
+from palaver.records.write_queue import ResultFuture, completed
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.turns import NO_ROOM, Steps
@@ -65,7 +66,6 @@ from palaver.signaling.ports import (
     is_pausable,
 )
 from palaver.signaling.router import FastPathFactory, SignalingRouter, query_owner
-from palaver.signaling.write_queue import ResultFuture, completed
 
 log = logging.getLogger(__name__)
 

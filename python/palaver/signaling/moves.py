@@ -13,21 +13,21 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from palaver.auth.tokens import NO_RENEWAL_LIMIT, TokenVerifier, claims_to_renew, signing_key
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.room_admin import KickUser
 from palaver.protocol.types import LIVEKIT_KIND, MAX_TOKEN_BYTES, CallKind
-from palaver.rooms.jobs import check_not_reserved
+from palaver.records.session_ends import SessionEnds
 from palaver.rooms.participant import Participant
+from palaver.rooms.reserved import check_not_reserved
 from palaver.rooms.rights import RANK, Claims, is_moderator
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.settings import LiveSettings
 from palaver.signaling.administration import MOVED, OPERATOR, ModerationService, Principal
 from palaver.signaling.media import StreamRouter
-from palaver.signaling.session_ends import SessionEnds
-from palaver.signaling.tokens import NO_RENEWAL_LIMIT, TokenVerifier, claims_to_renew, signing_key
 
 FOLLOW_SECONDS: Final = 10
 """Time after which a moved participant is removed from its previous room, in seconds."""
@@ -69,7 +69,7 @@ class ParticipantMoves:
             raise ProtocolError("invalid_params", "the participant is in this room already", path="$.room")
         if target.rank >= actor.rank:
             raise ProtocolError("forbidden", "you can only move participants below your own role", need="role")
-        if target.identity in room.jobs or target.grants.recorder:
+        if room.is_owned(target.identity) or target.grants.recorder:
             raise ProtocolError("wrong_state", "agents and recorders belong to their room, and cannot be moved")
         if target.attributes.get(LIVEKIT_KIND) == "ingress":
             raise ProtocolError("wrong_state", "an encoder cannot follow a move: change the room of its ingress")

@@ -2,43 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
-from functools import partial
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Final
 
 from msgspec import Struct
 
+from palaver.auth.keys import load_keys
+from palaver.auth.tokens import TokenVerifier
 from palaver.observe.connection_outcomes import ConnectionOutcomes
-from palaver.protocol.errors import ProtocolError
-from palaver.rooms.merge import merge_decisions, merge_rooms
+from palaver.records.bans import BanStorage, BanStore
+from palaver.records.invitations import Invitations
+from palaver.records.replicated_store import ReplicatedEntryStore
+from palaver.records.rule_store import RuleStore
+from palaver.records.session_ends import SessionEnds
+from palaver.records.write_queue import DiskWriter, ResultFuture, WriteQueue
 from palaver.rooms.observer import Observer
-from palaver.rooms.participant import Participant
-from palaver.rooms.replica import ParticipantRecord, Snapshot, restore_in_steps
-from palaver.rooms.reservations import LeaseReservations
-from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
-from palaver.rooms.turns import Steps, TurnScheduler, in_steps
+from palaver.rooms.turns import TurnScheduler
 from palaver.settings import LiveSettings, Settings
 from palaver.settings.groups import SILENT_PINGS
-from palaver.signaling.administration import ModerationService, RecordingController
+from palaver.signaling.administration import ModerationService
 from palaver.signaling.admission import AdmissionController, OverloadCause, RefusedJoins
-from palaver.signaling.app_methods import AppCallRunner, run_without_limits
-from palaver.signaling.bans import BanStore
-from palaver.signaling.handlers.agent import AgentHandler
+from palaver.signaling.feature import SignalingFeature
 from palaver.signaling.handlers.auth import AuthHandler
 from palaver.signaling.handlers.consumer import ConsumerHandler
 from palaver.signaling.handlers.conversation import ConversationHandler
 from palaver.signaling.handlers.diagnostics import DiagnosticsHandler
 from palaver.signaling.handlers.invitation import InvitationHandler
-from palaver.signaling.handlers.lease import LeaseHandler
 from palaver.signaling.handlers.media_control import MediaControlHandler
 from palaver.signaling.handlers.producer import ProducerHandler
-from palaver.signaling.handlers.recording import RecordingHandler
 from palaver.signaling.handlers.room_admin import RoomAdminHandler
 from palaver.signaling.handlers.session import SessionHandler
 from palaver.signaling.handlers.transport import TransportHandler
-from palaver.signaling.invitations import Invitations
-from palaver.signaling.keys import load_keys
 from palaver.signaling.media import (
     MediaEventHandler,
     MediaNegotiator,
@@ -46,25 +41,12 @@ from palaver.signaling.media import (
     StreamRouter,
     T,
     TimeLimitedAwait,
-    mark_transports_failed,
 )
 from palaver.signaling.message_handler import SignalingMessageHandler
 from palaver.signaling.moves import ParticipantMoves
-from palaver.signaling.ports import (
-    BanStorage,
-    ClientForwarder,
-    JoinPolicy,
-    MediaNode,
-    RoomDirectory,
-    Tracer,
-)
+from palaver.signaling.ports import ClientForwarder, JoinPolicy, MediaNode, RoomDirectory, Tracer
 from palaver.signaling.prepared_rooms import PreparedRooms
-from palaver.signaling.replicated_store import ReplicatedEntryStore
 from palaver.signaling.router import RoomQueryHandler, SignalingRouter
-from palaver.signaling.rule_store import RuleStore
-from palaver.signaling.session_ends import SessionEnds
-from palaver.signaling.tokens import TokenVerifier
-from palaver.signaling.write_queue import DiskWriter, ResultFuture, WriteQueue
 
 RESUME_DELAY_SECONDS: Final = 1.0
 """Time for which a node must be behind without a break before grace periods are prolonged, in seconds."""
@@ -121,7 +103,6 @@ class SignalingPlane:
         expects_media: bool = False,
         turns: TurnScheduler | None = None,
         disk_writer: DiskWriter | None = None,
-        run_app: AppCallRunner = run_without_limits,
     ) -> None:
         """Create the components that handle client messages, and connect them.
 
@@ -171,7 +152,6 @@ class SignalingPlane:
             self.register, self.sessions, self.streams, self.administration, self.rule_store, wall
         )
         self.administration.prepared = self.prepared
-        self.recordings = RecordingController(self.administration, live, wall, self.sessions)
 
         self.room_queries = RoomQueryHandler(lambda: self.router, self.sessions, self.admission, directory)
         self.refused_joins = RefusedJoins(
@@ -191,7 +171,7 @@ class SignalingPlane:
             invitations=self.invitations,
             refused_joins=self.refused_joins,
         )
-        joins = SessionHandler(
+        joins = self._joins = SessionHandler(
             sessions=self.sessions,
             streams=self.streams,
             publishing=publishing,
@@ -209,6 +189,7 @@ class SignalingPlane:
             forwarding=forwarding,
         )
         auth.check_entry = joins.check_entry
+        self.administration.features = joins.features
         self.administration.send_token = auth.token_expiry.send_changed_token
         self.moves = ParticipantMoves(
             administration=self.administration,
@@ -221,7 +202,6 @@ class SignalingPlane:
             check_entry=joins.check_entry,
         )
         self.peer_outcomes = ConnectionOutcomes()
-        self.reservations = LeaseReservations(clock)
         conversation = ConversationHandler(self.sessions, self.administration, wall, live)
         self.diagnostics = DiagnosticsHandler(
             sessions=self.sessions,
@@ -241,14 +221,11 @@ class SignalingPlane:
             TransportHandler(self.streams, publishing, negotiation, live),
             media_control,
             conversation,
-            LeaseHandler(self.sessions, self.reservations, forwarding),
-            AgentHandler(self.sessions),
             RoomAdminHandler(self.administration),
-            RecordingHandler(self.recordings),
             InvitationHandler(self.administration),
             self.diagnostics,
         )
-        self.router = SignalingRouter(handlers, self.admission, run_app)
+        self.router = SignalingRouter(handlers, self.admission)
         self.messages = SignalingMessageHandler(
             router=self.router,
             admission=self.admission,
@@ -268,6 +245,13 @@ class SignalingPlane:
         self.messages.fast_paths.take_audio_levels(media_control.accept_steady_level)
         self.media_reports = MediaEventHandler(self.sessions, self.streams, self.messages.received_lossy)
         auth.token_expiry.set_media_blocked = self.media_reports.set_blocked
+
+    def add_feature(self, feature: SignalingFeature) -> None:
+        """Register a feature's parts, methods and checks. Must precede the first room."""
+        self.sessions.features.add(feature)
+        self.router.add(feature)
+        self._joins.features.append(feature)
+        self._joins.join_options.update(feature.join_options)
 
     @property
     def offer_delay_seconds(self) -> float:
@@ -330,86 +314,3 @@ class SignalingPlane:
         self.register.write_pending()
         await self.writes.flush()
         return self.rulings.unwritten + self.register.unwritten
-
-    def continue_room(
-        self,
-        snapshot: Snapshot,
-        clock_offset: float,
-        *,
-        fell_silent: bool = False,
-        participants: Iterable[ParticipantRecord] | None = None,
-        on_open: Callable[[], None] = lambda: None,
-        is_urgent: bool = True,
-    ) -> None:
-        """Take over a room from its replicated snapshot. For `clock_offset` and `fell_silent`, see `restore_in_steps`.
-
-        A large room is restored over several turns of the event loop. `participants` replaces the snapshot's list, so that the
-        records can be decoded in these turns, too. `on_open` is called when the room is open, before its media are resumed.
-        Unless `is_urgent`, the restoration is background work until somebody waits for the room.
-
-        If one of the room's media nodes is gone, too, its transports count as failed. Clients learn this when they
-        resume, and negotiate new ones.
-        """
-        records = snapshot.participants if participants is None else participants
-
-        def steps() -> Steps:
-            room = yield from restore_in_steps(snapshot, records, self.sessions, clock_offset, fell_silent=fell_silent)
-            self.rule_store.follow(room)
-            on_open()
-            yield from self._resume_room(room)
-
-        self.sessions.turns.begin_operation(snapshot.room.id, steps(), is_urgent=is_urgent)
-
-    def _resume_room(self, room: Room) -> Steps:
-        """Resume the media of a restored room, start the timers of its sessions, and apply the rules that this node knows."""
-
-        def start_timers(participant: Participant) -> None:
-            session = participant.session
-            if session.room is room:  # a ban can remove a participant between two steps
-                self.sessions.start_grace_period(session, session.lost_at)
-                self.auth.token_expiry.schedule(session)
-                self.moves.schedule(session)
-
-        for node in [node for node in room.media.nodes() if node not in self.streams.nodes]:
-            self.streams.evacuate(room, node, notify=False)
-        yield from self.streams.take_control_in_steps(room)
-        yield from in_steps([*room.participants.values()], start_timers)
-        self.sessions.room_timers.expire_leases(room)
-        self.prepared.apply_to_open_room(room)
-        if len(self.rulings):  # deferred, because the room may close, and the caller still needs the room
-            self.sessions.timers.call_at(self.sessions.now(), partial(self.administration.enforce_in, room.id))
-
-    def merge_rooms(self, remote: Snapshot, clock_offset: float) -> None:
-        """Merge state from the other side of a network partition into a room of this node, over several turns if it is large."""
-        room = self.sessions.rooms[remote.room.id]
-        may_stay = partial(self._may_stay, room.id)
-
-        def on_adopted(participant: Participant) -> None:
-            self.auth.token_expiry.schedule(participant.session)
-            self.moves.schedule(participant.session)
-
-        def lose_media(participant: Participant) -> None:
-            mark_transports_failed([participant])
-            if participant.session.sink is not None:  # has resumed during the merge
-                room.media.announce_failed_transports(participant)
-
-        def steps() -> Steps:
-            if not remote.last_epoch:
-                for _ in merge_rooms(room, remote, self.sessions, clock_offset, may_stay, on_adopted, lose_media):
-                    self.sessions.deliver_all()
-                    yield
-            elif room.log.epoch <= remote.last_epoch:
-                merge_decisions(room, remote, self.sessions)
-            self.rule_store.follow(room)
-            self.sessions.deliver_all()
-
-        self.sessions.turns.begin_operation(room.id, steps())
-
-    def _may_stay(self, room: str, record: ParticipantRecord) -> bool:
-        """Return whether the bans and revocations known here allow a participant from the other side of a partition."""
-        assert record.session.claims is not None, "every participant has a token"
-        try:
-            self.auth.check_bans(record.session.claims, room)
-        except ProtocolError:
-            return False
-        return True

@@ -1,4 +1,4 @@
-"""Interfaces that signaling expects from its environment: sockets, media nodes, storage, room ownership.
+"""Interfaces that signaling expects from its environment: sockets, media nodes, room ownership.
 
 The gateway, the media package and the cluster implement them. Tests use these implementations or doubles that pass the
 same test suite.
@@ -6,8 +6,8 @@ same test suite.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeGuard
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from typing import Final, Literal, Protocol, TypeGuard
 
 from msgspec import Struct
 
@@ -19,17 +19,13 @@ from palaver.protocol.types import Candidate as Candidate
 from palaver.protocol.types import Kind as Kind
 from palaver.protocol.types import LayerReason as LayerReason
 from palaver.protocol.types import Restart as Restart
+from palaver.records.rule_store import ClusterLosses
 from palaver.rooms.media_router import PipeEnd as PipeEnd
 from palaver.rooms.media_router import RoutedSfu
-from palaver.rooms.participant import DataChannels
-from palaver.rooms.participant import SfuTransportId as SfuTransportId
-
-if TYPE_CHECKING:
-    from palaver.rooms.participant import Participant
-    from palaver.rooms.reservations import LeaseRequest
-    from palaver.rooms.room import Room
-    from palaver.signaling.bans import BanRecord
-    from palaver.signaling.replicated_store import StoredEntry, VersionedEntry
+from palaver.rooms.participant import Participant
+from palaver.rooms.room import Room
+from palaver.rooms.tracks import DataChannels
+from palaver.rooms.tracks import SfuTransportId as SfuTransportId
 
 Direction = Literal["send", "recv"]
 TransportState = Literal["new", "connecting", "connected", "failed", "closed"]
@@ -301,63 +297,6 @@ class JoinPolicy(Protocol):
         """Return the application's decision on a join, or the configured fallback. Raise ProtocolError unavailable."""
 
 
-class BanStorage(Protocol):
-    """Durable storage of bans and token revocations."""
-
-    def load(self) -> Iterable[BanRecord]:
-        """Return the stored bans and revocations that have not expired."""
-
-    def record(self, records: Sequence[BanRecord]) -> None:
-        """Write records atomically and durably, replacing those with the same id. Raise OSError on failure."""
-
-    def lift(self, records: Sequence[BanRecord]) -> None:
-        """Store tombstones for lifted bans, durably.
-
-        A ledger may omit this method and `lifted`. Lifted bans are then erased, and a cluster node that was offline may bring
-        them back.
-        """
-
-    def lifted(self) -> Iterable[BanRecord]:
-        """Return the tombstones of lifted bans that would not have expired yet."""
-
-    def erase(self, id: str) -> None:
-        """Delete a ban or revocation durably. Raise OSError on failure."""
-
-    def purge(self, now: float) -> None:
-        """Delete the bans and revocations that have expired at `now` (seconds since the Unix epoch). Raise OSError on failure."""
-
-    def read_changes(self) -> Mapping[str, BanRecord | None] | None:
-        """Return the bans and revocations that have changed since `load` or the previous call, by id. None marks a deletion.
-
-        The result may include the caller's own changes. Return None if the caller must `load` everything. Never raise: unreadable
-        changes are returned by a later call.
-        """
-
-
-class RoomSetupStore(Protocol):
-    """Durable storage of entries in numbered rows, which a BanStorage offers as its attribute `entries`.
-
-    Rows with older versions of an entry may stay until the caller erases them.
-    """
-
-    def load(self) -> Iterable[StoredEntry]: ...
-
-    def record(self, entries: Sequence[VersionedEntry], last_row: int) -> None:
-        """Write entries atomically and durably. Raise OSError on failure.
-
-        The caller has read the rows up to `last_row`. Skip each entry that a later row has in the same or a newer version.
-        """
-
-    def erase(self, rows: Sequence[int]) -> None:
-        """Delete rows atomically and durably, as far as they exist. Raise OSError on failure."""
-
-    def read(self, row: int) -> VersionedEntry | None:
-        """Return the entry of a row, or None if the row is deleted or unreadable. Never raise."""
-
-    def read_changes(self) -> Sequence[StoredEntry]:
-        """Return the rows that any process has written since `load` or the previous call. Never raise."""
-
-
 class RoomDirectory(Protocol):
     """Directory of room owners. A single node always owns all rooms."""
 
@@ -402,7 +341,7 @@ class ForwardedClient(Struct, frozen=True):
     """Access token in the join request, if any. Authenticates the client at the room's owner while it awaits admission."""
 
 
-class ClientForwarder(Protocol):
+class ClientForwarder(ClusterLosses, Protocol):
     """Cluster services for signaling: forwarding of clients and queries to the owners of their rooms, and replication.
 
     If forwarding ends, the implementation passes the connection to `SignalingMessageHandler.connected` again.
@@ -443,28 +382,6 @@ class ClientForwarder(Protocol):
 
     def sort_by_distance(self, client: Connection, urls: Sequence[str]) -> Sequence[str]:
         """Return the result of `RoomDirectory.nodes` with the nodes of the client's own region first."""
-
-    def why_no_majority(self) -> str:
-        """Return why this node cannot win a vote on a lease, or an empty string if it reaches a majority of its cluster."""
-
-    def vote(self, request: LeaseRequest, on_result: Callable[[bool, int], None] | None) -> None:
-        """Send the cluster's majority a request that this node has applied to its own reservations.
-
-        `on_result` gets whether a majority has accepted the request, and the highest fencing number that a voter has seen.
-        """
-
-    def has_lost_node(self, since: float, *, counts_closed_links: bool) -> bool:
-        """Return whether a node that may still run has been unreachable from some monotonic time after `since` until now.
-
-        `counts_closed_links` includes nodes that were probably killed, but may only be behind a failed proxy.
-        """
-
-    def may_have_cut_off_clients(self, since: float) -> bool:
-        """Return whether a member has failed or drained after the monotonic time `since`, or this node lacks a majority."""
-
-    @property
-    def clock_lag(self) -> float:
-        """Time by which the furthest clock of a member is ahead of this node's, in seconds. 0.0 for small differences."""
 
     def place_media(self, client: object, candidates: Collection[str], used: Mapping[str, int]) -> str:
         """Return the id of the media node, one of `candidates`, for the participant with this connection.

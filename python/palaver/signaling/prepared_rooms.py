@@ -20,18 +20,18 @@ from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.conversation import UpdateRoom
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
 from palaver.protocol.methods.room_admin import RoomVersionResult
-from palaver.rooms.jobs import REGISTRY, check_not_reserved
+from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
+from palaver.records.rule_store import NO_RECORD, RuleStore
+from palaver.records.write_queue import Change, durable
+from palaver.rooms.reserved import REGISTRY, check_not_reserved
 from palaver.rooms.room import Room
-from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, StoredRules, new_lock, setting_values
+from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, StoredRules, Values, new_lock, setting_values
 from palaver.rooms.rules.room_rules import NO_RULES, RoomRules, RuleViews
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.timers import Timer
 from palaver.signaling.administration import OPERATOR, ModerationService, Principal, check_not_moved
 from palaver.signaling.admission import changed_attributes, check_attributes
 from palaver.signaling.media import StreamRouter
-from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
-from palaver.signaling.rule_store import NO_RECORD, RuleStore
-from palaver.signaling.write_queue import Change, durable
 
 ENTRY_KIND: Final = "room"
 ROOM_EXPIRED: Final = "the room has expired"
@@ -218,7 +218,7 @@ class PreparedRooms:
     def _load_rules(self, id: str, record: StoredRules, plan: PreparedRoomSettings | None, epoch: int) -> RoomRules:
         rules = self.rule_store.load(id, record, has_prepared_lock=plan is not None and plan.lock is not None)
         if plan is not None and record.saved is not None:
-            _follow_plan(rules, plan)
+            rules.apply(rules.propose(_changes_of(rules, plan), ""))
         if plan is not None or record.saved is not None:  # without a plan, a token's `roomConfig` would apply
             rules.start_with(plan or PreparedRoomSettings(), epoch)
         return rules
@@ -227,7 +227,7 @@ class PreparedRooms:
 
     def apply_to_open_room(self, room: Room) -> None:
         if (plan := self._plan_for(room.id)) is not None:
-            _follow_plan(room.rules, plan)
+            room.decide(_changes_of(room.rules, plan), "", OPERATOR.peer)
         self._schedule_end(room)
 
     def _plan_for(self, id: str) -> PreparedRoomSettings | None:
@@ -257,16 +257,18 @@ class PreparedRooms:
                 self._schedule_end(room)
 
 
-def _follow_plan(rules: RoomRules, plan: PreparedRoomSettings) -> None:
-    """Apply the settings that the operator has changed since a room's previous plan. Unrelated changes by moderators remain."""
+def _changes_of(rules: RoomRules, plan: PreparedRoomSettings) -> Values:
+    """Return the settings that the operator has changed since a room's previous plan. Unrelated changes by moderators remain.
+
+    Each copy of the room applies the change when it learns of it, so the values must be decided without an author.
+    """
     before, after = rules.plan.as_values() if rules.plan else {}, plan.as_values()
     changes = {key: after.get(key) for key in before | after if before.get(key) != after.get(key)}
     try:
         changed_attributes(rules.attributes, {key[2]: value for key, value in changes.items() if key[0] == "attribute"})
     except ProtocolError:  # Attributes set by moderators may leave no space for the new ones.
         changes = {key: value for key, value in changes.items() if key[0] != "attribute"}
-    # Each copy of the room applies the change when it learns of it, so the values have no author.
-    rules.decide(changes, "", OPERATOR.peer)
+    return changes
 
 
 def _decode_plan(entry: VersionedEntry) -> PreparedRoomSettings:

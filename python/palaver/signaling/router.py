@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Protocol
@@ -23,11 +23,18 @@ from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import LARGE_BYTES, WORK_PER_REQUEST, AdmissionController
-from palaver.signaling.app_methods import DEFAULT_SECONDS, AppCallRunner, AppHandler, AppMethod, run_without_limits
-from palaver.signaling.message import ClientConnectionState, Forward, Message, MessageOrDict, Outcome, Resume, Wait
+from palaver.signaling.message import (
+    ClientConnectionState,
+    Forward,
+    HandlerMethod,
+    Message,
+    MessageOrDict,
+    Outcome,
+    Resume,
+    Wait,
+)
 from palaver.signaling.ports import ClientForwarder, Connection, FastPathHandler, RoomDirectory
 
-HandlerMethod = Callable[[Message, Any], Outcome]
 AcceptedMessage = tuple[str, str, str, int, list[SignalingSession]]
 """Chat message that the fast path may send: the sender's peer id and identity, the message's id and time, and the recipients."""
 MessageAcceptor = Callable[[SignalingSession, str, str | None], AcceptedMessage | None]
@@ -43,6 +50,9 @@ class Handler(Protocol):
     def routes(self) -> Mapping[str, HandlerMethod]: ...
 
 
+AppHandler = Callable[[Any, Any], Awaitable[object]]
+DEFAULT_SECONDS: Final = 5.0
+"""Default time limit of a handler, in seconds: a third of the time for which clients wait for a reply."""
 _APP_METHOD: Final = Method("App", Params, dict, "Call the application.", copied="never")
 """Table row of every method of an application. AppMethod decodes the params, and admin operations replicate their own changes."""
 
@@ -51,20 +61,13 @@ _APP_METHOD: Final = Method("App", Params, dict, "Call the application.", copied
 class SignalingRouter:
     """Table of a node's methods, which directs each request to its handler."""
 
-    def __init__(
-        self, handlers: Iterable[Handler], admission: AdmissionController, run_app: AppCallRunner = run_without_limits
-    ) -> None:
-        """Build the routing table. Raise ValueError unless each method of METHODS has exactly one handler."""
+    def __init__(self, handlers: Iterable[Handler], admission: AdmissionController) -> None:
         self._admission = admission
         self._handlers: dict[str, HandlerMethod] = {}
         for handler in handlers:
-            for method, function in handler.routes.items():
-                if method in self._handlers or method not in METHODS:
-                    raise ValueError(f"{method} is routed twice, or is not in METHODS")
-                self._handlers[method] = function
-        if missing := METHODS.keys() - self._handlers.keys():
-            raise ValueError(f"no handler for {', '.join(sorted(missing))}")
-        self._run_app = run_app
+            self.add(handler)
+        self.create_app_method: Callable[[str, AppHandler, Any, Role, float], HandlerMethod] | None = None
+        """Function that checks and wraps the arguments of `register`. Set by the feature for the methods of applications."""
         self.methods = dict(METHODS)
         """Built-in methods and those of the application, by name."""
         self.calls = dict.fromkeys(METHODS, 0)
@@ -74,6 +77,18 @@ class SignalingRouter:
         self.seconds = {method: Histogram(REQUEST_SECONDS) for method in METHODS}
         """Histograms of request durations by method, from decoding to reply, including the wait for media nodes."""
 
+    def add(self, handler: Handler) -> None:
+        """Route the methods of a handler. Raise ValueError for a method that has a handler already, or is not in METHODS."""
+        for method, function in handler.routes.items():
+            if method in self._handlers or method not in METHODS:
+                raise ValueError(f"{method} is routed twice, or is not in METHODS")
+            self._handlers[method] = function
+
+    def check_complete(self) -> None:
+        """Raise ValueError unless each method of METHODS has a handler."""
+        if missing := METHODS.keys() - self._handlers.keys():
+            raise ValueError(f"no handler for {', '.join(sorted(missing))}")
+
     def register(
         self, name: str, handler: AppHandler, *, params: Any, role: Role, seconds: float = DEFAULT_SECONDS
     ) -> None:
@@ -82,10 +97,11 @@ class SignalingRouter:
         `handler(caller, params)` is awaited for at most `seconds`, with params of the type `params`. Raise ValueError or
         TypeError for an invalid argument, and ValueError if the name is taken.
         """
-        method = AppMethod(name, handler, params=params, role=role, seconds=seconds)
+        assert self.create_app_method is not None, "every node registers the feature"
+        method = self.create_app_method(name, handler, params, role, seconds)
         if name in self.methods:
             raise ValueError(f"{name} is declared twice")
-        self._handlers[name] = partial(method.handle, self._run_app)
+        self._handlers[name] = method
         self.methods[name], self.seconds[name] = _APP_METHOD, Histogram(REQUEST_SECONDS)
         self.calls[name] = self.slow_calls[name] = 0
 

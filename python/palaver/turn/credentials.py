@@ -11,9 +11,9 @@ import hashlib
 import hmac
 from typing import Final
 
+from palaver.records.record_kinds import TURN_REVOCATION_KIND
+from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.sharing.wire import TurnKey, TurnRevocation
-from palaver.signaling.record_kinds import TURN_REVOCATION_KIND
-from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
 
 KEY_BYTES: Final = 32
 MAX_KEYS: Final = 256

@@ -28,15 +28,16 @@ from palaver.errors import SettingsError
 from palaver.gateway import ClientGateway
 from palaver.links.port import NodeIncarnation
 from palaver.protocol.types import IceServer
+from palaver.records.record_kinds import TURN_REVOCATION_KIND
+from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
+from palaver.rooms.observer import LeaveReason
 from palaver.rooms.participant import Participant
-from palaver.rooms.room import LeaveReason, Room
+from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.settings.addresses import host_addresses, split_host_and_port, url_host
 from palaver.sharing.clients.remote_clients import RemoteClient
 from palaver.sharing.wire import NodeStatus, TurnKey, TurnRevocation, TurnStatus
-from palaver.signaling.record_kinds import TURN_REVOCATION_KIND
-from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.storage.documents import check_document, with_version
 from palaver.storage.private_file import read_private, write_private
 from palaver.storage.unreadable import set_aside

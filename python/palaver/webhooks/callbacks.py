@@ -9,8 +9,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from palaver.errors import PalaverError
+from palaver.features.app_methods.methods import AppCallTimeout
 from palaver.settings import WebhookSettings
-from palaver.signaling.app_methods import AppCallTimeout
 from palaver.webhooks.delivery import EventSender, MarkDone, ReadEvent
 
 log = logging.getLogger(__name__)

@@ -8,7 +8,7 @@ use crate::msgpack::MsgpackCursor;
 
 /// Start of the message: an array of eight elements, and its tag.
 const START: &[u8] = b"\x98\xaaEventsCopy";
-/// Start of an `EventRecord` of `palaver/rooms/replica.py`: an array of five elements, the event's name, and nil for all recipients.
+/// Start of an `EventRecord` of `palaver/sharing/replica/snapshot.py`: an array of five elements, the event's name, and nil for all recipients.
 const EVENT_START: &[u8] = b"\x95\xa7message\xc0";
 /// Empty fields for the webhook events that have been added and delivered.
 const NO_WEBHOOKS: &[u8] = b"\x80\x90";

@@ -16,10 +16,11 @@ from palaver.doors.livekit.data_packets import LOSSY, DataPacketRouter
 from palaver.doors.livekit.data_track_router import DATA_TRACK_LABEL
 from palaver.doors.livekit.reliable_data import RELIABLE
 from palaver.doors.livekit.room_service import AdminApiClient, RoomService
-from palaver.rooms.participant import SfuTransportId
-from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.rooms.rights import Claims, Grants
 from palaver.rooms.room import Room
+from palaver.rooms.tracks import SfuTransportId
+from palaver.sharing.replica.continuation import continue_room
+from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 
 SERVER = Claims("", 0, "key", Grants(room="room", room_admin=True), "moderator")
 """Claims of an application's server."""
@@ -97,7 +98,7 @@ class Packets:
         """Return another node that has continued the room from its replica. No data channel has been reported there yet."""
         successor = Packets(is_empty=True)
         snapshot = msgspec.msgpack.decode(msgspec.msgpack.encode(take_snapshot(self.room)), type=Snapshot)
-        successor.stage.plane.continue_room(snapshot, successor.stage.now - self.stage.now)
+        continue_room(successor.stage.plane, snapshot, successor.stage.now - self.stage.now)
         return successor
 
     def payloads(self, client: Client) -> list[bytes]:

@@ -24,9 +24,9 @@ from harness.node import RunningNode
 from harness.settings import KEY_ID, SECRET
 from harness.video_measurements import NATIVE
 from harness.waiting import wait_until
+from palaver.auth.tokens import mint
 from palaver.client import Client, connect
 from palaver.rtc.patterns import TestPicture, TestTone
-from palaver.signaling.tokens import mint
 
 ROOM = "garden"
 

@@ -21,6 +21,7 @@ from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
+from palaver.features.agents.jobs import jobs_of
 from palaver.node.agents import AgentDispatcher
 from palaver.server import make_token
 from palaver.worker import Job, JobFunction, Worker
@@ -133,7 +134,7 @@ async def test_agent_function_that_returns_without_joining_is_called_once(fails:
 
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node, running_worker(node, give_up):
         await request_agent(node, "r", restart=restart)
-        await wait_until(lambda: not node.node.plane.sessions.rooms["r"].jobs)
+        await wait_until(lambda: not jobs_of(node.node.plane.sessions.rooms["r"]))
     assert attempts == [1]
 
 
@@ -207,7 +208,7 @@ async def test_agent_function_that_is_slow_to_join_is_called_once(monkeypatch: p
 
     async with running_node(http={"admin_token": ADMIN_TOKEN}) as node, running_worker(node, load_model):
         await request_agent(node, "r")
-        await wait_until(lambda: not node.node.plane.sessions.rooms["r"].jobs)
+        await wait_until(lambda: not jobs_of(node.node.plane.sessions.rooms["r"]))
     assert attempts == [1]
 
 

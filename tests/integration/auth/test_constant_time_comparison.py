@@ -10,9 +10,9 @@ import pytest
 from harness.node import running_node
 from harness.operator import ADMIN_TOKEN
 from harness.settings import KEY_ID, SECRET
+from palaver.auth.tokens import TokenVerifier, mint
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import AuthSettings
-from palaver.signaling.tokens import TokenVerifier, mint
 
 
 @pytest.fixture

@@ -21,12 +21,12 @@ from harness.raw_client import connected_client
 from harness.settings import node_settings
 from harness.unreachable_addresses import UNUSED_ADDRESS
 from harness.web_app import serve_application
+from palaver.auth.keys import Keys
 from palaver.errors import SettingsError
 from palaver.http import key_sets
 from palaver.http.key_sets import KeySets
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import AuthSettings
-from palaver.signaling.keys import Keys
 
 KEYS = {name: Ed25519PrivateKey.generate() for name in ("one", "two")}
 

@@ -14,11 +14,11 @@ import trustme
 from harness.node import RunningNode, running_node
 from harness.tls import trusting
 from harness.waiting import TIMEOUT_SECONDS
+from palaver.auth.tokens import mint
 from palaver.client import connect
 from palaver.node import reload as node_reload
 from palaver.settings import Source, load
 from palaver.settings.load import secret_files
-from palaver.signaling.tokens import mint
 
 pytestmark = pytest.mark.uvloop
 

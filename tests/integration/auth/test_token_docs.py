@@ -11,9 +11,9 @@ import pytest
 
 from harness.manual import code_blocks
 from harness.permission_tables import CLAIMS, DEFAULT_GRANTS
+from palaver.auth.tokens import ParticipantJwtPayload, TokenVerifier, VideoGrants
 from palaver.rooms.rights import Grants
 from palaver.settings import AuthSettings
-from palaver.signaling.tokens import ParticipantJwtPayload, TokenVerifier, VideoGrants
 
 pytestmark = pytest.mark.quick
 

@@ -18,10 +18,10 @@ from harness.npm import link_client, needs_websocket, node_command
 from harness.permission_tables import CLAIMS, DEFAULT_GRANTS
 from harness.settings import KEY_ID, SECRET
 from palaver import token_issuing
+from palaver.auth.tokens import SOURCE_NAMES
 from palaver.client import RequestRefused, connect
 from palaver.protocol.types import Role
 from palaver.server import ANY_ROOM, TokenOptions, TokenWarning, make_token, read_token
-from palaver.signaling.tokens import SOURCE_NAMES
 
 OMITTED = object()
 EVERY_ROOM = "the token opens every room; set the argument room to a name, or to ANY_ROOM"

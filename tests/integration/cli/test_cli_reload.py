@@ -19,7 +19,7 @@ import trustme
 from harness.process import NodeProcess, serving_process, write_settings
 from harness.tls import certificate, trusting
 from harness.waiting import TIMEOUT_SECONDS, poll_until
-from palaver.signaling.tokens import mint
+from palaver.auth.tokens import mint
 from unit.gateway.raw_websocket import knock, request
 
 pytestmark = pytest.mark.real_start

@@ -22,9 +22,9 @@ from harness.manual import ROOT, code_blocks
 from harness.service import ONE_SERVER_UNIT, UNITS, ServiceManagerStub, Unit
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS
+from palaver.auth.tokens import mint
 from palaver.client import connect
 from palaver.cluster import Authority
-from palaver.signaling.tokens import mint
 from unit.gateway.raw_websocket import request
 
 SETTINGS = "[gateway]\nport = 0\n[http]\nport = 0\n[media]\nembedded = false\n"

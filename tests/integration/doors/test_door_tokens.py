@@ -13,7 +13,7 @@ from harness.settings import KEY_ID, SECRET
 from harness.video_measurements import NATIVE
 from harness.waiting import TIMEOUT_SECONDS
 from harness.whip import ENCODER, PLAYER
-from palaver.signaling.tokens import mint
+from palaver.auth.tokens import mint
 
 UPGRADE = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
 

@@ -18,8 +18,8 @@ from harness.settings import node_settings
 from harness.waiting import wait_until
 from palaver.app import App, Caller, ProtocolError, embed
 from palaver.client import RequestRefused, connect
+from palaver.features.app_methods.methods import MAX_CALLS_PER_CLIENT, MAX_PARAMS_BYTES, MAX_RESULT_BYTES
 from palaver.node import app_calls
-from palaver.signaling.app_methods import MAX_CALLS_PER_CLIENT, MAX_PARAMS_BYTES, MAX_RESULT_BYTES
 
 
 @asynccontextmanager

@@ -22,12 +22,12 @@ from harness.process import serving_process
 from harness.raw_client import connected_client, joined_client
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS
+from palaver.auth.tokens import mint
 from palaver.client import connect
 from palaver.media import EmbeddedMediaNode
 from palaver.rtc import peer_connection
 from palaver.signaling.admission import SHEDDING
 from palaver.signaling.ports import SdpWithConsumerMids
-from palaver.signaling.tokens import mint
 from unit.gateway.raw_websocket import TEXT, frame, request
 
 STALL_SECONDS = 2.0

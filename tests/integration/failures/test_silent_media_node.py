@@ -15,8 +15,8 @@ from harness.settings import KEY_ID, SECRET
 from harness.spanning_rooms import media_nodes
 from harness.video_measurements import ROOM, send_video, without_ice_timeout
 from harness.waiting import poll_until
+from palaver.auth.tokens import mint
 from palaver.rtc.patterns import TestTone
-from palaver.signaling.tokens import mint
 
 pytestmark = [pytest.mark.timeout(180), needs_hosts(), pytest.mark.default_timeouts]
 

@@ -218,9 +218,9 @@ async def test_livekit_agent_dispatch_api_creates_lists_and_deletes_dispatches()
         assert (job.dispatch_id, job.room.name, job.metadata) == (dispatch.id, "r", "{}")
         accepts = AvailabilityResponse(job_id=job.id, available=True, participant_name="Helper")
         assignment = asyncio.create_task(worker.receive("assignment"))
-        numbers = node.node.plane.sessions.rooms["r"].leases
-        offered = numbers.last
-        await wait_until(lambda: numbers.last > offered)  # the worker must not see the repeated offer
+        room = node.node.plane.sessions.rooms["r"]
+        offered = room.issued_number
+        await wait_until(lambda: room.issued_number > offered)  # the worker must not see the repeated offer
         await worker.send(availability=accepts)
         assert (await assignment).job.id == job.id
         (listed,) = await client.agent_dispatch.list_dispatch("r")

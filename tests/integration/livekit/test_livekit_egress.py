@@ -32,6 +32,7 @@ from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from harness.web_app import serve_application
 from palaver.client import TestTone, connect
+from palaver.features.recording.state import requested_id
 from palaver.protocol.mixes import Mix, Mp4Options
 from palaver.recording.recording_folder import read_index
 from palaver.rtc import fanout
@@ -230,7 +231,7 @@ async def test_any_node_starts_lists_and_stops_a_livekit_egress(tmp_path: Path) 
         create = api.CreateRoomRequest(name="room", egress=api.RoomEgress(room=composite("first")))
         assert (await call_api(nodes[0], server_token(roomCreate=True), "CreateRoom", create)).code == "ok"
         owner, other = owner_and_other(nodes, "room")
-        await wait_until(lambda: owner.node.plane.sessions.rooms["room"].recording.requested_id, "it is requested")
+        await wait_until(lambda: requested_id(owner.node.plane.sessions.rooms["room"]), "it is requested")
         async with egress_client(other) as egress:
 
             async def listed(**filters: Any) -> list[str]:

@@ -22,13 +22,13 @@ from harness.suites import for_release
 from harness.video_measurements import NATIVE, joined_client
 from harness.waiting import wait_until
 from harness.whip import endpoint_url
+from palaver.auth.tokens import mint
 from palaver.client import Client
 from palaver.doors import websocket
 from palaver.doors.client import InProcessClient
 from palaver.doors.livekit.publications import TRANSPORT
 from palaver.doors.livekit.subscriber_connection import SUBSCRIBER
 from palaver.rtc.patterns import TestPicture, TestTone
-from palaver.signaling.tokens import mint
 
 pytestmark = [needs_go, pytest.mark.timeout(900)]  # the first run downloads and compiles the SDK
 

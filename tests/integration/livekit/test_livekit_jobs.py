@@ -22,7 +22,7 @@ from harness.node import RunningNode, running_node
 from harness.settings import KEY_ID, SECRET
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import connect
-from palaver.rooms.jobs import Job
+from palaver.features.agents.jobs import Job, jobs_of
 from palaver.server import ANY_ROOM, make_token
 from palaver.signaling.administration import OPERATOR
 
@@ -97,7 +97,7 @@ async def call(**agents: float) -> AsyncIterator[RunningNode]:
 
 
 def list_jobs(node: RunningNode) -> list[Job]:
-    return [*node.node.plane.sessions.rooms["r"].jobs.values()]
+    return [*jobs_of(node.node.plane.sessions.rooms["r"]).values()]
 
 
 async def test_livekit_agent_job_ends_when_its_worker_rejects_it() -> None:

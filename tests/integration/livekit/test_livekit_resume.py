@@ -23,9 +23,10 @@ from palaver.doors.livekit.ids import producer_of
 from palaver.doors.livekit.subscriptions import Subscriptions
 from palaver.links.port import NodeIncarnation
 from palaver.rooms.participant import Participant
-from palaver.rooms.replica import take_snapshot
 from palaver.sharing import wire
+from palaver.sharing.replica.continuation import continue_room
 from palaver.sharing.replica.replica_store import Replica
+from palaver.sharing.replica.snapshot import take_snapshot
 
 LAYERS = [
     {"quality": VideoQuality.LOW, "width": 320, "height": 180},
@@ -196,7 +197,7 @@ async def test_livekit_client_joins_again_only_if_its_track_was_lost_with_the_ro
     replica.skip_sequence_numbers(owner, plane.sessions.event_ids)
     plane.sessions.rooms["r"].media.router = None  # the media node keeps the transport
     plane.sessions.hand_over("r")
-    plane.continue_room(replica.snapshot(), 0.0, fell_silent=True)
+    continue_room(plane, replica.snapshot(), 0.0, fell_silent=True)
     async with joined(node, ann.token, f"/rtc?reconnect=1&sid={ann.sid}") as ann.socket:
         await ann.receive("reconnect")
         await ann.send(sync_state={"publish_tracks": [{"track": {"sid": sid}}]})

@@ -29,6 +29,7 @@ from palaver.admin.requests import AdminRequest
 from palaver.doors.livekit.agent_dispatch import AgentDispatchService
 from palaver.doors.livekit.room_service import AdminApiClient, RoomService
 from palaver.doors.server import MAX_BODY_BYTES
+from palaver.features.agents.jobs import jobs_of
 from palaver.signaling.administration import OPERATOR
 
 PROTOBUF = "application/protobuf"
@@ -209,7 +210,7 @@ async def test_repeated_livekit_create_room_dispatches_the_agents_of_the_room_on
     for _ in range(2):
         request = CreateRoomRequest(name="demo", agents=agents)
         assert (await call_api(node, server_token(roomCreate=True), "CreateRoom", request)).code == "ok"
-    jobs = node.node.plane.sessions.rooms["demo"].jobs.values()
+    jobs = jobs_of(node.node.plane.sessions.rooms["demo"]).values()
     assert [(job.agent, job.metadata, job.restart) for job in jobs] == [("tutor", "maths", False), ("scribe", "", True)]
 
 

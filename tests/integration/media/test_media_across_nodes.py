@@ -28,9 +28,9 @@ from harness.spanning_rooms import FPS, exchange_video, media_nodes, room_in_reg
 from harness.video_measurements import NATIVE, ROOM, joined_client, without_congestion, without_ice_timeout
 from harness.waiting import poll_until, wait_until
 from harness.whip import Player, endpoint_url, player
+from palaver.auth.tokens import mint
 from palaver.client import Client, Event
 from palaver.rtc.patterns import TestPicture, TestTone, read_number
-from palaver.signaling.tokens import mint
 
 
 def offers(client: Client) -> list[tuple[object, str]]:

@@ -16,7 +16,7 @@ from harness.counters import assert_counters
 from harness.media import LOOPBACK, Peer, RecordedMediaEvents, send_video
 from harness.waiting import wait_until
 from palaver.media.native import NativeMediaNode
-from palaver.rooms.participant import BACKUP_SUFFIX
+from palaver.rooms.tracks import BACKUP_SUFFIX
 from palaver.rtc.patterns import TestPicture, TestTone
 from palaver.signaling.ports import Kind, PipeEnd
 

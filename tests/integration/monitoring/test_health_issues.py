@@ -35,6 +35,7 @@ from harness.raw_client import connected_client, joined_client
 from harness.settings import KEY_ID, SECRET, node_settings
 from harness.unreachable_addresses import UNUSED_ADDRESS
 from harness.waiting import wait_until
+from palaver.auth.tokens import mint
 from palaver.cli.local_node import store_connection_info
 from palaver.client import connect
 from palaver.cluster import Authority, ClusterMember
@@ -48,7 +49,6 @@ from palaver.node import SignalingNode
 from palaver.node.expiry import TICKET_WARNING_SECONDS, WARNING_SECONDS
 from palaver.node.health import ISSUE_RULES
 from palaver.settings import ClusterSettings, Source, load
-from palaver.signaling.tokens import mint
 
 pytestmark = pytest.mark.uvloop
 

@@ -14,7 +14,7 @@ from harness.operator import ADMIN_TOKEN
 from harness.raw_client import connected_client, joined_client
 from harness.settings import KEY_ID, SECRET
 from integration.cluster.test_cluster_admin_api import three_nodes
-from palaver.signaling.tokens import mint
+from palaver.auth.tokens import mint
 
 SHOWN = ("identity", "room", "reason", "message", "times")
 

@@ -24,7 +24,7 @@ from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.client import Client, connect
 from palaver.errors import StartError
 from palaver.ledger import SqliteBanStorage
-from palaver.signaling.bans import BanRecord
+from palaver.records.bans import BanRecord
 from palaver.webhooks.journal import Journal
 
 UNDECODABLE_SCHEMA = (

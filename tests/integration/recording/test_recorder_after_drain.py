@@ -27,6 +27,8 @@ from harness.video_measurements import NATIVE
 from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.cli.record import node_tls_contexts
 from palaver.client import Client, ConnectionLost, RoomRecorder, TestTone, connect
+from palaver.features.recording.feature import Recordings
+from palaver.features.recording.state import RecordingState
 from palaver.protocol.close_codes import CloseCode
 from palaver.rooms.room import make_recording_id
 from palaver.signaling.administration import OPERATOR
@@ -196,7 +198,7 @@ async def test_recorder_finishes_its_files_when_its_rejoin_is_refused(tmp_path: 
     async with running_node() as node, connect(node.url, node.token("alice")) as alice:
         await alice.join("r", call="node")
         sessions = node.node.plane.sessions
-        sessions.rooms["r"].recording.request(recording)
+        sessions.rooms["r"].part(RecordingState).request(recording)
         if not is_end_recorded:  # as at a node of an earlier release
             sessions.record_end = lambda session, code, text: None
         client = connect(node.url, node.token(recording, "r", hidden=True, recorder=True), decode=False)
@@ -206,7 +208,7 @@ async def test_recorder_finishes_its_files_when_its_rejoin_is_refused(tmp_path: 
             (session,) = sessions.index.sessions_covered_by(recording)
             socket, session.sink = session.sink, None  # the recorder misses the stop
             assert socket is not None
-            node.node.plane.recordings.stop(sessions.rooms["r"], OPERATOR)
+            node.node.plane.sessions.features.get(Recordings).controller.stop(sessions.rooms["r"], OPERATOR)
             socket.close(CloseCode.STATE_GAP, "the room continues on another node: resume")
     index = json.loads((tmp_path / "recording.json").read_text())
     assert ("stopped" if is_end_recorded else "the recording has ended") in index["ended"]

@@ -37,12 +37,12 @@ from harness.raw_client import RawClient, connected_client
 from harness.settings import KEY_ID, SECRET
 from harness.tls import certificate, probe, trusting_anybody
 from harness.waiting import TIMEOUT_SECONDS, poll_until, wait_until
+from palaver.auth.tokens import mint
 from palaver.cli.local_node import find_node
 from palaver.cli.workers import reserve_port
 from palaver.client import Client, ConnectionLost, RequestRefused, connect
 from palaver.cluster import Authority, IdentityStore
 from palaver.settings.workers import auto_workers
-from palaver.signaling.tokens import mint
 
 pytestmark = [pytest.mark.timeout(180)]
 

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from palaver.auth.tokens import CACHED_TOKENS
 from palaver.bench.plan import TICKET, WORD, Message, Plan
 from palaver.bench.plan_builder import JOIN_TOKENS, MAX_CONNECTIONS_PER_ADDRESS, NodeUnderTest, build_plan
 from palaver.bench.sample_sdp import LINES, candidate, offer
 from palaver.bench.scenario import load_preset, parse_scenario, with_options
 from palaver.bench.target import TargetError, parse_target
-from palaver.signaling.tokens import CACHED_TOKENS
 
 TARGET = NodeUnderTest("127.0.0.1", 7880, "localhost:7880", "/v1")
 

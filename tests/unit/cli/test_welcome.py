@@ -10,10 +10,10 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from msgspec.structs import replace
 
+from palaver.auth.tokens import TokenVerifier
 from palaver.cli.dev import add_short_links, information_text, node_information, own_command
 from palaver.http.side_port import ShortLinks
 from palaver.settings import AuthSettings, HttpSettings, NodeSettings, Settings
-from palaver.signaling.tokens import TokenVerifier
 
 SETTINGS = Settings(node=NodeSettings(state_dir="/state"), auth=AuthSettings(keys={"devkey": "s" * 32}))
 

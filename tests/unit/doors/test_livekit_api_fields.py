@@ -17,6 +17,7 @@ from livekit.protocol import agent_dispatch, egress, ingress, models, room, rtc,
 from harness.node import running_node
 from harness.settings import KEY_ID, SECRET
 from harness.webhook_cluster import WebhookCluster
+from palaver.auth.tokens import BaseJwtPayload, VideoGrants
 from palaver.doors.livekit.agent_worker import UNSUPPORTED_OPTIONS
 from palaver.doors.livekit.participant import SIMULATED_LEAVES
 from palaver.doors.livekit.request_fields import REQUEST_FIELDS, unsupported_fields
@@ -29,7 +30,6 @@ from palaver.rooms.rights import AgentDispatchClaim, RoomConfigClaim
 from palaver.rooms.rule_values import PreparedRoomSettings, RoomOptions, setting_values
 from palaver.server import make_token
 from palaver.signaling.administration import OPERATOR
-from palaver.signaling.tokens import BaseJwtPayload, VideoGrants
 
 DOCS = Path(__file__).parents[3] / "docs"
 GUIDE = (DOCS / "coming-from-livekit.md").read_text("utf-8")
@@ -133,7 +133,7 @@ def collect_webhooks() -> list[webhook.WebhookEvent]:
     cluster.enter_at("a", "recorder", recorder=True)
     opened = plane.sessions.rooms["room"]
     opened.rules.start_with(PreparedRoomSettings(empty_seconds=7, wait_seconds=70), 0)
-    opened.rules.decide(setting_values({"lk.metadata": "roses"}, RoomOptions(max_peers=9)), "", "")
+    opened.decide(setting_values({"lk.metadata": "roses"}, RoomOptions(max_peers=9)), "", "")
     client = cluster.connect_at("a")
     claims = {"iat": 1_700_000_000, "nbf": 0, "exp": 1_700_003_600, "attributes": {LIVEKIT_INGRESS: "IN_1"}}
     token = make_token(KEY_ID, SECRET, "stage", "room", kind="ingress", metadata="{}", **claims)

@@ -13,7 +13,7 @@ HELLO = DataPacket(user=UserPacket(payload=b"hello"))
 
 
 def add_viewer(packets: Packets, identity: str) -> Client:
-    packets.room.rules.decide({("option", "", "listedPeers"): 1}, "", by=None)
+    packets.room.decide({("option", "", "listedPeers"): 1}, "", by=None)
     viewer = packets.join(identity)
     packets.open(viewer)
     packets.stage.advance(1)

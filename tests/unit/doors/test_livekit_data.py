@@ -36,8 +36,9 @@ from palaver.doors.livekit.agent_sessions import (
 from palaver.doors.livekit.data_packets import LOSSY, RELIABLE, data_of, payload_of
 from palaver.doors.livekit.data_track_router import DATA_TRACK_LABEL, consumer_id, new_data_track_id
 from palaver.doors.livekit.twirp import TwirpError
+from palaver.features.agents import jobs
+from palaver.features.agents.feature import Agents
 from palaver.protocol.joins import JoinGrants
-from palaver.rooms import jobs
 
 
 @pytest.fixture
@@ -111,7 +112,7 @@ def session_packets(message: AgentSessionMessage) -> list[DataPacket]:
 def test_only_moderators_exchange_livekit_agent_session_messages_with_agents(packets: Packets) -> None:
     stage = packets.stage
     room = stage.plane.sessions.rooms["room"]
-    job = stage.plane.sessions.jobs.request(room, "helper")
+    job = stage.plane.sessions.features.get(Agents).request(room, "helper")
     agent = stage.enter_with(job.id, agent=True, job=1 << 50)
     packets.open(agent)
     message = ChatMessage(role=ASSISTANT, content=[ChatMessage.ChatContent(text="Hello!")])
@@ -134,7 +135,7 @@ def test_only_moderators_exchange_livekit_agent_session_messages_with_agents(pac
 
 def test_livekit_packets_of_a_replacement_agent_continue_its_predecessors_sequence_numbers(packets: Packets) -> None:
     stage = packets.stage
-    job = stage.plane.sessions.jobs.request(stage.plane.sessions.rooms["room"], "helper")
+    job = stage.plane.sessions.features.get(Agents).request(stage.plane.sessions.rooms["room"], "helper")
     for number in (1, 2):
         agent = stage.enter_with(job.id, agent=True, job=(1 << 50) + number)
         packets.open(agent)
@@ -162,7 +163,7 @@ def test_livekit_packet_payload_round_trips_through_the_data_of_a_room_message(p
 
 def enter_agent(packets: Packets) -> tuple[Client, jobs.Job]:
     stage = packets.stage
-    job = stage.plane.sessions.jobs.request(stage.plane.sessions.rooms["room"], "helper")
+    job = stage.plane.sessions.features.get(Agents).request(stage.plane.sessions.rooms["room"], "helper")
     agent = stage.enter_with(job.id, agent=True, job=1 << 50)
     packets.open(agent)
     return agent, job

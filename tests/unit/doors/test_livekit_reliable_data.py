@@ -10,7 +10,7 @@ from harness.plane import Client
 from palaver.doors.livekit import reliable_data
 from palaver.doors.livekit.data_packets import LOSSY
 from palaver.doors.livekit.reliable_data import HISTORY_SECONDS, MAX_BACKLOG_BYTES, MAX_BACKLOG_SECONDS, RELIABLE
-from palaver.rooms.participant import SfuTransportId
+from palaver.rooms.tracks import SfuTransportId
 
 LARGE = 60_000
 
@@ -52,7 +52,7 @@ async def test_new_livekit_client_gets_buffered_reliable_data_when_its_data_chan
 
 
 def test_new_livekit_client_in_the_unlisted_audience_gets_buffered_broadcast_data(packets: Packets) -> None:
-    packets.room.rules.decide({("option", "", "listedPeers"): 3}, "", by=None)
+    packets.room.decide({("option", "", "listedPeers"): 3}, "", by=None)
     nora = packets.join("nora")
     assert packets.room.participants[nora.peer].is_unlisted
     say(packets, packets.alice, 1)

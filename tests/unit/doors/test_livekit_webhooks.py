@@ -109,7 +109,7 @@ def test_livekit_webhook_tells_a_deleted_room_from_an_idle_one() -> None:
     cluster.enter_at("a", "alice").call("leave")
     cluster.advance(cluster.settings.rooms.empty_seconds + 1)
     cluster.enter_at("a", "alice")
-    plane.sessions.rooms["room"].rules.decide({("option", "", "maxPeers"): 2**40}, "", by=None)  # too large for LiveKit
+    plane.sessions.rooms["room"].decide({("option", "", "maxPeers"): 2**40}, "", by=None)  # too large for LiveKit
     plane.administration.close_room(plane.sessions.rooms["room"], OPERATOR)
     cluster.advance(0.1)
     reasons = [RoomEndReason.Name(webhook.room_end_reason) for webhook in cluster.webhooks_at("a", "room_finished")]

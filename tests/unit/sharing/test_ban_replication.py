@@ -12,10 +12,10 @@ from harness.plane import Refusal
 from palaver.ledger import MemoryBanStorage
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
+from palaver.records.bans import BanRecord
 from palaver.sharing import wire
 from palaver.sharing.records import SYNC_SECONDS
 from palaver.signaling.administration import OPERATOR, ModerationService
-from palaver.signaling.bans import BanRecord
 
 NODES = "abcde"
 

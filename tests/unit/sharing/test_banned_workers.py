@@ -6,6 +6,7 @@ import pytest
 
 from harness.agents import Office
 from harness.plane import Refusal
+from palaver.features.agents.jobs import jobs_of
 from palaver.protocol.methods.room_admin import KickUser
 from palaver.signaling.administration import OPERATOR
 
@@ -33,4 +34,4 @@ def test_agents_of_a_banned_worker_leave_and_another_worker_continues_their_jobs
     with pytest.raises(Refusal, match=r"banned|revoked"):
         office.connect_at("a").join(token=renewed)
     office.run(1.0)
-    assert (office.active(job), room.jobs[job].failures) == ([spare], 0)
+    assert (office.active(job), jobs_of(room)[job].failures) == ([spare], 0)

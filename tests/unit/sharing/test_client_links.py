@@ -8,9 +8,9 @@ from harness.nodes import Cluster
 from harness.plane import SDP
 from palaver.native import ClientProxy, ClientTrafficLink, HeartbeatReplyCache, HeartbeatReplyContext, Outbox, Outboxes
 from palaver.protocol.codec import BINARY, TEXT, data_frame
-from palaver.rooms.replica import event_records
 from palaver.sharing import wire
 from palaver.sharing.clients.resume_point import ResumePoint
+from palaver.sharing.replica.snapshot import event_records
 
 CLIENTS = [0, 127, 128, 255, 256, 65_535, 65_536, 2**32 - 1, 2**32]
 REQUEST = b'{"jsonrpc":"2.0","id":7,"method":"sdpOffer","params":{}}'

@@ -9,10 +9,10 @@ import pytest
 from harness.nodes import Cluster, ClusterClient
 from harness.plane import SDP, Refusal
 from harness.settings import KEY_ID, SECRET
+from palaver.auth.keys import load_keys
+from palaver.auth.tokens import mint
 from palaver.settings import AuthSettings
 from palaver.signaling.handlers.auth import NODES_DIFFER
-from palaver.signaling.keys import load_keys
-from palaver.signaling.tokens import mint
 
 HOUR = 3600.0
 

@@ -25,7 +25,8 @@ from harness.voting import (
     stop_orderly,
     voters,
 )
-from palaver.rooms.reservations import MAX_HOLD_SECONDS, REMEMBER_SECONDS, LeaseRequest
+from palaver.features.leases.handler import Leases
+from palaver.features.leases.reservations import MAX_HOLD_SECONDS, REMEMBER_SECONDS, LeaseRequest
 from palaver.sharing import wire
 from palaver.sharing.router import RoomRouter
 from palaver.sharing.voting.elections import REMOVAL_SECONDS
@@ -285,7 +286,10 @@ def test_the_log_stays_short_and_a_new_voter_gets_the_leases_from_its_snapshot()
     cluster.kill("b")
     cluster.start("b")
     cluster.advance(NOTICE_SECONDS)
-    assert [copy.seconds for copy in cluster.nodes["b"].plane.reservations.describe("room", "wheel")] == [6.0]
+    assert [
+        copy.seconds
+        for copy in cluster.nodes["b"].plane.sessions.features.get(Leases).reservations.describe("room", "wheel")
+    ] == [6.0]
 
 
 def test_voters_are_silent_without_leases_and_write_nothing_for_renewals(monkeypatch: pytest.MonkeyPatch) -> None:

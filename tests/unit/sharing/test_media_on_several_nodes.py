@@ -16,11 +16,12 @@ from harness.simulated_media import SimulatedMediaNode
 from harness.takeover import drain
 from palaver.admin.views import participant_view, room_view
 from palaver.links.port import SILENCE_SECONDS
-from palaver.rooms.participant import BACKUP_SUFFIX, SfuTransportId
-from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.rooms.room import Room
+from palaver.rooms.tracks import BACKUP_SUFFIX, SfuTransportId
 from palaver.sharing.media.hosted_media import OWNERLESS_SECONDS
 from palaver.sharing.media.media_placement import LARGE_ROOM_PARTICIPANTS
+from palaver.sharing.replica.continuation import merge_copy
+from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 from palaver.signaling.media import UNREACHABLE_SECONDS
 
 LOCATIONS = {"eu": ("eu", ""), "us": ("us", ""), "asia": ("asia", ""), "owner": ("hub", "1"), "successor": ("hub", "2")}
@@ -201,7 +202,7 @@ def test_whip_encoder_that_two_owners_have_served_keeps_its_connection_in_the_me
     stale = msgspec.msgpack.decode(msgspec.msgpack.encode(take_snapshot(meeting.room)), type=Snapshot)
     encoder = [record for record in stale.participants if record.media_session]
     # The delay of the snapshot makes the same time of joining look later.
-    meeting.cluster.nodes[meeting.cluster.owner()].plane.merge_rooms(replace(stale, participants=encoder), 0.01)
+    merge_copy(meeting.cluster.nodes[meeting.cluster.owner()].plane, replace(stale, participants=encoder), 0.01)
     transports = meeting.room.participants[meeting.dave.peer].transports.values()
     assert {transport.state for transport in transports} == {"connected"}
 

@@ -10,9 +10,10 @@ import pytest
 from harness.nodes import Cluster, ClusterClient
 from harness.plane import Refusal, Stage
 from harness.settings import node_settings
+from palaver.features.leases.table import held_leases
 from palaver.protocol.methods.conversation import SendMessageResult
-from palaver.rooms import replica
 from palaver.rooms.participant import MAX_REPLIES, ReplyCache
+from palaver.sharing.replica import snapshot as replica
 
 CUT_SECONDS = 3.0
 
@@ -603,7 +604,7 @@ def test_copy_without_a_majority_revives_no_lease_after_the_majority_has_restart
     cluster.advance(0.6)  # less than a disconnected holder keeps its leases
     (reopened,) = (node.plane.sessions.rooms[room] for node in cluster.nodes.values() if node.plane.sessions.rooms)
     assert holder.peer in reopened.participants
-    assert reopened.leases.held == {}
+    assert held_leases(reopened) == {}
 
 
 def test_partition_merge_sends_retained_messages_before_the_newer_ones_of_the_log() -> None:

@@ -114,7 +114,7 @@ def test_client_is_unaffected_by_the_failure_of_the_owner_node_of_a_room_that_re
         cluster.enter_at("a", "owner", room, role="owner")
     a, b, c = cluster.nodes.values()
     locked = next(room for room in b.plane.sessions.rooms if a.router.replicas.get(room))
-    b.plane.sessions.rooms[locked].rules.decide({LOCK: RoomLock("closed")}, "", by=None)
+    b.plane.sessions.rooms[locked].decide({LOCK: RoomLock("closed")}, "", by=None)
     room = next(iter(c.plane.sessions.rooms))
     client = cluster.connect_at("a")
     with pytest.raises(Refusal, match="room_locked"):

@@ -14,10 +14,10 @@ from harness.old_records import deletions, fill_tables, session_ends
 from harness.plane import Stage
 from harness.settings import node_settings
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
+from palaver.records.record_kinds import DAY, LIFTED_BAN_KIND, SESSION_ENDS_KIND
+from palaver.records.replicated_store import SWEEP_SECONDS, VersionedEntry
 from palaver.sharing.records import STAND_IN_SECONDS, SYNC_SECONDS
 from palaver.signaling.administration import OPERATOR
-from palaver.signaling.record_kinds import DAY, LIFTED_BAN_KIND, SESSION_ENDS_KIND
-from palaver.signaling.replicated_store import SWEEP_SECONDS, VersionedEntry
 
 LIMIT = 5
 SMALL = node_settings(limits={"prepared": LIMIT, "rulings": LIMIT, "rulings_per_room": LIMIT})

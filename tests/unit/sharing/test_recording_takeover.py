@@ -11,6 +11,8 @@ import pytest
 
 from harness.nodes import Cluster, ClusterClient
 from harness.takeover import drain
+from palaver.features.recording.feature import Recordings
+from palaver.features.recording.state import RecordingState, recorders_of, requested_id
 from palaver.recording.capacity import NodeUsage
 from palaver.recording.recorders import RecorderManager
 from palaver.rooms.room import Room
@@ -27,7 +29,7 @@ class RecordedCall:
         self.cluster = cluster
         self.first_owner = next(name for name, node in cluster.nodes.items() if node.router.ownership.is_first("room"))
         self.alice = cluster.enter_at(self.first_owner, "alice")
-        cluster.nodes[self.first_owner].plane.sessions.index.record(self.room, RECORDING)
+        self.room.part(RecordingState).request(RECORDING)
         self.recorder = cluster.enter_at(self.first_owner, RECORDING, hidden=True, recorder=True)
         cluster.advance(0.1)
 
@@ -43,7 +45,7 @@ class RecordedCall:
 
     def stop_recording(self) -> None:
         plane = self.cluster.nodes[self.cluster.owner()].plane
-        assert plane.recordings.stop(self.room, OPERATOR)
+        assert plane.sessions.features.get(Recordings).controller.stop(self.room, OPERATOR)
         plane.sessions.deliver_all()
 
 
@@ -76,10 +78,10 @@ def test_recording_continues_when_the_room_owner_stalls_right_after_a_planned_cl
     cluster.stop(frozen)
     cluster.advance(3.0)
     alice = call.resume_alice(cluster.others()[0])
-    assert call.room.recorders
+    assert recorders_of(call.room)
     cluster.resume(frozen)
     cluster.advance(3.0)
-    assert (call.room.recording.requested_id, bool(call.room.recorders)) == (RECORDING, True)
+    assert (requested_id(call.room), bool(recorders_of(call.room))) == (RECORDING, True)
     assert alice.take("recordingEnded", "recordingStarted") == []
 
 
@@ -107,7 +109,7 @@ def test_recording_stopped_while_the_former_room_owner_was_stalled_is_not_restar
     cluster.resume(call.first_owner)
     cluster.advance(3.0)
     assert (cluster.owner() == call.first_owner) is is_vacant
-    assert (call.room.recording.requested_id, call.room.recorders) == ("", set())
+    assert (requested_id(call.room), recorders_of(call.room)) == ("", set())
 
 
 def test_room_owner_waking_from_a_stall_ends_no_recording_before_it_learns_the_current_owner(
@@ -126,7 +128,7 @@ def test_room_owner_waking_from_a_stall_ends_no_recording_before_it_learns_the_c
     cluster.advance(3.0)
     cluster.enter_at(cluster.owner(), RECORDING, hidden=True, recorder=True)
     manager._update_recorders()  # the node's timer fires before it reads from its links
-    assert stale_room.recording.requested_id == RECORDING
+    assert requested_id(stale_room) == RECORDING
     cluster.resume(call.first_owner)
     cluster.advance(3.0)
     assert call.alice.take("recordingEnded") == []
@@ -146,8 +148,11 @@ def test_recording_that_moves_to_a_node_without_capacity_waits_and_reports_its_p
     manager.usage = NodeUsage(available_bytes=0)
     for _ in range(3):
         manager._update_recorders()
-    assert call.room.recording.requested_id == RECORDING
-    assert call.room.recording.problem == "the recording waits, because the node has no memory for another recorder"
+    assert requested_id(call.room) == RECORDING
+    assert (
+        call.room.part(RecordingState).problem
+        == "the recording waits, because the node has no memory for another recorder"
+    )
 
 
 def test_recorder_of_an_earlier_recording_does_not_set_the_end_reason(cluster: Cluster, call: RecordedCall) -> None:

@@ -6,9 +6,9 @@ import pytest
 
 from harness.ledger import run_now
 from harness.nodes import Cluster
+from palaver.records.record_kinds import KINDS
+from palaver.records.replicated_store import ReplicatedEntryStore
 from palaver.sharing import wire
-from palaver.signaling.record_kinds import KINDS
-from palaver.signaling.replicated_store import ReplicatedEntryStore
 
 NODES = "abcde"
 

@@ -15,8 +15,9 @@ from harness.simulated_calls import SimulatedMeeting, node_of
 from harness.simulated_media import SimulatedMediaNode
 from harness.takeover import drain
 from palaver.links.port import NodeIncarnation
-from palaver.rooms.participant import Participant, SfuTransportId
+from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
+from palaver.rooms.tracks import SfuTransportId
 from palaver.sharing import wire
 from palaver.sharing.media.hosted_media import BUSY_NEGOTIATIONS, BUSY_SECONDS, OWNERLESS_SECONDS
 from palaver.sharing.media.media_nodes import REMOVAL_DELAY_AFTER_STALL_SECONDS

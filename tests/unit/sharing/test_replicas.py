@@ -14,9 +14,9 @@ from harness.settings import node_settings
 from harness.takeover import Takeover
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.methods.table import METHODS
-from palaver.rooms import replica
 from palaver.sharing import wire
 from palaver.sharing.local_rooms import REPLICATION_DELAY_SECONDS
+from palaver.sharing.replica import snapshot as replica
 from palaver.sharing.replica.replica_store import ReplicaStore
 
 ROOMS = [f"room {number}" for number in range(12)]

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from harness.nodes import Cluster
-from palaver.rooms.replica import room_record
 from palaver.rooms.rights import RoleAssignment
 from palaver.rooms.rule_values import LOCK, RoomLock, Values
 from palaver.rooms.rules.room_rules import KEPT_DELETED_KEYS
 from palaver.sharing import wire
 from palaver.sharing.replica.replica_store import Replica
+from palaver.sharing.replica.snapshot import room_record
 
 NAMES = [f"name{number}" for number in range(2 * KEPT_DELETED_KEYS)]
 HISTORIES: dict[str, Values] = {
@@ -37,7 +37,7 @@ def test_one_attribute_costs_the_same_whatever_other_rules_a_room_has(
     otto = cluster.enter_at("a", "otto", role="owner")
     otto.call("updateRoom", attributes={"first": "x"})
     in_new_room, room = sizes[-1], cluster.nodes[cluster.owner()].plane.sessions.rooms["room"]
-    room.rules.decide(HISTORIES[history], "otto", "")
+    room.decide(HISTORIES[history], "otto", "")
     cluster.advance(1)
     otto.call("updateRoom", attributes={"later": "x"})
     assert sizes[-1] <= 1.1 * in_new_room

@@ -11,11 +11,11 @@ from harness.nodes import Cluster
 from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
 from palaver.protocol import events
+from palaver.records.record_kinds import DAY
+from palaver.records.replicated_store import MAX_EXCESS_ENTRIES, SWEEP_SECONDS
 from palaver.signaling.administration import OPERATOR
 from palaver.signaling.moves import FOLLOW_SECONDS
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.record_kinds import DAY
-from palaver.signaling.replicated_store import MAX_EXCESS_ENTRIES, SWEEP_SECONDS
 
 MOVE = events.YouMoved("operator", "shed", 1, "token")
 PAST_GRACE_SECONDS = 60.0

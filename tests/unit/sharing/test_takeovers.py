@@ -10,6 +10,7 @@ from harness.nodes import ClusterClient, DelayedCluster, MediaCluster
 from harness.plane import SDP, Refusal
 from harness.relay_scenario import count_native_messages
 from harness.takeover import FAULTS, KNOWN, Takeover, drain
+from palaver.features.livekit_data.feature import DataClients
 from palaver.protocol.methods.media_control import MuteTarget
 from palaver.rooms.rule_values import LOCK, RoomLock
 from palaver.signaling.administration import OPERATOR, mute_as
@@ -250,7 +251,7 @@ def test_moderation_request_racing_a_room_takeover_succeeds_and_is_announced_onc
     takeover = Takeover(fault, DelayedCluster("a", "b", "c", "d"))
     moderator, guest, witness = takeover.away
     takeover.promote(moderator)
-    takeover.room.rules.decide({LOCK: RoomLock("closed")}, "", by="")
+    takeover.room.decide({LOCK: RoomLock("closed")}, "", by="")
     takeover.cluster.advance(0.1)
     witness.take()
     if method == "kickUser":
@@ -324,7 +325,7 @@ def test_transport_on_a_media_node_lost_with_the_owner_is_reported_as_failed() -
 
 def enter_as_livekit_client(takeover: Takeover, node: str) -> ClusterClient:
     client = takeover.enter(node, "lena")
-    takeover.room.expect_data_channel(takeover.room.participants[client.peer])
+    takeover.room.part(DataClients).expect(takeover.room.participants[client.peer])
     takeover.cluster.advance(0.1)
     return client
 

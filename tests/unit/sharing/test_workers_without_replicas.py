@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from harness.nodes import Cluster, Node
+from palaver.features.leases.table import held_leases
 from palaver.protocol.close_codes import CloseCode
 
 
@@ -55,7 +56,7 @@ def test_room_of_a_stalled_worker_is_merged_with_its_replacement_and_fencing_num
     cluster.resume(stalled)
     cluster.advance(3.0)
     room = cluster.nodes[cluster.owner()].plane.sessions.rooms["room"]
-    assert (len(room.participants), room.leases.held["floor"].peer) == (2, bob.peer)
+    assert (len(room.participants), held_leases(room)["floor"].peer) == (2, bob.peer)
 
 
 def test_forwarded_client_is_disconnected_if_its_room_is_lost_with_a_worker() -> None:

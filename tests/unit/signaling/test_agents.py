@@ -9,8 +9,9 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage
 from harness.settings import KEY_ID, SECRET, node_settings
+from palaver.features.agents.feature import Agents
+from palaver.features.agents.jobs import MAX_MESSAGE_BYTES, PARTICIPANT_AGENT, PUBLISHER_AGENT, ROOM_AGENT, Job, jobs_of
 from palaver.node.agents import AgentDispatcher
-from palaver.rooms.jobs import MAX_MESSAGE_BYTES, PARTICIPANT_AGENT, PUBLISHER_AGENT, ROOM_AGENT, Job
 from palaver.rooms.rule_values import PreparedRoomSettings
 from palaver.server import make_token
 from palaver.settings import LiveSettings, Settings
@@ -37,7 +38,7 @@ class Office(Stage):
         return self.plane.sessions.rooms["room"]
 
     def request(self, **options: Any) -> Job:
-        return self.plane.sessions.jobs.request(self.room, "helper", **options)
+        return self.plane.sessions.features.get(Agents).request(self.room, "helper", **options)
 
     def worker(self, name: str, agent: str = "helper") -> Client:
         worker = self.connect()
@@ -160,7 +161,7 @@ def test_agent_job_ends_when_its_agent_or_the_last_human_participant_leaves(offi
     ann = office.worker("ann")
     office.run(0.1)
     office.accept(ann).call("leave")
-    assert office.room.jobs == {}
+    assert jobs_of(office.room) == {}
     with pytest.raises(Refusal, match="not_found"):
         office.connect().join(token=office.token(job.id, agent=True, job=1 << 50))
     office.request()
@@ -187,7 +188,7 @@ def test_agent_job_without_restart_ends_when_its_agent_disconnects(office: Offic
     office.run(0.1)
     office.accept(ann).lose()
     office.run(0.5)
-    assert office.room.jobs == {}
+    assert jobs_of(office.room) == {}
     assert office.caller.take("peerLeft")
 
 
@@ -235,7 +236,7 @@ def test_failure_count_of_an_agent_job_resets_after_the_agent_has_run_for_health
 def test_chat_message_that_crashes_three_agent_workers_fails_only_the_job_of_its_room(office: Office) -> None:
     office.enter("bob", room="other")
     sessions = office.plane.sessions
-    poisoned, bystander = office.request(), sessions.jobs.request(sessions.rooms["other"], "helper")
+    poisoned, bystander = office.request(), sessions.features.get(Agents).request(sessions.rooms["other"], "helper")
     for number in range(3):
         worker, offers = office.worker(f"worker-{number}"), {}
         while len(offers) < 2:
@@ -309,7 +310,7 @@ def test_agent_job_ends_when_only_avatars_and_hidden_participants_remain_in_the_
     assert (agent.is_open, avatar.is_open, supervisor.is_open) == (False, False, True)
     office.request()
     office.run(office.settings.agents.wait_seconds + 1.0)
-    assert office.room.jobs == {}
+    assert jobs_of(office.room) == {}
 
 
 @pytest.mark.parametrize("source", ["setting", "room"])
@@ -333,7 +334,7 @@ def test_caller_returning_within_the_grace_period_keeps_the_same_agent(source: s
 
 def test_an_agent_alone_does_not_keep_a_room_open(office: Office) -> None:
     room = office.plane.prepared.open("later", PreparedRoomSettings(), 5.0)
-    office.plane.sessions.jobs.request(room, "helper")
+    office.plane.sessions.features.get(Agents).request(room, "helper")
     ann = office.worker("ann")
     office.run(0.1)
     agent = office.accept(ann)
@@ -347,7 +348,7 @@ def test_an_agent_alone_does_not_keep_a_room_open(office: Office) -> None:
 def test_room_opened_for_an_agent_stays_open_for_a_later_participant_after_the_job_ends(office: Office) -> None:
     sessions = office.plane.sessions
     room = office.plane.prepared.open("later", PreparedRoomSettings(empty_seconds=9.0), 5.0)
-    sessions.jobs.end(room, sessions.jobs.request(room, "helper").id, "dismissed")
+    sessions.features.get(Agents).end(room, sessions.features.get(Agents).request(room, "helper").id, "dismissed")
     caller = office.connect()
     caller.join("later", token=office.token("caller"))
     office.run(10.0)
@@ -406,7 +407,7 @@ def test_agent_job_ends_if_its_worker_reports_a_final_state_before_the_agent_joi
     ann = office.worker("ann")
     office.report_progress(ann, office.wait_for_offer(ann), state)
     office.run(1.0)
-    assert office.room.jobs == {}
+    assert jobs_of(office.room) == {}
     assert ann.take("jobOffered") == []
 
 
@@ -436,7 +437,7 @@ def test_agent_job_is_not_ended_by_a_done_report_from_a_worker_that_did_not_get_
     office.run(0.1)
     agent.lose()
     office.run(1.0)
-    assert office.room.jobs == {job.id: job}
+    assert jobs_of(office.room) == {job.id: job}
 
 
 def texts(messages: list[dict[str, Any]]) -> list[Any]:
@@ -492,20 +493,20 @@ def test_join_token_with_a_room_config_starts_only_the_agents_that_the_open_room
     config = {"agents": [{"agentName": "helper"}, {"agentName": "translator"}]}
     token = make_token(KEY_ID, SECRET, "bob", "room", **VALIDITY, roomConfig=config)
     office.connect().join(token=token)
-    assert [job.agent for job in office.room.jobs.values()] == ["helper", "translator"]
+    assert [job.agent for job in jobs_of(office.room).values()] == ["helper", "translator"]
 
 
 def test_join_token_that_asks_for_an_agent_of_a_deployment_is_refused(office: Office) -> None:
     config = {"agents": [{"agentName": "helper", "deployment": "staging"}]}
     with pytest.raises(Refusal, match="deployment is not supported"):
         office.connect().join(token=make_token(KEY_ID, SECRET, "bob", "room", **VALIDITY, roomConfig=config))
-    assert not office.room.jobs
+    assert not jobs_of(office.room)
 
 
 def test_unnamed_livekit_agent_workers_get_a_job_per_room_participant_or_publisher() -> None:
     office = Office(node_settings(doors={"livekit": True}))
     office.run(0.5)
-    assert office.room.jobs == {}, "there are no such workers yet"
+    assert jobs_of(office.room) == {}, "there are no such workers yet"
     workers = [office.worker(agent, agent) for agent in (ROOM_AGENT, PARTICIPANT_AGENT, PUBLISHER_AGENT)]
     office.run(0.1)
     bob = office.enter("bob", room="new")
@@ -517,7 +518,7 @@ def test_unnamed_livekit_agent_workers_get_a_job_per_room_participant_or_publish
     office.run(1.0)
 
     def list_jobs() -> list[tuple[str, str]]:
-        return sorted((job.agent, job.participant) for job in office.plane.sessions.rooms["new"].jobs.values())
+        return sorted((job.agent, job.participant) for job in jobs_of(office.plane.sessions.rooms["new"]).values())
 
     assert list_jobs() == [
         (PARTICIPANT_AGENT, "bob"),

@@ -10,8 +10,8 @@ import pytest
 from harness.nodes import Cluster
 from harness.plane import Client, Refusal, Stage
 from palaver.ledger import SqliteBanStorage
+from palaver.records.bans import BanRecord
 from palaver.signaling.administration import OPERATOR
-from palaver.signaling.bans import BanRecord
 
 
 def watch(stage: Stage, token: str, viewer: str, room: str = "room") -> Client:

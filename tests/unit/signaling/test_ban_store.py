@@ -18,8 +18,8 @@ from harness.settings import node_settings
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.ledger.sqlite import CHANGES_KEPT
 from palaver.protocol.errors import ProtocolError
+from palaver.records.bans import BanRecord, BanStore
 from palaver.settings import LiveSettings
-from palaver.signaling.bans import BanRecord, BanStore
 from palaver.storage.database import LOCKED_SECONDS
 
 NOW = 1_700_000_000.0

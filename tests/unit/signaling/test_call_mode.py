@@ -12,7 +12,7 @@ from harness.nodes import Cluster
 from harness.plane import Client, Stage
 from harness.settings import KEY_ID, SECRET, node_settings
 from harness.slow_media import SlowMedia
-from palaver.signaling.tokens import TokenVerifier
+from palaver.auth.tokens import TokenVerifier
 from palaver.token_issuing import issue_token
 
 

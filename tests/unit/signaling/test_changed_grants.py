@@ -9,9 +9,9 @@ import pytest
 from harness.nodes import Cluster
 from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
+from palaver.auth.tokens import mint_for_room
 from palaver.protocol.joins import JoinGrants
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.tokens import mint_for_room
 
 
 def set_grants(plane: SignalingPlane, client: Client, **grants: Any) -> None:

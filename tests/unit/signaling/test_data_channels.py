@@ -8,8 +8,9 @@ import pytest
 
 from harness.plane import Client, Stage
 from harness.slow_media import QuietMedia
-from palaver.rooms.participant import Participant, SfuTransportId
+from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
+from palaver.rooms.tracks import SfuTransportId
 
 LABEL = "_reliable"
 SENT = tuple[list[str], str, bytes, bool]

@@ -12,16 +12,26 @@ from harness.plane import Stage
 from harness.settings import node_settings
 from harness.slow_media import SlowMedia
 from palaver.admin.room_state import MAX_STATE_BYTES, StateBlock, read_state, write_state
+from palaver.features.recording.feature import Recordings
+from palaver.features.recording.state import requested_id
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinGrants
 from palaver.protocol.methods.conversation import UpdatePeer, UpdateRoom
 from palaver.protocol.methods.media_control import MuteTarget
 from palaver.protocol.methods.room_admin import KickUser, SetRole
 from palaver.rooms.observer import RoomChangeEvent
-from palaver.rooms.replica import NO_STANDINGS, UNUSED_FIELDS, ParticipantRecord, RoomRecord, Snapshot, room_record
 from palaver.rooms.rule_values import PreparedRoomSettings, RoomLock
 from palaver.rooms.rules.kinds import KINDS
 from palaver.rooms.rules.room_rules import KEPT_DELETED_KEYS, KEPT_DELETED_PARTICIPANT_KEYS
+from palaver.sharing.replica.continuation import continue_room, merge_copy
+from palaver.sharing.replica.snapshot import (
+    NO_STANDINGS,
+    UNUSED_FIELDS,
+    ParticipantRecord,
+    RoomRecord,
+    Snapshot,
+    room_record,
+)
 from palaver.signaling.administration import OPERATOR, Principal, mute_as, unmute_as
 from unit.signaling.test_standings import copy_of
 
@@ -40,7 +50,7 @@ class Side:
         if snapshot is None:
             self.client = self.stage.enter("ben")
         else:
-            self.plane.continue_room(snapshot, 0.0)
+            continue_room(self.plane, snapshot, 0.0)
         self.room = self.plane.sessions.rooms["room"]
 
     @property
@@ -53,7 +63,7 @@ class Side:
     def merge(self, *others: Side) -> list[tuple[str, Any, Any]]:
         """Return author, value and kept value of each overruled decision."""
         for snapshot in [copy_of(other.stage) for other in others]:
-            self.plane.merge_rooms(snapshot, 0.0)
+            merge_copy(self.plane, snapshot, 0.0)
         events = [event for event in self.events if event.event == "decision_overruled"]
         return [(event.by.identity, event.details.value, event.details.kept) for event in events]
 
@@ -63,7 +73,7 @@ def mute(side: Side, target: MuteTarget, is_muted: bool, by: Principal) -> None:
 
 
 def record(side: Side, is_recorded: bool, by: Principal) -> None:
-    recordings = side.plane.recordings
+    recordings = side.plane.sessions.features.get(Recordings).controller
     recordings.start(side.room, actor=by) if is_recorded else recordings.stop(side.room, by)
 
 
@@ -86,7 +96,7 @@ CASES: dict[str, tuple[Callable[[Side, Any, Principal], object], Callable[[Side]
         lambda side, value, by: mute(side, MuteTarget(all_except=[], source="camera"), value, by),
         lambda side: side.room.mutes.covers("ben", "camera"), True, False,
     ),
-    "recording": (record, lambda side: bool(side.room.recording.requested_id), True, False),
+    "recording": (record, lambda side: bool(requested_id(side.room)), True, False),
     "option": (
         lambda side, value, by: side.admin.update_room(side.room, UpdateRoom(max_peers=value), by),
         lambda side: side.room.max_peers or 0, 5, 0,
@@ -201,7 +211,7 @@ def test_rules_in_force_outlast_any_number_of_deleted_keys() -> None:
     side.stage.advance(1.0)
     for number in range(KEPT_DELETED_KEYS):
         side.admin.update_room(side.room, UpdateRoom({str(number): None}), ADA)
-        side.room.rules.decide({("state", "", str(number)): ""}, "ada", "")
+        side.room.decide({("state", "", str(number)): ""}, "ada", "")
     assert in_force <= side.room.rules.table.keys()
     assert KEPT_DELETED_KEYS <= len(side.room.rules.table) - len(in_force) <= 1.2 * KEPT_DELETED_KEYS
     assert stale.merge(side.fork()) == []

@@ -12,10 +12,10 @@ from palaver.ledger import MemoryBanStorage
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.types import Role
+from palaver.records.invitations import ALPHABET, ENCODER_SUFFIX, MAX_PER_ROOM, REJOIN_SECONDS
+from palaver.records.record_kinds import DAY
 from palaver.rooms.rights import RANK
 from palaver.signaling.administration import OPERATOR
-from palaver.signaling.invitations import ALPHABET, ENCODER_SUFFIX, MAX_PER_ROOM, REJOIN_SECONDS
-from palaver.signaling.record_kinds import DAY
 
 
 def guest(stage: Stage, invitation: dict[str, Any], own: str, **params: Any) -> Client:

@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from harness.plane import Client, Refusal, Stage, make_plane
+from palaver.features.recording.state import RecordingState
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.joins import JoinAuthorizationRequest, JoinAuthorizationResponse, JoinGrants
 from palaver.signaling.ports import JoinPolicy
@@ -172,7 +173,7 @@ def test_join_authorization_can_grant_publishing_beyond_the_token(stage: Stage, 
 
 def test_recorder_started_by_the_node_skips_join_authorization(stage: Stage, application: Application) -> None:
     join(stage)
-    stage.plane.sessions.rooms["room"].recording.request("monday")
+    stage.plane.sessions.rooms["room"].part(RecordingState).request("monday")
     for identity, questions in ("monday", 1), ("tuesday", 2):
         client = stage.connect(bearer=stage.token(identity, hidden=True, recorder=True))
         client.request("join", room="room")

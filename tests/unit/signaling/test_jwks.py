@@ -14,10 +14,10 @@ from jwt.algorithms import ECAlgorithm, OKPAlgorithm, RSAAlgorithm
 
 from harness.plane import Refusal, Stage
 from harness.slow_media import PendingOffer
+from palaver.auth.keys import MAX_PUBLISHED, published_keys, read_key_set
+from palaver.auth.tokens import TokenVerifier, UnknownKey
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import AuthSettings
-from palaver.signaling.keys import MAX_PUBLISHED, published_keys, read_key_set
-from palaver.signaling.tokens import TokenVerifier, UnknownKey
 
 SECRET = "a secret for tests, of more than 32 bytes"
 NOW = 1_700_000_000.0

@@ -8,8 +8,9 @@ import pytest
 
 from harness.nodes import Cluster
 from harness.plane import Client, Refusal, Stage
-from palaver.rooms.reservations import MAX_HOLD_SECONDS
-from palaver.rooms.room import MAX_LEASES
+from palaver.features.leases.handler import Leases
+from palaver.features.leases.reservations import MAX_HOLD_SECONDS
+from palaver.features.leases.table import MAX_LEASES
 
 
 def shown(client: Client) -> Any:
@@ -161,7 +162,7 @@ def test_the_lease_of_a_holder_who_leaves_is_free_at_once(alice: Client, bob: Cl
 
 
 def test_a_restarted_node_waits_for_the_leases_of_its_previous_process(stage: Stage, alice: Client) -> None:
-    stage.plane.reservations.mark_restarted()
+    stage.plane.sessions.features.get(Leases).reservations.mark_restarted()
     request = alice.request("claim", name="wheel", ttlMs=1000)
     stage.advance(MAX_HOLD_SECONDS - 0.1)
     assert request not in alice.replies

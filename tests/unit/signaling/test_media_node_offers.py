@@ -6,7 +6,7 @@ import pytest
 
 from harness.plane import SDP, Client, Refusal, Stage
 from harness.slow_media import QuietMedia
-from palaver.rooms.participant import SfuTransportId
+from palaver.rooms.tracks import SfuTransportId
 from palaver.signaling.ports import BadSdp, SdpWithConsumerMids
 
 

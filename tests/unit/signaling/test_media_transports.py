@@ -9,7 +9,7 @@ import pytest
 
 from harness.plane import SDP, Client, Refusal, Stage
 from harness.slow_media import PendingOffer, QuietMedia
-from palaver.rooms.participant import SfuTransportId
+from palaver.rooms.tracks import SfuTransportId
 from palaver.settings import LimitSettings
 from palaver.signaling.ports import BadSdp, SdpWithConsumerMids
 

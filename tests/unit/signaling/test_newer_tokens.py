@@ -12,7 +12,8 @@ import pytest
 from harness.plane import Stage
 from harness.settings import KEY_ID, SECRET
 from palaver.protocol.joins import JoinGrants
-from palaver.rooms.replica import Snapshot, take_snapshot
+from palaver.sharing.replica.continuation import continue_room
+from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 
 
 @dataclass
@@ -57,7 +58,7 @@ class Meeting:
         before, self.stage = self.stage, Stage()
         self.stage.now = before.now
         snapshot = msgspec.msgpack.encode(take_snapshot(before.plane.sessions.rooms["room"]))
-        self.stage.plane.continue_room(msgspec.msgpack.decode(snapshot, type=Snapshot), 0.0)
+        continue_room(self.stage.plane, msgspec.msgpack.decode(snapshot, type=Snapshot), 0.0)
 
 
 @pytest.fixture(params=["dated grants", "dated role", "undated grants", "undated role"])

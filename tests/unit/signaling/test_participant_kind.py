@@ -8,6 +8,7 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage
 from harness.settings import KEY_ID, SECRET
+from palaver.features.agents.feature import Agents
 from palaver.protocol.methods.conversation import UpdatePeer
 from palaver.server import make_token
 from palaver.signaling.administration import OPERATOR
@@ -52,7 +53,7 @@ def test_client_may_set_the_participant_kind_attribute_to_the_value_that_its_tok
 
 
 def test_agent_cannot_join_with_another_participant_kind(stage: Stage, alice: Client) -> None:
-    job = stage.plane.sessions.jobs.request(stage.plane.sessions.rooms["room"], "helper")
+    job = stage.plane.sessions.features.get(Agents).request(stage.plane.sessions.rooms["room"], "helper")
     with pytest.raises(Refusal, match="forbidden"):
         stage.connect().join(token=stage.token(job.id, agent=True, job=1), attributes={"lk.kind": "standard"})
 

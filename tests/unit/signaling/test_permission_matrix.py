@@ -16,8 +16,8 @@ from harness.plane import SDP, Refusal, Stage
 from harness.settings import node_settings
 from palaver.protocol.methods.table import METHODS
 from palaver.protocol.types import Role
-from palaver.rooms.replica import take_snapshot
 from palaver.rooms.rights import Grants
+from palaver.sharing.replica.snapshot import take_snapshot
 
 pytestmark = pytest.mark.untimed
 

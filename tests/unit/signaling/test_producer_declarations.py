@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from harness.plane import Client, Refusal, Stage
-from palaver.rooms.replica import Snapshot, take_snapshot
+from palaver.sharing.replica.continuation import continue_room
+from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 
 DECLARED = {"encrypted": True, "codec": "VP9", "backupCodec": "VP8", "metadata": "wide"}
 
@@ -50,7 +51,7 @@ def test_room_snapshot_restores_an_encrypted_producer_from_the_fields_of_release
     (record,) = (producer for participant in snapshot.participants for producer in participant.producers)
     assert record.encrypted_allow == (allow and frozenset(allow))
 
-    successor.plane.continue_room(snapshot, successor.now - stage.now)
+    continue_room(successor.plane, snapshot, successor.now - stage.now)
     (original,), (restored,) = room.media.producers, successor.plane.sessions.rooms[room.id].media.producers
     assert (restored.info, restored.allow) == (original.info, original.allow)
     assert (restored.backup_mid, restored.needs_backup) == ("1", True)

@@ -7,7 +7,8 @@ import pytest
 from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
 from harness.slow_media import SlowMedia
-from palaver.rooms.replica import restore_room, take_snapshot
+from palaver.features.recording.state import requested_id
+from palaver.sharing.replica.snapshot import restore_room, take_snapshot
 
 ENDED = "not_found: the recording has ended"
 
@@ -20,7 +21,7 @@ def stage() -> Stage:
 def start_recording(stage: Stage, moderator: Client, room: str = "room") -> str:
     """Start a recording, and return the identity of its recorder."""
     moderator.call("startRecording")
-    return stage.plane.sessions.rooms[room].recording.requested_id
+    return requested_id(stage.plane.sessions.rooms[room])
 
 
 def join_as_recorder(stage: Stage, identity: str, room: str = "room") -> Client:

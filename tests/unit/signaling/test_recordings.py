@@ -10,11 +10,14 @@ import pytest
 from harness.plane import Client, Refusal, Stage
 from harness.settings import node_settings
 from harness.slow_media import SlowMedia
+from palaver.features.recording.feature import Recordings
+from palaver.features.recording.state import RecordingState, requested_id
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.mixes import Mp4Options
 from palaver.recording.recording_watch import RecordingWatch
 from palaver.rooms.observer import RoomChangeEvent
-from palaver.rooms.replica import restore_room, take_snapshot
+from palaver.sharing.replica.continuation import merge_copy
+from palaver.sharing.replica.snapshot import restore_room, take_snapshot
 
 SETTINGS: Any = {"recording": {"folder": "recordings"}}
 
@@ -34,7 +37,7 @@ def recorder(stage: Any, identity: str = "rec", room: str = "room") -> Client:
 def wanted(stage: Stage, owner: Client) -> str:
     """The identity of the recorder that the node is to send."""
     owner.call("startRecording")
-    return stage.plane.sessions.rooms["room"].recording.requested_id
+    return requested_id(stage.plane.sessions.rooms["room"])
 
 
 def is_recorded(client: Client) -> bool:
@@ -56,7 +59,7 @@ def test_recording_state_is_announced_to_current_and_later_participants(stage: S
 def test_moderator_starts_and_stops_a_recording(stage: Stage, owner: Client, bob: Client) -> None:
     assert owner.call("startRecording") == {"changed": True}
     assert owner.call("startRecording") == {"changed": False}
-    wanted = stage.plane.sessions.rooms["room"].recording.requested_id
+    wanted = requested_id(stage.plane.sessions.rooms["room"])
     assert "-room-" in wanted
     owner.call("lockRoom")
     owner.call("updateRoom", maxPeers=2)
@@ -64,7 +67,7 @@ def test_moderator_starts_and_stops_a_recording(stage: Stage, owner: Client, bob
     assert owner.call("stopRecording") == {"changed": True}
     assert [each["reason"] for each in client.take("youKicked")] == ["stopped"]
     assert bob.take("recordingEnded") == [{"event": "recordingEnded"}]
-    assert stage.plane.sessions.rooms["room"].recording.requested_id == ""
+    assert requested_id(stage.plane.sessions.rooms["room"]) == ""
     assert owner.call("stopRecording") == {"changed": False}
 
 
@@ -73,7 +76,7 @@ def test_recorders_stop_reason_is_announced(stage: Stage, owner: Client, wanted:
     client.call("stopRecording", reason="the disk is full")
     client.call("leave")
     assert owner.take("recordingEnded") == [{"event": "recordingEnded", "reason": "the disk is full"}]
-    assert stage.plane.sessions.rooms["room"].recording.requested_id == ""
+    assert requested_id(stage.plane.sessions.rooms["room"]) == ""
 
 
 def test_lost_recorder_ends_the_recording_but_the_room_still_waits_for_a_new_recorder(
@@ -84,7 +87,7 @@ def test_lost_recorder_ends_the_recording_but_the_room_still_waits_for_a_new_rec
     assert is_recorded(owner)
     stage.advance(30)
     assert owner.take("recordingEnded") == [{"event": "recordingEnded", "reason": "the recorder is lost"}]
-    assert stage.plane.sessions.rooms["room"].recording.requested_id
+    assert requested_id(stage.plane.sessions.rooms["room"])
 
 
 def test_replacing_a_lost_recorder_emits_no_recording_events(stage: Stage, owner: Client, wanted: str) -> None:
@@ -108,10 +111,10 @@ def test_recording_ends_when_a_non_recorder_replaces_the_recorders_session(stage
 
 
 def test_start_recording_is_refused_with_the_reason_if_the_node_cannot_write(stage: Stage) -> None:
-    stage.plane.recordings.unavailable_reason = lambda: "the disk is full"
+    stage.plane.sessions.features.get(Recordings).controller.unavailable_reason = lambda: "the disk is full"
     with pytest.raises(Refusal, match="the node cannot record right now: the disk is full"):
         stage.enter("olivia", role="owner").call("startRecording")
-    assert not stage.plane.sessions.rooms["room"].recording.requested_id
+    assert not requested_id(stage.plane.sessions.rooms["room"])
 
 
 def test_start_recording_is_refused_without_a_folder_or_in_a_p2p_call(stage: Stage) -> None:
@@ -140,11 +143,11 @@ def test_requested_recording_survives_a_room_takeover_and_a_partition_merge(stag
     successor, other_side = Stage(stage.settings), Stage(stage.settings)
     restore_room(take_snapshot(room), successor.plane.sessions, 0.0)
     other_side.enter("bob")
-    other_side.plane.merge_rooms(take_snapshot(room), 0.0)
+    merge_copy(other_side.plane, take_snapshot(room), 0.0)
     for plane in successor.plane, other_side.plane:
-        found = plane.sessions.index.recorded["room"]
+        found = plane.sessions.features.rooms_with[RecordingState]["room"]
         assert found is plane.sessions.rooms["room"]
-        assert found.recording.requested_id == wanted
+        assert requested_id(found) == wanted
 
 
 @pytest.mark.parametrize(("params", "layout"), [({}, "grid"), ({"mix": "speaker"}, "speaker"), ({"mix": "none"}, None)])
@@ -153,7 +156,7 @@ def test_mix_layout_in_start_recording_overrides_the_configured_layout(
 ) -> None:
     stage = Stage(node_settings(recording={"folder": "recordings", "mix": "grid"}), media={"slow": SlowMedia()})
     stage.enter("olivia", role="owner").call("startRecording", **params)
-    mix = stage.plane.sessions.rooms["room"].recording.mix
+    mix = stage.plane.sessions.rooms["room"].part(RecordingState).mix
     assert (mix and mix.layout) == layout
 
 
@@ -166,8 +169,8 @@ def test_start_recording_refuses_mp4_options_that_cannot_take_effect(
 ) -> None:
     room = stage.plane.sessions.rooms["room"]
     with pytest.raises(ProtocolError) as refusal:
-        stage.plane.recordings.start(room, layout, Mp4Options(**options))
-    assert (refusal.value.reason, room.recording.requested_id) == ("invalid_params", "")
+        stage.plane.sessions.features.get(Recordings).controller.start(room, layout, Mp4Options(**options))
+    assert (refusal.value.reason, requested_id(room)) == ("invalid_params", "")
 
 
 @pytest.mark.parametrize(
@@ -187,21 +190,25 @@ def test_start_recording_refuses_a_name_that_its_destination_cannot_take(
     stage.enter("olivia")
     room = stage.plane.sessions.rooms["room"]
     with pytest.raises(ProtocolError, match=cause):
-        stage.plane.recordings.start(room, "grid", Mp4Options(file=file), key=key)
-    assert not room.recording.requested_id
+        stage.plane.sessions.features.get(Recordings).controller.start(room, "grid", Mp4Options(file=file), key=key)
+    assert not requested_id(room)
 
 
 def test_composite_recording_stores_the_error_with_which_its_recorder_stopped(stage: Stage, owner: Client) -> None:
     owner.call("startRecording", mix="grid")
-    mix = stage.plane.sessions.rooms["room"].recording.mix
+    mix = stage.plane.sessions.rooms["room"].part(RecordingState).mix
     assert mix is not None
     recorder(stage, mix.id).call("stopRecording", reason="the disk is full")
     assert mix.error == "the disk is full"
 
 
 def test_recorder_that_starts_slowly_is_not_reported_as_not_answering(stage: Stage, alice: Client) -> None:
-    stage.plane.recordings.start(room := stage.plane.sessions.rooms["room"])
-    watch, recording, wanted = RecordingWatch(stage.plane.sessions, Mock()), room.recording, room.recording.requested_id
+    stage.plane.sessions.features.get(Recordings).controller.start(room := stage.plane.sessions.rooms["room"])
+    watch, recording, wanted = (
+        RecordingWatch(stage.plane.sessions, Mock()),
+        room.part(RecordingState),
+        requested_id(room),
+    )
 
     def problem_after(seconds: float, launched_at: float) -> str:
         watch.check({}, {wanted: launched_at})
@@ -223,12 +230,12 @@ def test_stop_of_a_recording_does_not_announce_that_its_problem_is_over(
     stage: Stage, alice: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sessions = stage.plane.sessions
-    stage.plane.recordings.start(room := sessions.rooms["room"])
+    stage.plane.sessions.features.get(Recordings).controller.start(room := sessions.rooms["room"])
     watch = RecordingWatch(sessions, Mock())
     monkeypatch.setattr(sessions, "observe", observe := Mock())
-    watch.check({room.recording.requested_id: "the node is busy"}, {})
-    room.recording.request("")
+    watch.check({requested_id(room): "the node is busy"}, {})
+    room.part(RecordingState).request("")
     watch.check({}, {})
     events = [call.args[0] for call in observe.call_args_list]
     assert [bool(event.reason) for event in events if event.event == "recording_problem"] == [True]
-    assert room.recording.problem == ""
+    assert room.part(RecordingState).problem == ""

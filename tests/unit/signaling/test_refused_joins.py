@@ -10,7 +10,7 @@ import pytest
 
 from harness.plane import SDP, Client, Refusal, Stage
 from harness.slow_media import SlowMedia
-from palaver.signaling.bans import BanRecord
+from palaver.records.bans import BanRecord
 
 
 def test_token_revoked_after_auth_cannot_join_or_resume(stage: Stage) -> None:

@@ -15,14 +15,14 @@ from harness.settings import node_settings
 from palaver.errors import StartError
 from palaver.ledger import MemoryBanStorage, SqliteBanStorage
 from palaver.protocol.errors import ProtocolError
-from palaver.settings import LiveSettings
-from palaver.signaling.record_kinds import DAY
-from palaver.signaling.replicated_store import (
+from palaver.records.record_kinds import DAY
+from palaver.records.replicated_store import (
     MAX_EXCESS_ENTRIES,
     SWEEP_SECONDS,
     ReplicatedEntryStore,
     VersionedEntry,
 )
+from palaver.settings import LiveSettings
 
 Ledger = MemoryBanStorage | SqliteBanStorage
 

@@ -7,6 +7,8 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage
 from harness.settings import KEY_ID, SECRET
+from palaver.features.agents.feature import Agents
+from palaver.features.agents.jobs import jobs_of
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.prepared import PrepareRoom
@@ -45,7 +47,7 @@ def test_agent_worker_cannot_lock_limit_or_kick_in_the_agent_registry_room(stage
     for method, params in {"lockRoom": {}, "updateRoom": {"maxPeers": 1}, "kickUser": {"peer": second.peer}}.items():
         with pytest.raises(Refusal, match="reserved"):
             first.call(method, **params)
-    assert stage.plane.sessions.rooms[REGISTRY].jobs == {}
+    assert jobs_of(stage.plane.sessions.rooms[REGISTRY]) == {}
 
 
 def test_agent_registry_room_refuses_invitations_prepared_settings_and_jobs(stage: Stage) -> None:
@@ -55,7 +57,7 @@ def test_agent_registry_room_refuses_invitations_prepared_settings_and_jobs(stag
         lambda: plane.administration.invite(REGISTRY, CreateInvitation(), OPERATOR),
         lambda: plane.prepared.prepare(PrepareRoom(id=REGISTRY)),
         lambda: plane.prepared.open(REGISTRY, PreparedRoomSettings(max_peers=1), 60),
-        lambda: plane.sessions.jobs.request(room, "bot"),
+        lambda: plane.sessions.features.get(Agents).request(room, "bot"),
     ):
         with pytest.raises(ProtocolError, match="reserved"):
             change()
@@ -72,7 +74,7 @@ def test_agent_registry_room_ignores_a_lock_and_limits_stored_by_an_earlier_rele
 
 
 def test_tokens_of_agent_workers_and_jobs_are_refused_in_other_rooms(stage: Stage, alice: Client) -> None:
-    job = stage.plane.sessions.jobs.request(stage.plane.sessions.rooms["room"], "bot")
+    job = stage.plane.sessions.features.get(Agents).request(stage.plane.sessions.rooms["room"], "bot")
     for token, rooms in (
         (stage.token(job.id, room="room", agent=True, job=1), [REGISTRY, "other"]),
         (stage.token("worker", room=REGISTRY, agent=True), ["agents:other", "room"]),

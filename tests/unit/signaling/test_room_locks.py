@@ -10,11 +10,11 @@ from harness.nodes import Cluster, ClusterClient
 from harness.plane import Refusal, Stage, make_plane
 from harness.settings import node_settings
 from palaver.ledger import MemoryBanStorage
+from palaver.records.record_kinds import LOCK_KIND
+from palaver.records.rule_store import CHECK_SECONDS, OUTAGE_SECONDS, RENEW_SECONDS
 from palaver.rooms.standings import RETURN_SECONDS
 from palaver.sharing import wire
 from palaver.sharing.roster import SETTLE_TIMEOUT_SECONDS
-from palaver.signaling.record_kinds import LOCK_KIND
-from palaver.signaling.rule_store import CHECK_SECONDS, OUTAGE_SECONDS, RENEW_SECONDS
 from unit.signaling.test_prepared_rooms import change, prepare
 from unit.signaling.test_saved_rooms import assert_locked_out, lock_with
 from unit.signaling.test_slow_disk import SlowStage

@@ -9,7 +9,7 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage
 from harness.settings import KEY_ID, SECRET, node_settings
-from palaver.signaling.tokens import mint
+from palaver.auth.tokens import mint
 
 
 def test_auth_reply_has_identity_grants_and_server_parameters(stage: Stage) -> None:

@@ -17,10 +17,10 @@ from palaver.ledger.writer import LedgerWriter
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.invitation import CreateInvitation
 from palaver.protocol.methods.prepared import ChangeRoomSettings, PrepareRoom
-from palaver.signaling import write_queue
+from palaver.records import write_queue
+from palaver.records.bans import BanRecord
+from palaver.records.write_queue import completed
 from palaver.signaling.administration import OPERATOR
-from palaver.signaling.bans import BanRecord
-from palaver.signaling.write_queue import completed
 
 BAN = {"scope": "room"}
 

@@ -8,10 +8,15 @@ from msgspec.structs import replace
 
 from harness.plane import Stage, make_plane
 from harness.replication_check import ReplicationCheckStage
-from palaver.rooms import replica
-from palaver.rooms.participant import Consumer, Participant, Producer, WebRtcTransport
+from palaver.features.agents.jobs import Heartbeats, RoomJobs
+from palaver.features.leases.table import RoomLeases
+from palaver.features.livekit_data.feature import DataClients
+from palaver.features.recording.state import RecordingState
+from palaver.rooms.participant import Participant
 from palaver.rooms.peer_to_peer import PeerConnection
 from palaver.rooms.session import SignalingSession
+from palaver.rooms.tracks import Consumer, Producer, WebRtcTransport
+from palaver.sharing.replica import snapshot as replica
 
 LEFT_BEHIND = {
     SignalingSession: {
@@ -79,7 +84,7 @@ def test_every_field_of_a_class_in_the_room_snapshot_is_replicated_or_explicitly
 def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> None:
     stage.enter("alice")
     room = stage.plane.sessions.rooms["room"]
-    parts = {"dispatcher", "media", "negotiation", "messages", "recording"}
+    components = {"dispatcher", "media", "negotiation", "messages"}
     whole = {
         "rules",
         "participants",
@@ -89,13 +94,11 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
         "peer_of",
         "producers",
         "timers",
-        "requested_id",
-        "status",
-        "store",
-        "problem",
         "disconnected",
-        "recorders",
-        "data_clients",
+        "uncounted",
+        "message_readers",
+        "parts",
+        "issued_number",
         "subscribers",
         "_participants_at",
         "_sessions",
@@ -109,13 +112,11 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
         "_spare_channels",
         "data_sources",
         "lost_node",  # the next owner evacuates the media nodes that it lacks
-        "_listeners",
         "deliver",
         "faults",
         "departed",
         "has_moved",
         "opened_at",
-        "reports",
         "router",
         "notify",
         "trace_subscribers",
@@ -124,6 +125,7 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
         "work",
         "listed",
         "audience",
+        "_host",
         "_listed_info",
         "_context",
         "_send_lossy",
@@ -131,13 +133,28 @@ def test_every_room_field_is_replicated_or_explicitly_excluded(stage: Stage) -> 
         "_on_change",
         "_pending",
         "_queued_writes",
-        "_replaced",
         "_room",
         "_timers",
-        "_end_reason",
     }
-    known = set(room.__slots__).union(*(vars(getattr(room, part)) for part in parts)) - parts
+    known = set(room.__slots__).union(*(vars(getattr(room, name)) for name in components)) - components
     assert known - set(replica.RoomRecord.__struct_fields__) == whole | of_the_process
+
+
+SAVED_AND_LOCAL = {
+    RecordingState: ({"requested_id", "status", "store", "problem"}, {"reports", "_end_reason", "_replaced"}),
+    RoomJobs: ({"by_id"}, {"_host"}),
+    Heartbeats: (set(), {"by_peer"}),
+    RoomLeases: ({"table"}, {"_host", "_sessions", "_timer"}),
+    DataClients: ({"by_peer"}, {"_feature", "_senders"}),
+}
+
+
+def test_every_field_of_a_part_is_replicated_or_explicitly_excluded(stage: Stage) -> None:
+    stage.enter("alice")
+    room = stage.plane.sessions.rooms["room"]
+    assert stage.plane.sessions.features.feature_of.keys() == SAVED_AND_LOCAL.keys()
+    for kind, (saved, local) in SAVED_AND_LOCAL.items():
+        assert vars(room.part(kind)).keys() == {"room", *saved, *local}
 
 
 def test_successor_node_restored_from_a_room_snapshot_gives_the_same_replies_as_the_owner() -> None:

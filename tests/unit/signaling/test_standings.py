@@ -7,8 +7,9 @@ import pytest
 
 from harness.nodes import Cluster
 from harness.plane import Client, Refusal, Stage
-from palaver.rooms.replica import Snapshot, take_snapshot
 from palaver.rooms.standings import MAX_STANDINGS, RETURN_SECONDS
+from palaver.sharing.replica.continuation import merge_copy
+from palaver.sharing.replica.snapshot import Snapshot, take_snapshot
 from palaver.signaling.administration import OPERATOR
 from unit.signaling.test_changed_grants import set_grants
 from unit.signaling.test_saved_rooms import assert_locked_out, restart
@@ -162,7 +163,7 @@ def test_merge_adopts_the_standings_of_the_other_side(stage: Stage) -> None:
     other = Stage(stage.settings)
     promote_and_lock(other)[1].call("leave")
     stage.enter("bob")
-    stage.plane.merge_rooms(copy_of(other), 0.0)
+    merge_copy(stage.plane, copy_of(other), 0.0)
     assert role_at_join(stage) == "presenter"
 
 
@@ -170,9 +171,9 @@ def test_kick_on_the_other_side_of_a_partition_wins(stage: Stage) -> None:
     _, alice = promote_and_lock(stage, "moderator")
     other = Stage(stage.settings)
     other_host = other.enter("otto", role="owner")
-    other.plane.merge_rooms(copy_of(stage), 0.0)
+    merge_copy(other.plane, copy_of(stage), 0.0)
     other_host.call("kickUser", peer=alice.peer)
     remote = copy_of(other)
     alice.call("leave")
-    stage.plane.merge_rooms(remote, 0.0)
+    merge_copy(stage.plane, remote, 0.0)
     assert_locked_out(stage, "alice")

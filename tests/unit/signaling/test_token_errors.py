@@ -7,9 +7,9 @@ import json
 
 import pytest
 
+from palaver.auth.tokens import TokenVerifier
 from palaver.protocol.errors import ProtocolError
 from palaver.settings import AuthSettings
-from palaver.signaling.tokens import TokenVerifier
 from unit.signaling.test_tokens import NOW, token, verifier
 
 

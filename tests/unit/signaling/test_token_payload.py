@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from palaver.auth.tokens import claims_of, read_payload
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rights import Claims
-from palaver.signaling.tokens import claims_of, read_payload
 from properties.test_codec import values
 
 pytestmark = pytest.mark.untimed

@@ -11,11 +11,13 @@ import pytest
 
 from harness.plane import Client, Refusal, Stage
 from harness.settings import KEY_ID, SECRET, node_settings
+from palaver.auth.tokens import NO_RENEWAL_LIMIT, mint_for_room
+from palaver.features.agents.feature import Agents
+from palaver.features.recording.state import RecordingState
 from palaver.protocol.methods.invitation import CreateInvitation
-from palaver.rooms.replica import restore_room, take_snapshot
+from palaver.records.bans import BanRecord
+from palaver.sharing.replica.snapshot import restore_room, take_snapshot
 from palaver.signaling.administration import OPERATOR
-from palaver.signaling.bans import BanRecord
-from palaver.signaling.tokens import NO_RENEWAL_LIMIT, mint_for_room
 
 pytestmark = pytest.mark.untimed
 
@@ -206,8 +208,8 @@ def dispatch(stage: Stage, holder: str) -> tuple[str, dict[str, object]]:
     """Request a recording or an agent's job, and return the identity and grants of the holder's token."""
     room = stage.plane.sessions.rooms["room"]
     if holder == "agent":
-        return stage.plane.sessions.jobs.request(room, "helper").id, {"agent": True, "job": 1 << 50}
-    room.recording.request("recorder")
+        return stage.plane.sessions.features.get(Agents).request(room, "helper").id, {"agent": True, "job": 1 << 50}
+    room.part(RecordingState).request("recorder")
     return "recorder", {"hidden": True, "recorder": True}
 
 

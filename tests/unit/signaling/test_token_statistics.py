@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from harness.clock import Clock
-from palaver.signaling.tokens import MINUTE, NORMAL_REFUSALS, STATISTICS_MINUTES, TokenStatistics
+from palaver.auth.tokens import MINUTE, NORMAL_REFUSALS, STATISTICS_MINUTES, TokenStatistics
 
 
 @pytest.fixture

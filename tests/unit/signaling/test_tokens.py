@@ -12,12 +12,12 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from jwt.utils import base64url_encode
 
+from palaver.auth.keys import load_keys
+from palaver.auth.tokens import TokenTimeError, TokenVerifier
 from palaver.errors import SettingsError
 from palaver.protocol.errors import ProtocolError
 from palaver.rooms.rights import Grants
 from palaver.settings import AuthSettings
-from palaver.signaling.keys import load_keys
-from palaver.signaling.tokens import TokenTimeError, TokenVerifier
 
 SECRET = "a secret for tests, of more than 32 bytes"
 NOW = 1_700_000_000.0

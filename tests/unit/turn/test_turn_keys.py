@@ -2,9 +2,9 @@
 
 from harness.settings import node_settings
 from palaver.ledger import MemoryBanStorage
+from palaver.records.replicated_store import ReplicatedEntryStore
 from palaver.settings import LiveSettings
 from palaver.sharing.wire import TurnKey
-from palaver.signaling.replicated_store import ReplicatedEntryStore
 from palaver.turn.credentials import MAX_KEYS, TurnCredentials, key_id
 
 NOW, TTL = 1_800_000_000.0, 600.0

@@ -9,9 +9,9 @@ from palaver.admin.operation import Operation, OperationCall
 from palaver.doors.livekit.agent_sessions import list_chat
 from palaver.doors.livekit.room_service import AdminApiClient
 from palaver.doors.livekit.twirp import TwirpError
+from palaver.features.agents.jobs import ChatMessage, find_agent, jobs_of, release_job
 from palaver.protocol.methods.session import EMPTY, Empty
 from palaver.protocol.types import Params, Result
-from palaver.rooms.jobs import ChatMessage, find_agent, release_job
 from palaver.rooms.room import Room
 
 log = logging.getLogger(__name__)
@@ -53,12 +53,12 @@ class AgentSeats:
 
     def _get_chat(self, call: OperationCall) -> ChatHistoryResult:
         room = self._rooms.get(call.path["room"])
-        job = None if room is None else room.jobs.get(call.path["job"])
+        job = None if room is None else jobs_of(room).get(call.path["job"])
         return ChatHistoryResult([] if job is None else list_chat(job))
 
     def _get_seat(self, call: OperationCall) -> SeatResult:
         room = self._rooms.get(call.path["room"])
-        if room is None or (job := room.jobs.get(call.path["job"])) is None:
+        if room is None or (job := jobs_of(room).get(call.path["job"])) is None:
             return SeatResult()
         if job.error:
             return SeatResult(job.number)
@@ -68,7 +68,7 @@ class AgentSeats:
 
     def _release(self, call: OperationCall) -> Empty:
         room = self._rooms.get(call.path["room"])
-        if room is not None and (job := room.jobs.get(call.path["job"])) is not None:
+        if room is not None and (job := jobs_of(room).get(call.path["job"])) is not None:
             release_job(room, job, call.body.number)
         return EMPTY
 

@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError
 from livekit.protocol.agent_pb.agent_session import AS_SPEAKING, ASSISTANT, USER, AgentSessionMessage
 from livekit.protocol.models import DataPacket, DataStream
 
-from palaver.rooms.jobs import ChatMessage, Job, Speech
+from palaver.features.agents.jobs import ChatMessage, Job, Speech, jobs_of, update_job
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 
@@ -88,7 +88,7 @@ class AgentSessions:
 
         If the sender is an agent with a job, store the chat messages in the job, for a replacement agent.
         """
-        job = room.jobs.get(sender.identity)
+        job = jobs_of(room).get(sender.identity)
         if job is not None:
             _follow_speech(room, job, packet)
         streams = self._of_others if job is None else self._of_agents
@@ -135,7 +135,7 @@ def list_chat(job: Job) -> list[ChatMessage]:
 def _follow_speech(room: Room, job: Job, packet: DataPacket) -> None:
     """Update `job.speech` from a packet of the job's agent. The SDK reports a chat message only after its last word."""
     if job.speech is not None and job.speech.number != job.number:
-        room.update_job(job, chat=list_chat(job), speech=None)
+        update_job(room, job, chat=list_chat(job), speech=None)
     header, chunk = packet.stream_header, packet.stream_chunk
     if header.topic == TRANSCRIPT_TOPIC and packet.participant_identity in ("", job.id):
         job.speech = None if header.compression else Speech(job.number, zlib.crc32(header.stream_id.encode()))
@@ -167,9 +167,9 @@ def _store(room: Room, job: Job, report: bytes) -> None:
     # A turn that ends without a message is one that the agent keeps out of its chat.
     has_spoken = event.agent_state_changed.old_state == AS_SPEAKING or (text and message.role == ASSISTANT)
     if has_spoken and job.speech is not None:
-        room.update_job(job, speech=None)
+        update_job(room, job, speech=None)
     if text and message.role in ROLES:
-        room.update_job(job, chat=_limit_length([*job.chat, ChatMessage(ROLES[message.role], text[-MAX_CHAT:])]))
+        update_job(room, job, chat=_limit_length([*job.chat, ChatMessage(ROLES[message.role], text[-MAX_CHAT:])]))
 
 
 def _limit_length(chat: list[ChatMessage]) -> list[ChatMessage]:

@@ -48,19 +48,14 @@ from palaver.doors.livekit.signal_socket import SignalSocket, receive_message
 from palaver.doors.livekit.track import SOURCES
 from palaver.doors.livekit.twirp import TwirpError
 from palaver.doors.requests import SERVER_TOKEN_STATUS, claims_of
+from palaver.features.agents.jobs import PARTICIPANT_AGENT, PUBLISHER_AGENT, REPORT_SECONDS, ROOM_AGENT
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import MAX_ERROR, AgentReportParams, JobOfferStatus
 from palaver.protocol.methods.conversation import UpdatePeer, UpdatePeerResult
 from palaver.protocol.methods.session import Empty, Join
-from palaver.rooms.jobs import (
-    PARTICIPANT_AGENT,
-    PUBLISHER_AGENT,
-    REGISTRY,
-    REPORT_SECONDS,
-    ROOM_AGENT,
-)
+from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import WorkerClaim
 from palaver.signaling.plane import SignalingPlane
 from palaver.signaling.ports import GOING_AWAY

@@ -27,6 +27,8 @@ from palaver.doors.livekit.audience_chat import AudienceChat
 from palaver.doors.livekit.data_track_router import DATA_TRACK_LABEL, DataTrackRouter
 from palaver.doors.livekit.ids import participant_sid, peer_of
 from palaver.doors.livekit.reliable_data import RELIABLE, Packet, ReliableDelivery
+from palaver.features.agents.jobs import jobs_of
+from palaver.features.livekit_data.feature import DataClients, LiveKitData, data_clients
 from palaver.protocol import events
 from palaver.protocol.codec import MAX_NESTING, json_nests_deeper
 from palaver.protocol.events import LossyMessage, Message
@@ -102,11 +104,11 @@ class DataPacketRouter:
         """Internal admin operations that other nodes call at the owner of a room."""
         plane.media_reports.data_handlers |= dict.fromkeys((RELIABLE, LOSSY), self)
         plane.media_reports.data_handlers[DATA_TRACK_LABEL] = DataTrackRouter()
-        plane.sessions.message_listeners.append(self.send)
+        plane.sessions.features.get(LiveKitData).send = self.send
 
     def opened(self, room: Room, participant: Participant, label: str) -> None:
-        if participant.data_client is None:  # the client has not announced the channel when it joined
-            room.expect_data_channel(participant)
+        if participant.peer not in data_clients(room):  # the client has not announced the channel when it joined
+            room.part(DataClients).expect(participant)
         if label == RELIABLE:
             self.delivery.opened(room, participant.peer)
 
@@ -118,7 +120,7 @@ class DataPacketRouter:
             return
         # A known field with another wire type counts as unknown. A client that ignores wire types would read it as the sender.
         packet.DiscardUnknownFields()
-        if label == RELIABLE and not room.accept_sequence(participant, packet.sequence):
+        if label == RELIABLE and not room.part(DataClients).accept_sequence(participant, packet.sequence):
             return
         kind = packet.WhichOneof("value")
         if kind in UNFORWARDED_KINDS or (kind == "transcription" and not _is_agent(participant)):
@@ -141,12 +143,12 @@ class DataPacketRouter:
             log.debug("a data packet exceeds the budget of a room with an audience", extra={"room": room.id})
             return
         else:
-            addressed = room.dispatcher.data_clients
+            addressed = data_clients(room)
         peers = [peer for peer in addressed if peer != participant.peer]
         if self._agent_sessions.read(room, participant, packet) and not participant.is_moderator:
             # AgentSession streams reveal the agent's instructions and can change them, so only moderators get the streams.
             peers = [peer for peer in peers if room.participants[peer].is_moderator]
-        if packet.sequence and (job := room.jobs.get(participant.identity)) is not None:
+        if packet.sequence and (job := jobs_of(room).get(participant.identity)) is not None:
             # Receivers would drop packets as duplicates if they repeated the previous agent's sequence numbers.
             packet.sequence = (packet.sequence + job.attempts * ATTEMPT_STEP) % 2**32
         _name_sender(packet, participant)
@@ -176,11 +178,8 @@ class DataPacketRouter:
             self._is_converting = False
 
     def send(self, room: Room, message: Message, to: Recipients) -> None:
-        """Send an application message from the signaling protocol to LiveKit clients, as a `UserPacket` on their data channels.
-
-        Implements MessageListener.
-        """
-        clients = room.dispatcher.data_clients
+        """Send a message of the signaling protocol to LiveKit clients, as a `UserPacket` on their data channels."""
+        clients = data_clients(room)
         if not clients or self._is_converting:
             return
         addressed = clients if to is None else [to] if isinstance(to, str) else to
@@ -205,10 +204,10 @@ class DataPacketRouter:
         if label == RELIABLE:
             return self._send_reliable(room, peers, Packet(data, sender, packet.sequence))
         without_channel = room.media.send_data(label, peers, data, sender=sender)
-        return [peer for peer in without_channel if peer not in room.dispatcher.data_clients]
+        return [peer for peer in without_channel if peer not in data_clients(room)]
 
     def _send_reliable(self, room: Room, peers: Collection[str], packet: Packet) -> list[str]:
-        sender, clients = room.participants.get(packet.sender), room.dispatcher.data_clients
+        sender, clients = room.participants.get(packet.sender), data_clients(room)
         if sender is not None and room.dispatcher.audience is not None and not clients.keys().isdisjoint(peers):
             self._audience_chat.introduce(room, sender)
             if self._audience_chat.hold(sender, len(packet.data), partial(self._send_held, room, peers, packet)):
@@ -241,7 +240,7 @@ class DataPacketRouter:
 
     def _replay(self, call: OperationCall) -> Empty:
         room, peer = self._administration.find_room(call.path["room"]), call.path["peer"]
-        if peer in room.dispatcher.data_clients:
+        if peer in data_clients(room):
             self.delivery.replay(room, peer, call.body.received)
         return EMPTY
 

@@ -26,7 +26,7 @@ from palaver.doors.livekit.twirp import Method, TwirpError
 from palaver.doors.requests import claims_of
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.mixes import Mix
-from palaver.rooms.jobs import REGISTRY
+from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import Claims
 
 PAGE_ITEMS: Final = MAX_PAGE

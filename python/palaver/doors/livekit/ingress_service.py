@@ -24,10 +24,10 @@ from palaver.gateway.public_url import door_url
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.text import broken_rule
 from palaver.protocol.types import LIVEKIT_INGRESS, Text
-from palaver.rooms.jobs import REGISTRY
+from palaver.records.write_queue import Change, completed
+from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import SOURCES_OF, Claims
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.write_queue import Change, completed
 
 PAGE: Final = 1000
 """Maximum number of ingresses in one response."""

@@ -11,14 +11,14 @@ from typing import Final
 
 from livekit.protocol.ingress import IngressInfo
 
+from palaver.auth.tokens import NO_RENEWAL_LIMIT, signing_key
 from palaver.doors.entrance import HttpError
 from palaver.doors.livekit.room_view import with_metadata
 from palaver.doors.livekit.track import SOURCES
 from palaver.doors.stream_keys import StreamPublisher
 from palaver.protocol.types import LIVEKIT_INGRESS
+from palaver.records.write_queue import Change
 from palaver.signaling.plane import SignalingPlane
-from palaver.signaling.tokens import NO_RENEWAL_LIMIT, signing_key
-from palaver.signaling.write_queue import Change
 from palaver.token_issuing import issue_token
 
 ENTRY_KIND: Final = "ingress"

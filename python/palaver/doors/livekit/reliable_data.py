@@ -13,8 +13,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
+from palaver.features.livekit_data.feature import DataClient, DataClients, data_clients
 from palaver.rooms.audience import BATCH_SECONDS
-from palaver.rooms.participant import DataClient, Participant
+from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 
@@ -94,7 +95,7 @@ class ReliableDelivery:
 
     def send(self, room: Room, peers: Iterable[str], packet: Packet) -> list[str]:
         """Send a packet to each of `peers`, now or as soon as possible. Return the peers that are no LiveKit clients."""
-        clients, channels = room.dispatcher.data_clients, room.media.data_channels(RELIABLE)
+        clients, channels = data_clients(room), room.media.data_channels(RELIABLE)
         sender, disconnected = room.participants.get(packet.sender), room.dispatcher.disconnected
         announced_at = self._announced_at(room, sender)
         is_early = announced_at > self._sessions.now()
@@ -121,11 +122,11 @@ class ReliableDelivery:
         if room.dispatcher.audience is not None:  # gets its events in batches
             return announced_at + BATCH_SECONDS
         # A LiveKit client needs several round trips to open its channel, which is head start enough.
-        return 0.0 if sender.peer in room.dispatcher.data_clients else announced_at
+        return 0.0 if sender.peer in data_clients(room) else announced_at
 
     def opened(self, room: Room, peer: str) -> None:
         """Send a client its backlog, because its reliable data channel is open."""
-        if room.dispatcher.data_clients[peer].is_behind and (backlog := self._backlog_of(room, peer)) is not None:
+        if data_clients(room)[peer].is_behind and (backlog := self._backlog_of(room, peer)) is not None:
             self._release(room, backlog)
 
     def replay(self, room: Room, peer: str, received: Mapping[str, int]) -> None:
@@ -149,14 +150,14 @@ class ReliableDelivery:
 
     def _backlog_of(self, room: Room, peer: str) -> _Backlog | None:
         """Return a client's backlog, creating it if needed. If its backlog was lost, tell the client and return None."""
-        client = room.dispatcher.data_clients[peer]
+        client = data_clients(room)[peer]
         backlog = self._backlogs.get(client)
         if backlog is None and client.is_behind:
             _request_rejoin(room, peer)
         elif backlog is None:
             backlog = _Backlog(room.id, peer, client, self._sessions.now() + MAX_BACKLOG_SECONDS)
             self._backlogs[client] = backlog
-            room.set_data_backlog(peer, is_behind=True)
+            room.part(DataClients).set_backlog(peer, is_behind=True)
             self._check_later(backlog)
         return backlog
 
@@ -201,7 +202,7 @@ class ReliableDelivery:
         if backlog.awaits_resume and (peer in room.dispatcher.disconnected or now < resumed_at + ANNOUNCEMENT_SECONDS):
             return False
         self._remove(backlog)
-        room.set_data_backlog(peer, is_behind=False)
+        room.part(DataClients).set_backlog(peer, is_behind=False)
         for packet in backlog.packets:
             self._transmit(room, [peer], packet)
         return True
@@ -222,7 +223,7 @@ class ReliableDelivery:
     def _room_of(self, backlog: _Backlog) -> Room | None:
         """Return the room of a backlog, or None if the client has left or the room has moved to another node."""
         room = self._sessions.rooms.get(backlog.room)
-        return room if room is not None and room.dispatcher.data_clients.get(backlog.peer) is backlog.client else None
+        return room if room is not None and data_clients(room).get(backlog.peer) is backlog.client else None
 
     # --- history ---
 

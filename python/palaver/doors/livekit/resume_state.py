@@ -9,8 +9,8 @@ from typing import Annotated, Final, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
+from palaver.auth.tokens import TokenVerifier
 from palaver.doors.requests import claims_of
-from palaver.signaling.tokens import TokenVerifier
 
 VERSION_STEP: Final = 100_000
 """Amount added to `ParticipantInfo.version` on a resume, to exceed all versions sent since the client's token was issued."""

@@ -29,9 +29,10 @@ from palaver.doors.livekit.room_view import as_uint32, attribute_changes, client
 from palaver.doors.livekit.track import MIME_TYPES, SOURCES, Track
 from palaver.doors.livekit.twirp import Method, TwirpError
 from palaver.doors.requests import claims_of, error_of
+from palaver.features.agents.jobs import MAX_JOBS, ROOM_AGENT
 from palaver.protocol.methods.conversation import MAX_DATA
 from palaver.protocol.types import LIVEKIT_METADATA
-from palaver.rooms.jobs import MAX_JOBS, REGISTRY, ROOM_AGENT
+from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import Claims, RoleDemotions, is_moderator
 from palaver.signaling.plane import SignalingPlane
 

@@ -22,6 +22,7 @@ from palaver.doors.livekit.data_packets import DataPacketRouter, require_data_ri
 from palaver.doors.livekit.reliable_data import Packet
 from palaver.doors.livekit.room_service import NOT_IN_ROOM, AdminApiClient, person_of, require_admin
 from palaver.doors.livekit.twirp import Method, TwirpError
+from palaver.features.livekit_data.feature import data_clients
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.types import Params
 from palaver.rooms.participant import Participant
@@ -131,7 +132,7 @@ class ServerRpc:
         target = room.find_participant(body.identity)
         if target is None or (target.hidden and is_person(call.caller)):
             raise ProtocolError("not_found", NOT_IN_ROOM)
-        if target.data_client is None:
+        if target.peer not in data_clients(room):
             raise ProtocolError("wrong_state", "the participant is no LiveKit client")
         if "data" not in target.media_rights.sends:
             raise ProtocolError("wrong_state", "the participant could not answer, because it may not publish data")

@@ -27,7 +27,7 @@ from palaver.protocol.methods.consumer import (
     PreferredLayersResult,
 )
 from palaver.protocol.methods.producer import ChangedFlagResult
-from palaver.rooms.participant import MAX_LAYER
+from palaver.rooms.tracks import MAX_LAYER
 
 log = logging.getLogger(__name__)
 

@@ -29,7 +29,7 @@ from palaver.protocol.webhooks import (
     WebhookState,
     WebhookTrack,
 )
-from palaver.rooms.jobs import REGISTRY
+from palaver.rooms.reserved import REGISTRY
 
 INGRESS_EVENTS: Final = {
     "participant_joined": ("ingress_started", "ENDPOINT_PUBLISHING"),

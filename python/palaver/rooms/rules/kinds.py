@@ -1,4 +1,4 @@
-"""Kinds of rules. Each has a type, a rule for conflicts, a place in `RuleViews`, and an effect on the open room."""
+"""Kinds of rules. Each has a type, a rule for conflicts, and a place in `RuleViews`. `rule_effects.py` has their effects."""
 
 from __future__ import annotations
 
@@ -6,45 +6,21 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 import msgspec
-from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.protocol.events import Deletion, YouRole
-from palaver.protocol.joins import JoinGrants
+from palaver.protocol.events import Deletion
 from palaver.protocol.types import Source
-from palaver.rooms.entry import decide_entry
-from palaver.rooms.participant import Participant
 from palaver.rooms.rights import (
     MAX_REVOCATIONS,
-    OWNER_ENABLED_SOURCES,
     RANK,
     GrantChange,
     ModeratorMutes,
     RoleAssignment,
 )
-from palaver.rooms.room import Room, is_node_recorder
-from palaver.rooms.rule_values import LOCK, OPTION_KEYS, RECORDING, PreparedRoomSettings, RoomLock, Values, merge_locks
+from palaver.rooms.rule_values import OPTION_KEYS, PreparedRoomSettings, RoomLock, Values, merge_locks
 
 if TYPE_CHECKING:
-    from palaver.rooms.replica import Snapshot
     from palaver.rooms.rules.room_rules import RuleViews
-    from palaver.rooms.session_manager import SessionManager
-
-
-class RuleChange(Struct, frozen=True):
-    """New values for an open room, of kinds with the same effect. Some values may be the present ones."""
-
-    room: Room
-    manager: SessionManager
-    values: Values
-    by: str
-    """Actor for the events: a peer id, or an actor outside the room."""
-    is_merge: bool
-    remote: Snapshot | None
-    """Other copy of a merge, if there is more of that copy than a table."""
-
-    def store(self) -> None:
-        self.room.rules.update_views(self.values)
 
 
 class Kind:
@@ -70,11 +46,6 @@ class Kind:
         """Return whether a key only serves merges, so that the room stays the same without the key."""
         return False
 
-    @staticmethod
-    def apply(change: RuleChange) -> None:
-        """Store the values, enforce them, and notify the participants."""
-        change.store()
-
     def decode(self, value: bytes) -> Any:
         return msgspec.msgpack.decode(value, type=self.type)
 
@@ -84,12 +55,6 @@ class Kick(Kind):
 
     def is_deleted(self, rules: RuleViews, who: str, name: str, value: bool) -> bool:
         return True
-
-    @staticmethod
-    def apply(change: RuleChange) -> None:
-        for _, peer, _ in change.values:
-            if (participant := change.room.participants.get(peer)) is not None:
-                change.manager.kick(participant.session)
 
 
 class Lock(Kind):
@@ -103,15 +68,6 @@ class Lock(Kind):
 
     def store(self, rules: RuleViews, who: str, name: str, value: RoomLock | None) -> None:
         rules.lock = value
-
-    @staticmethod
-    def apply(change: RuleChange) -> None:
-        room, before = change.room, change.room.lock
-        change.store()
-        if room.lock != before:
-            if room.lock is None:
-                room.standings.end_admissions()
-            room.announce_lock(change.by)
 
 
 class Removal(Kind):
@@ -132,16 +88,6 @@ class Removal(Kind):
     def is_deleted(self, rules: RuleViews, who: str, name: str, value: bool) -> bool:
         return (who, name) not in rules.removed
 
-    @staticmethod
-    def apply(change: RuleChange) -> None:
-        """Shorten the lock's list, also that of a lock which has won a merge. The lock keeps its author."""
-        change.store()
-        rules = change.room.rules
-        removed = {who for (_, who, name), value in change.values.items() if value and name == "lock"}
-        if rules.lock is not None and removed & rules.lock.admit:
-            author = rules.table[LOCK][-1].stamp.author
-            rules.decide({LOCK: replace(rules.lock, admit=rules.lock.admit - removed)}, author, change.by)
-
 
 class AssignedRole(Kind):
     type, is_right = RoleAssignment, True
@@ -157,25 +103,6 @@ class AssignedRole(Kind):
 
     def is_deleted(self, rules: RuleViews, who: str, name: str, value: RoleAssignment) -> bool:
         return who not in rules.role_revocations.roles and who not in rules.standings.by_identity
-
-    @staticmethod
-    def apply(change: RuleChange) -> None:
-        room, now = change.room, change.manager.wall()
-        change.store()
-        for (_, identity, _), assigned in change.values.items():
-            participant = room.find_participant(identity)
-            if participant is None or (claims := participant.session.claims) is None:
-                continue
-            role = assigned.role
-            if participant.peer != assigned.peer:  # another session, whose token may be newer or weaker
-                at_join = decide_entry(claims, room.rules, None, now).role
-                role = max(at_join, min(participant.role, role, key=RANK.__getitem__), key=RANK.__getitem__)
-            has_changed = room.set_role(participant, role, change.by)
-            if role == "observer" and (has_changed or not change.is_merge):
-                room.return_to_audience(participant)
-            if role == assigned.role:
-                room.standings.record_role(participant, claims, now)
-        room.standings.trim(room.peer_of, now)
 
 
 class Grant(Kind):
@@ -196,18 +123,6 @@ class Grant(Kind):
     def is_deleted(self, rules: RuleViews, who: str, name: str, value: GrantChange) -> bool:
         return who not in rules.role_revocations.grants
 
-    @staticmethod
-    def apply(change: RuleChange) -> None:
-        room = change.room
-        change.store()
-        for participant in _participants(change):
-            token = participant.session.token_claims
-            if token is not None and (overrides := room.role_revocations.overrides_of(token)) is not None:
-                before = participant.effective_grants
-                room.override_grants(participant, overrides.grants or JoinGrants(), overrides.cutoff, change.by)
-                if (grants := participant.effective_grants) != before:
-                    room.notify(YouRole(participant.role, grants, change.by), to=participant.peer)
-
 
 class Mute(Kind):
     """Mute of one identity's track source."""
@@ -223,19 +138,6 @@ class Mute(Kind):
 
     def is_deleted(self, rules: RuleViews, who: str, name: Source, value: Any) -> bool:
         return bool(who) and name not in rules.mutes.single.get(who, ())
-
-    @staticmethod
-    def apply(change: RuleChange) -> None:
-        room, before = change.room, change.room.mutes.copy()
-        with room.negotiation.muting(change.by):
-            change.store()
-        room.announce_mutes(before, change.by)
-        for producer in room.media.producers if change.is_merge else ():  # a request chooses its producers
-            is_muted = room.mutes.covers(producer.identity, producer.source)
-            was_muted = before.covers(producer.identity, producer.source)
-            if is_muted != producer.paused_by_moderator and (is_muted or was_muted):
-                stays_paused = not is_muted and producer.source in OWNER_ENABLED_SOURCES
-                room.media.set_paused(producer, change.by, self_bit=stays_paused or None, moderator_bit=is_muted)
 
 
 class RoomMute(Mute):
@@ -275,39 +177,12 @@ def room_mute_values(mutes: ModeratorMutes, exempt: set[str], sources: Iterable[
 
 
 class Recording(Kind):
+    """Id of the requested recording. The feature that records has the effect."""
+
     type, is_saved = str | None, False
 
-    @staticmethod
-    def apply(change: RuleChange) -> None:
-        """Stop all other recordings, and continue the wanted one unless its recorder has left this copy."""
-        room, remote, wanted = change.room, change.remote, change.values[RECORDING]
-        if not wanted:
-            room.recording.request("")
-        elif wanted != room.recording.requested_id:
-            if remote is None or remote.room.recording != wanted:
-                return
-            recorders = (record.peer for record in remote.participants if record.identity == wanted)
-            if not room.departed.reasons.keys().isdisjoint(recorders):
-                return
-            change.manager.index.record(room, wanted, remote.room.recording_status, remote.room.recording_store)
-        for session in [room.participants[peer].session for peer in sorted(room.recorders)]:
-            if (claims := session.claims) and claims.identity != wanted and is_node_recorder(claims, room.id):
-                change.manager.kick(session)
 
-
-class Setting(Kind):
-    """Base class of the kinds that `roomUpdated` announces."""
-
-    @staticmethod
-    def apply(change: RuleChange) -> None:
-        room = change.room
-        before = room.attributes, room.options
-        change.store()
-        if (room.attributes, room.options) != before:
-            room.announce_settings(change.by)
-
-
-class Option(Setting):
+class Option(Kind):
     type = int | str | None
 
     def store(self, rules: RuleViews, who: str, name: str, value: Any) -> None:
@@ -317,11 +192,11 @@ class Option(Setting):
             rules.chat_rules = replace(rules.chat_rules, mode=value or "participants")
 
 
-class Attribute(Setting):
+class Attribute(Kind):
     type = str | None
 
     def store(self, rules: RuleViews, who: str, name: str, value: str | None) -> None:
-        rules.attributes = _with(rules.attributes, name, value)
+        rules.attributes = with_attribute(rules.attributes, name, value)
 
     def is_deleted(self, rules: RuleViews, who: str, name: str, value: str | None) -> bool:
         return value is None and (rules.plan is None or name not in rules.plan.attributes)
@@ -335,14 +210,6 @@ class MessageDeletion(Kind):
 
     def is_deleted(self, rules: RuleViews, who: str, name: str, value: Deletion) -> bool:
         return value not in rules.chat_rules.deletions
-
-    @staticmethod
-    def apply(change: RuleChange) -> None:
-        known = change.room.chat_rules.deletions if change.is_merge else []
-        change.store()
-        for deletion in change.room.chat_rules.deletions if change.is_merge else change.values.values():
-            if deletion not in known:
-                change.room.messages.delete(deletion, change.by)
 
 
 def deletion_values(deletions: Iterable[Deletion]) -> Values:
@@ -378,19 +245,6 @@ class Profile(Kind):
     def is_deleted(self, rules: RuleViews, who: str, name: str, value: str | None) -> bool:
         return value is None
 
-    @staticmethod
-    def apply(change: RuleChange) -> None:
-        for participant in _participants(change):
-            name, attributes = participant.name, participant.attributes
-            for (kind, _, key), value in change.values.items():
-                if kind == "participant_name":
-                    name = value
-                else:
-                    attributes = _with(attributes, key, value)
-            if (name, attributes) != (participant.name, participant.attributes):
-                change.room.update_participant(participant, name, attributes, change.by)
-                change.manager.updates.report(change.room, participant, change.by)
-
 
 KINDS: Final[dict[str, Kind]] = {
     "kick": Kick(),
@@ -412,11 +266,7 @@ KINDS: Final[dict[str, Kind]] = {
 """Kinds of rules by name, in the order in which a merge applies them."""
 
 
-def _participants(change: RuleChange) -> Iterable[Participant]:
-    return filter(None, map(change.room.find_participant, dict.fromkeys(identity for _, identity, _ in change.values)))
-
-
-def _with(attributes: dict[str, str], name: str, value: str | None) -> dict[str, str]:
+def with_attribute(attributes: dict[str, str], name: str, value: str | None) -> dict[str, str]:
     """Return a changed copy of attributes, because queued events refer to the original."""
     changed = attributes | {name: value or ""}
     if value is None:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, cast
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from typing import Any, Final, cast
+
+from msgspec import Struct
 
 from palaver.protocol.types import Source
-from palaver.protocol.webhooks import SOURCES, WebhookActor, WebhookDecision
+from palaver.protocol.webhooks import SOURCES, WebhookDecision
 from palaver.rooms.chat_rules import OPEN_CHAT
 from palaver.rooms.decisions import (
     UNKNOWN_AUTHOR,
@@ -20,17 +22,10 @@ from palaver.rooms.decisions import (
     next_stamp,
     resolve,
 )
-from palaver.rooms.observer import EXTERNAL_ACTOR, OPERATOR
-from palaver.rooms.participant import Participant
-from palaver.rooms.rights import ModeratorMutes, RoleDemotions
-from palaver.rooms.room import Room
+from palaver.rooms.rights import Claims, ModeratorMutes, RoleDemotions, is_moderator
 from palaver.rooms.rule_values import DEFAULT_OPTIONS, RECORDING, PreparedRoomSettings, RoomLock, Values
-from palaver.rooms.rules.kinds import KINDS, RuleChange
-from palaver.rooms.standings import Standings
-
-if TYPE_CHECKING:
-    from palaver.rooms.replica import Snapshot
-    from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.rules.kinds import KINDS
+from palaver.rooms.standings import Member, Standings
 
 KEPT_DELETED_KEYS: Final = 900
 """Number of deleted keys that a room's table keeps for merges. The limits of the views bound the other keys."""
@@ -70,7 +65,7 @@ class RuleViews:
         self.removed: dict[tuple[str, str], None] = {}
         """Identities that have lost an admission, each with "lock" or "invitation", oldest first."""
 
-        # These two are no decisions, because they change with joins and leaves.
+        # These two have no registers, because they change with joins and leaves. Only the methods of RoomRules change them.
         self.standings = Standings()
         self.returning: dict[str, float] = {}
         """Identities that have lost their session to a shutdown or failure, each with the time until which it may pass the lock
@@ -99,18 +94,30 @@ class RuleViews:
 NO_RULES: Final = RuleViews(is_ordered=False)
 
 
-class RoomRules(RuleViews):
-    """Rules of one room, which need not be open.
+class RuleChanges(Struct, frozen=True):
+    """Decisions that are about to enter a table."""
 
-    `decide` makes decisions, and `merge` takes those of another copy. Both end in `_apply`, which changes table and views.
-    In an open room, `_apply` also enforces the values, notifies the participants, and marks the keys for replication.
+    table: Table
+    """Table of the room, or of one participant's profile."""
+    registers: Table
+    values: Values
+    is_merge: bool = False
+    overruled: list[tuple[str, WebhookDecision]] = []
+    """Decisions that have lost in a merge, each with its author."""
+
+
+class RoomRules(RuleViews):
+    """Rules of one room, which need not be open. Knows neither the room nor its participants.
+
+    `propose` and `compare` change nothing, and return changes. `RuleEnforcer` applies those to an open room, and `apply` to
+    a closed one. `now` is in seconds since the Unix epoch.
     """
 
-    __slots__ = ("_id", "_manager", "_trim_above", "clock_base", "revision", "term")
+    __slots__ = ("_clock", "_trim_above", "clock_base", "revision", "term")
 
-    def __init__(self, id: str, manager: SessionManager, clock_base: float) -> None:
-        super().__init__(manager.settings.rooms.partition == "refuse")
-        self._id, self._manager = id, manager
+    def __init__(self, clock: Callable[[], float], clock_base: float, *, is_ordered: bool) -> None:
+        super().__init__(is_ordered)
+        self._clock = clock
         self._trim_above = KEPT_DELETED_KEYS
         self.revision = 0
         """Number of changes at this node."""
@@ -123,12 +130,7 @@ class RoomRules(RuleViews):
     @property
     def time(self) -> int:
         """Time on the room's clock, in microseconds since the Unix epoch."""
-        return int((self._manager.now() + self.clock_base) * 1e6)
-
-    @property
-    def _room(self) -> Room | None:
-        room = self._manager.rooms.get(self._id)
-        return room if room is not None and room.rules is self else None
+        return int((self._clock() + self.clock_base) * 1e6)
 
     def start_with(self, plan: PreparedRoomSettings, epoch: int) -> None:
         """Give a room that is opening the values of a plan, except for keys that the room has already."""
@@ -136,87 +138,55 @@ class RoomRules(RuleViews):
         self.table |= initial_table(values, epoch)
         self.update_views(values)
 
-    def decide(self, values: Values, author: str, by: str | None, participant: Participant | None = None) -> None:
-        """Make and apply decisions. A request must decide even a value that stays the same, which may differ in another copy.
+    # --- decisions ---
 
-        `author` is an identity, or empty for a value that yields to any rival. `by` is the actor for the events. None skips the
-        effect, for a caller that knows more than the value, such as the reason of a kick. `participant` is given for its profile.
-        """
-        table, now = self._table_of(participant), self.time
+    def propose(self, values: Values, author: str, profile: Table | None = None) -> RuleChanges:
+        """Return new decisions for the room's table, or for that of a participant's profile."""
+        table, now = self.table if profile is None else profile, self.time
         registers: Table = {
             key: (Decision(next_stamp(table.get(key, ()), author, self.term, now), encode_value(value)),)
             for key, value in values.items()
         }
-        self._apply(registers, values, by, participant)
+        return RuleChanges(table, registers, values)
 
-    def merge(self, theirs: Table, remote: Snapshot | None = None, participant: Participant | None = None) -> None:
-        """Apply the decisions of another copy, and report the overruled ones. `remote` is the whole copy, if known."""
-        self.is_ordered = self._manager.settings.rooms.partition == "refuse"  # the setting can be reloaded
-        ours = {**self._table_of(participant)}
+    def compare(self, theirs: Table, profile: Table | None = None, *, has_participants: bool = False) -> RuleChanges:
+        """Return what a merge with the table of another copy changes. `has_participants`: that copy's participants join."""
+        ours = self.table if profile is None else profile
         merged = merge_tables(ours, theirs)
         # Participants who come from the other copy still lack the effects of this copy's decisions.
         registers = {
             key: register
             for key, register in merged.items()
-            if register != ours.get(key) or (remote is not None and (register != theirs.get(key) or key == RECORDING))
+            if register != ours.get(key) or (has_participants and (register != theirs.get(key) or key == RECORDING))
         }
         values = {key: self.resolve(key, registers[key]) for kind in KINDS for key in registers if key[0] == kind}
-        self._apply(registers, values, EXTERNAL_ACTOR, participant, is_merge=True, remote=remote)
-        for key, value in values.items():
-            self._report_overruled(key, value, merged[key], [ours.get(key, ()), theirs.get(key, ())])
+        overruled = [
+            loser
+            for key, value in values.items()
+            for loser in self._find_overruled(key, value, merged[key], [ours.get(key, ()), theirs.get(key, ())])
+        ]
+        return RuleChanges(ours, registers, values, is_merge=True, overruled=overruled)
 
-    def merge_standings(self, theirs: Standings, their_table: Table) -> None:
-        """Take the standings of another copy, before `merge` takes its table. Those that come from an outdated role end."""
-        merged = merge_tables(self.table, their_table)
-        for standings, table in (self.standings, self.table), (theirs, their_table):
-            standings.forget(
-                key[1]
-                for key, register in table.items()
-                if key[0] == "role" and self.resolve(key, register).role != self.resolve(key, merged[key]).role
-            )
-        self.standings.merge(theirs)
-        if (room := self._room) is not None:
-            room.trim_standings(self._manager.wall())
-            self._manager.index.note_standings(room)
-
-    def _table_of(self, participant: Participant | None) -> Table:
-        return self.table if participant is None else participant.decisions or {}
-
-    def _apply(
-        self,
-        registers: Table,
-        values: Values,
-        by: str | None,
-        participant: Participant | None,
-        *,
-        is_merge: bool = False,
-        remote: Snapshot | None = None,
-    ) -> None:
-        if not registers:
-            return
-        room, table = self._room, self._table_of(participant)
-        table.update(registers)
+    def commit(self, changes: RuleChanges) -> None:
+        """Enter changes into their table. The caller must then pass their values to `update_views`."""
+        changes.table.update(changes.registers)
         self.revision += 1
-        if room is None or by is None:
-            self.update_views(values)
-        else:
-            effects: dict[Callable[[RuleChange], None], Values] = {}
-            for key, value in values.items():
-                effects.setdefault(KINDS[key[0]].apply, {})[key] = value
-            for apply, group in effects.items():
-                apply(RuleChange(room, self._manager, group, by, is_merge, remote))
-        if participant is not None:
-            if None in values.values():
-                self._trim(table, KEPT_DELETED_PARTICIPANT_KEYS)
-            participant.decisions = table
-            participant.session.mark_changed()
-        elif (room := self._room) is not None:  # a kick may have closed the room
-            if len(table) > self._trim_above:
-                room.mark_rules_changed(self._trim(table, KEPT_DELETED_KEYS))
-                self._trim_above = max(KEPT_DELETED_KEYS, len(table)) * 10 // 9  # so that few decisions need the sort
-            room.mark_rules_changed(registers)
-            self._manager.index.note_standings(room)
-            self._manager.on_rules_changed(room, values)
+
+    def apply(self, changes: RuleChanges) -> None:
+        """Apply changes to the rules of a room that is not open."""
+        self.commit(changes)
+        self.update_views(changes.values)
+
+    def trim(self, changes: RuleChanges) -> list[Key]:
+        """Drop and return the oldest deleted keys of a changed table, if it has too many."""
+        table = changes.table
+        if table is not self.table:
+            return self._trim(table, KEPT_DELETED_PARTICIPANT_KEYS) if None in changes.values.values() else []
+        if len(table) <= self._trim_above:
+            return []
+        dropped = self._trim(table, KEPT_DELETED_KEYS)
+        self._trim_above = max(KEPT_DELETED_KEYS, len(table)) * 10 // 9  # so that few decisions need the sort
+        return dropped
 
     def _trim(self, table: Table, kept: int) -> list[Key]:
         """Drop and return the deleted keys except the newest `kept`. Kinds of a later release count as deleted."""
@@ -230,18 +200,78 @@ class RoomRules(RuleViews):
             del table[key]
         return dropped
 
-    def _report_overruled(self, key: Key, value: Any, merged: Register, sides: list[Register]) -> None:
-        """Report the rivals that have lost against `value`. One that had already lost in its copy was reported there."""
+    def _find_overruled(
+        self, key: Key, value: Any, merged: Register, sides: list[Register]
+    ) -> Iterator[tuple[str, WebhookDecision]]:
+        """Yield the rivals that have lost against `value`. One that had already lost in its copy was reported there."""
         kind_name, identity, name = key
-        kind, room = KINDS[kind_name], self._room
+        kind = KINDS[kind_name]
         name = SOURCES[cast(Source, name)] if kind_name.endswith("mute") else name
         for rival in merged:
             author, lost, kept = rival.stamp.author, kind.show(kind.decode(rival.value)), kind.show(value)
-            if room is None or lost == kept or not author or author.startswith(UNKNOWN_AUTHOR):
+            if lost == kept or not author or author.startswith(UNKNOWN_AUTHOR):
                 continue
             if all(lost == kind.show(self.resolve(key, side)) for side in sides if rival in side):
                 lost, kept = (None, None) if kind_name == "state" else (lost, kept)
-                by = WebhookActor(author, OPERATOR if author == OPERATOR else room.peer_of.get(author, ""))
-                room.observe(
-                    "decision_overruled", by=by, details=WebhookDecision(kind_name, lost, kept, identity, name)
-                )
+                yield author, WebhookDecision(kind_name, lost, kept, identity, name)
+
+    # --- standings, and identities that may return ---
+
+    def restore_standings(self, standings: Standings, returning: Mapping[str, float]) -> None:
+        self.standings, self.returning = standings, dict(returning)
+
+    def merge_standings(self, theirs: Standings, their_table: Table) -> None:
+        """Take the standings of another copy, before its table is merged. Those that come from an outdated role end."""
+        merged = merge_tables(self.table, their_table)
+        for standings, table in (self.standings, self.table), (theirs, their_table):
+            standings.forget(
+                key[1]
+                for key, register in table.items()
+                if key[0] == "role" and self.resolve(key, register).role != self.resolve(key, merged[key]).role
+            )
+        self.standings.merge(theirs)
+
+    def record_join(self, member: Member, claims: Claims, wall: Callable[[], float]) -> None:
+        """Use up the standing and the return of a participant who joins, or who presents a token with another role."""
+        if self.standings.by_identity:
+            self.standings.record_join(member, claims)
+        if self.returning:
+            self.returning.pop(member.identity, None)
+            if self.returning and next(reversed(self.returning.values())) <= wall():  # the newest has expired
+                self.returning.clear()
+
+    def record_role(self, member: Member, claims: Claims, now: float) -> None:
+        self.standings.record_role(member, claims, now)
+
+    def record_leave(self, member: Member, reason: str, now: float) -> bool:
+        """Let a participant who is about to leave return with the same role and past the lock, unless kicked or moved.
+
+        Return whether the standings have changed, so that the caller must call `trim_standings`.
+        """
+        lock, claims = self.lock, member.session.claims
+        if reason == "kicked" or member.session.moves_by:
+            self.withdraw(member.identity, now)
+            return True
+        if reason == "closed" or claims is None or (lock is None and not self.standings.by_identity):
+            return False
+        # Moderators and listed identities get no pass, which would outlast the loss of their role or place on the list.
+        is_exempt = lock is None or claims.identity in lock.admit or is_moderator(self.role_revocations.role_of(claims))
+        self.standings.record_leave(member, self.role_revocations, now, needs_pass=not is_exempt)
+        return True
+
+    def withdraw(self, identity: str, now: float) -> None:
+        """End the promotion, the admission and the return of an identity."""
+        self.returning.pop(identity, None)
+        self.standings.withdraw(identity, now)
+
+    def end_admissions(self) -> None:
+        self.standings.end_admissions()
+
+    def trim_standings(self, present: Container[str], now: float) -> None:
+        self.standings.trim(present, now)
+
+    def await_returns(self, identities: Iterable[str], until: float) -> None:
+        self.returning.update(dict.fromkeys(identities, until))
+
+    def end_returns(self, is_awaited: Callable[[str], bool] = lambda identity: False) -> None:
+        self.returning = {identity: until for identity, until in self.returning.items() if is_awaited(identity)}

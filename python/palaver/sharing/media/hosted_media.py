@@ -11,7 +11,7 @@ from msgspec import Struct, field
 from msgspec.structs import astuple
 
 from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
-from palaver.rooms.participant import LOSSY_CHANNEL
+from palaver.rooms.tracks import LOSSY_CHANNEL
 from palaver.sharing import wire
 from palaver.sharing.media.rpc import COMMANDS, EVENTS, room_of
 from palaver.signaling.plane import SignalingPlane

@@ -14,7 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.links.port import Links, NodeIncarnation
-from palaver.rooms.participant import DataChannels
+from palaver.rooms.tracks import DataChannels
 from palaver.sdp import Description, Offer, SdpError, complete_answer
 from palaver.sdp.codecs import NATIVE_CODECS
 from palaver.sdp.streams import set_stream_ids

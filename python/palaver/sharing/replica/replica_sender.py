@@ -22,11 +22,11 @@ from msgspec.structs import replace
 
 from palaver.links.port import MAX_MESSAGE_BYTES, CallLater, CallSoon, Links, NodeIncarnation
 from palaver.native import RelayReplicationQueue
-from palaver.rooms import replica
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.sharing import placement, wire
 from palaver.sharing.client_links import ClientTrafficLinks
+from palaver.sharing.replica import snapshot as replica
 from palaver.signaling.message import RateLimiter
 
 log = logging.getLogger(__name__)

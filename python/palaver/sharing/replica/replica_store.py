@@ -16,7 +16,10 @@ from palaver.rooms.decisions import Register
 from palaver.rooms.event_ids import EventIdAllocator, fencing_floor
 from palaver.rooms.participant import MAX_REPLIES
 from palaver.rooms.peer_to_peer import Key
-from palaver.rooms.replica import (
+from palaver.rooms.term_history import REPEATS_LOG, TAKEOVER_SEQ_GAP, add_takeover
+from palaver.settings import LimitSettings
+from palaver.sharing import wire
+from palaver.sharing.replica.snapshot import (
     DecisionsRecord,
     EventRecord,
     ParticipantRecord,
@@ -26,9 +29,6 @@ from palaver.rooms.replica import (
     Snapshot,
     relayed_event,
 )
-from palaver.rooms.term_history import REPEATS_LOG, TAKEOVER_SEQ_GAP, add_takeover
-from palaver.settings import LimitSettings
-from palaver.sharing import wire
 
 RECORDS_PER_SLICE: Final = 1000
 """Number of encoded participants in each slice of a replica that a new owner has requested."""

@@ -11,8 +11,8 @@ from typing import Final, Literal
 from msgspec.structs import replace
 
 from palaver.core import CoreError
+from palaver.features.leases.reservations import MAX_HOLD_SECONDS
 from palaver.links.port import CallSoon, Links, NodeIncarnation
-from palaver.rooms.reservations import MAX_HOLD_SECONDS
 from palaver.sharing import wire
 from palaver.sharing.roster import NodeRoster
 from palaver.sharing.voters import (

@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from palaver.features.leases.reservations import MAX_HOLD_SECONDS, LeaseRequest, LeaseReservations, VoteCallback
 from palaver.links.port import CallSoon, NodeIncarnation
-from palaver.rooms.reservations import MAX_HOLD_SECONDS, LeaseRequest, LeaseReservations, VoteCallback
 from palaver.sharing import wire
 from palaver.signaling.message import RateLimiter
 

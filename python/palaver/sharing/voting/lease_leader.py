@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from palaver.rooms.reservations import LeaseRequest, LeaseReservations
+from palaver.features.leases.reservations import LeaseRequest, LeaseReservations
 from palaver.sharing import wire
 from palaver.sharing.voting.raft_log import RaftLog, ResultCallback
 

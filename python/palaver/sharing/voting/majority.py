@@ -8,8 +8,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
+from palaver.features.leases.reservations import LeaseRequest, LeaseReservations, VoteCallback
 from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation
-from palaver.rooms.reservations import LeaseRequest, LeaseReservations, VoteCallback
+from palaver.records.write_queue import WriteQueue
 from palaver.sharing import wire
 from palaver.sharing.roster import NodeRoster
 from palaver.sharing.voters import is_majority, voters_among
@@ -19,7 +20,6 @@ from palaver.sharing.voting.leader_requests import LeaderRequests
 from palaver.sharing.voting.lease_leader import LeaseLeader, Reply
 from palaver.sharing.voting.unanimous_votes import UnanimousVotes
 from palaver.sharing.voting.voter_store import Voter, VoterStore
-from palaver.signaling.write_queue import WriteQueue
 
 RETRY_SECONDS: Final = 0.1
 """Delay before a failed confirmation by the majority is repeated, in seconds."""

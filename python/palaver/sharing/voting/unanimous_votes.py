@@ -14,8 +14,8 @@ from itertools import count
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.features.leases.reservations import LeaseRequest, LeaseReservations, VoteCallback
 from palaver.links.port import CallLater, Links, NodeIncarnation
-from palaver.rooms.reservations import LeaseRequest, LeaseReservations, VoteCallback
 from palaver.sharing import wire
 from palaver.sharing.roster import NodeRoster
 

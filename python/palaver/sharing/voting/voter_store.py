@@ -12,8 +12,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.links.port import CallLater, CallSoon
+from palaver.records.write_queue import Change, WriteQueue
 from palaver.sharing.voters import ClusterId, VoterList
-from palaver.signaling.write_queue import Change, WriteQueue
 
 log = logging.getLogger(__name__)
 

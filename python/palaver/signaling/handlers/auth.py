@@ -7,6 +7,15 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, get_args
 
+from palaver.auth.tokens import (
+    ACCEPTED,
+    TokenExpiryManager,
+    TokenStatistics,
+    TokenTimeError,
+    TokenVerifier,
+    UnknownKey,
+    claims_to_renew,
+)
 from palaver.construction import part_of_node
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.codec import MAX_BATCH, MAX_NESTING
@@ -20,26 +29,25 @@ from palaver.protocol.methods.auth import (
     ValidateTokenResult,
 )
 from palaver.protocol.types import Role, Source
+from palaver.records.bans import BanStore
+from palaver.records.invitations import Invitations
 from palaver.rooms.rights import ClaimOverrides, Claims, RequiredGrant
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import RefusedJoins, require_grant, require_moderator, require_publishing
-from palaver.signaling.bans import BanStore
-from palaver.signaling.invitations import Invitations
 from palaver.signaling.media import StreamRouter
-from palaver.signaling.message import ClientConnectionState, Forward, Message, Outcome, Resume, Wait, ask_again
-from palaver.signaling.ports import KeyRefreshPending
-from palaver.signaling.router import HandlerMethod
-from palaver.signaling.tokens import (
-    ACCEPTED,
-    TokenExpiryManager,
-    TokenStatistics,
-    TokenTimeError,
-    TokenVerifier,
-    UnknownKey,
-    claims_to_renew,
+from palaver.signaling.message import (
+    ClientConnectionState,
+    Forward,
+    HandlerMethod,
+    Message,
+    Outcome,
+    Resume,
+    Wait,
+    ask_again,
 )
+from palaver.signaling.ports import KeyRefreshPending
 
 log = logging.getLogger(__name__)
 

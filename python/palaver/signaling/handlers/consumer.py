@@ -20,13 +20,13 @@ from palaver.protocol.methods.consumer import (
     PreferredLayersResult,
 )
 from palaver.protocol.methods.producer import ChangedFlagResult
-from palaver.rooms.participant import MAX_LAYER, Consumer, Participant
+from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.tracks import MAX_LAYER, Consumer
 from palaver.settings import LiveSettings
 from palaver.signaling.media import ProducerManager, StreamRouter, declare_consumer
-from palaver.signaling.message import Message
-from palaver.signaling.router import HandlerMethod
+from palaver.signaling.message import HandlerMethod, Message
 
 DEFAULT_CODECS: Final = {"audio": "opus", "video": "VP8", "data": ""}
 """Codec that is assumed for a producer that has declared none, by kind."""

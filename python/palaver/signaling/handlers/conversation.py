@@ -37,8 +37,8 @@ from palaver.signaling.admission import (
     require_moderator,
     require_publishing,
 )
-from palaver.signaling.message import Message, apply_idempotently
-from palaver.signaling.router import AcceptedMessage, HandlerMethod
+from palaver.signaling.message import HandlerMethod, Message, apply_idempotently
+from palaver.signaling.router import AcceptedMessage
 
 
 @dataclass(eq=False, repr=False)

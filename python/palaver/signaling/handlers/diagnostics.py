@@ -18,9 +18,8 @@ from palaver.rooms.session_manager import SessionManager
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import require_grant
 from palaver.signaling.media import StreamRouter
-from palaver.signaling.message import Message
+from palaver.signaling.message import HandlerMethod, Message
 from palaver.signaling.ports import RoomDirectory
-from palaver.signaling.router import HandlerMethod
 
 log = logging.getLogger(__name__)
 

@@ -14,10 +14,9 @@ from palaver.protocol.methods.invitation import (
     RevokeInvitation,
     RevokeInvitationResult,
 )
+from palaver.records.write_queue import Deferred, then
 from palaver.signaling.administration import ModerationService, caller_as_moderator
-from palaver.signaling.message import Message
-from palaver.signaling.router import HandlerMethod
-from palaver.signaling.write_queue import Deferred, then
+from palaver.signaling.message import HandlerMethod, Message
 
 
 class InvitationHandler:

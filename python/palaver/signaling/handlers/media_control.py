@@ -26,18 +26,18 @@ from palaver.protocol.methods.media_control import (
     StatsResult,
 )
 from palaver.protocol.methods.session import EMPTY, Empty
-from palaver.rooms.participant import Consumer, Participant, Producer, StatsSubject
+from palaver.rooms.participant import Participant, StatsSubject
 from palaver.rooms.rights import token_identity
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.speakers import HOLD_SECONDS
+from palaver.rooms.tracks import Consumer, Producer
 from palaver.settings import LiveSettings
 from palaver.signaling.administration import mute_as, participant_as_principal, unmute_as
 from palaver.signaling.admission import require_publishing
 from palaver.signaling.media import StreamRouter, client_address
-from palaver.signaling.message import Message
-from palaver.signaling.router import HandlerMethod
+from palaver.signaling.message import HandlerMethod, Message
 
 log = logging.getLogger(__name__)
 

@@ -20,12 +20,12 @@ from palaver.protocol.methods.producer import (
     ReplaceTrack,
     UpdateProducer,
 )
-from palaver.rooms.participant import Participant, Producer, request_key
+from palaver.rooms.participant import Participant, request_key
 from palaver.rooms.room import Room
 from palaver.rooms.rules.kinds import mute_values
+from palaver.rooms.tracks import Producer
 from palaver.signaling.media import ProducerManager, check_source
-from palaver.signaling.message import Message
-from palaver.signaling.router import HandlerMethod
+from palaver.signaling.message import HandlerMethod, Message
 
 
 @part_of_node("node.router.route(message)")
@@ -124,7 +124,7 @@ class ProducerHandler:
         elif participant.is_moderator:
             message.is_decision = True
             values = mute_values(room.mutes, producer.identity, [producer.source], is_muted=paused)
-            room.rules.decide(values, participant.identity, participant.peer)
+            room.decide(values, participant.identity, participant.peer)
             room.media.set_paused(producer, by=participant.peer, moderator_bit=paused)
         else:
             raise ProtocolError("forbidden", "only its owner or a moderator can pause a producer", need="roomAdmin")

@@ -15,13 +15,12 @@ from palaver.protocol.methods.room_admin import (
     SetRoleResult,
     UnlockRoom,
 )
+from palaver.records.write_queue import Change, Deferred
 from palaver.rooms.participant import Participant, request_key
 from palaver.rooms.room import Room
 from palaver.rooms.rule_values import RoomLock, new_lock
 from palaver.signaling.administration import ModerationService, Principal, caller_as_moderator
-from palaver.signaling.message import Message, apply_idempotently
-from palaver.signaling.router import HandlerMethod
-from palaver.signaling.write_queue import Change, Deferred
+from palaver.signaling.message import HandlerMethod, Message, apply_idempotently
 
 
 @part_of_node("node.router.route(message)")

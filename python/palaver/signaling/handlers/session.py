@@ -37,11 +37,14 @@ from palaver.protocol.methods.session import (
     RoomInfoResult,
     SessionInfo,
 )
+from palaver.records.invitations import Invitations
+from palaver.records.session_ends import SessionEnd, SessionEnds
+from palaver.records.write_queue import completed
 from palaver.rooms.capacity import NodeFullError
 from palaver.rooms.entry import decide_entry
 from palaver.rooms.event_dispatcher import ChatHistory
-from palaver.rooms.jobs import REGISTRY, Job, find_agent, has_agent, list_missed_messages
-from palaver.rooms.participant import Participant, Producer
+from palaver.rooms.participant import Participant
+from palaver.rooms.reserved import REGISTRY
 from palaver.rooms.rights import (
     ClaimOverrides,
     Claims,
@@ -50,23 +53,25 @@ from palaver.rooms.rights import (
     is_moderator,
     token_identity,
 )
-from palaver.rooms.room import Room, is_node_recorder
+from palaver.rooms.room import Room
 from palaver.rooms.rule_values import RoomLock
 from palaver.rooms.rules.room_rules import RuleViews
 from palaver.rooms.session import REJOINED, SignalingSession
 from palaver.rooms.session_manager import JOINED_AGAIN, JoinRequest, SessionManager
+from palaver.rooms.tracks import Producer
 from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
 from palaver.signaling.admission import (
     AdmissionController,
     attributes_size,
     check_attributes,
+    refuse_media,
     require_grant,
     require_moderator,
 )
-from palaver.signaling.invitations import Invitations
+from palaver.signaling.feature import SignalingFeature
 from palaver.signaling.media import MediaNegotiator, ProducerManager, StreamRouter, client_address, retry_at_media_nodes
-from palaver.signaling.message import NO_NODES, ClientConnectionState, Forward, Message, Outcome, Wait
+from palaver.signaling.message import NO_NODES, ClientConnectionState, Forward, HandlerMethod, Message, Outcome, Wait
 from palaver.signaling.ports import (
     ClientForwarder,
     JoinPolicy,
@@ -75,9 +80,6 @@ from palaver.signaling.ports import (
     RoomOwnedByOtherNode,
     SfuTransportId,
 )
-from palaver.signaling.router import HandlerMethod
-from palaver.signaling.session_ends import SessionEnd, SessionEnds
-from palaver.signaling.write_queue import completed
 
 JOINS_IN_FLIGHT: Final = 4
 """Maximum number of joins of one identity that wait for the media node or the application's authorization. Such joins use
@@ -128,6 +130,9 @@ class SessionHandler:
     """Function that raises ProtocolError room_not_open or room_over for a prepared room."""
     ends: SessionEnds
     forwarding: ClientForwarder | None = None
+    features: list[SignalingFeature] = field(default_factory=list, init=False)
+    join_options: dict[str, Callable[[Room, Participant], None]] = field(default_factory=dict, init=False)
+    """`SignalingFeature.join_options` of all features."""
     _joining: Counter[str] = field(default_factory=Counter, init=False)
     """Number of pending joins by identity, which wait for a media node or for the application's authorization."""
 
@@ -166,8 +171,9 @@ class SessionHandler:
         if params.attributes:
             check_kind_unchanged(claims.attributes, params.attributes)
         try:
-            if claims.job:
-                return self._join_as_agent(message, params, claims)
+            for feature in self.features if claims.has_own_entry else ():
+                if (result := feature.join(self, message, params, claims)) is not None:
+                    return result
             return self._join_as_new_participant(message, params, claims, open_room, earlier_session)
         except RoomOwnedByOtherNode:  # this node is full, and has given the room up
             return Forward(params.room)
@@ -179,20 +185,20 @@ class SessionHandler:
         self.auth.check_bans(claims, params.room)
         self.sessions.check_renewal(params.room, claims)
         self.auth.assign_claims(message.caller, claims)
-        return self._join_result(message)
+        return self.join_result(message)
 
     def _resume(self, message: Message, params: Join, claims: Claims, resume: Resume) -> JoinResult:
         """Resume the session of a ticket, and return the missed events or a snapshot."""
-        _refuse_media(params, "a resumed session keeps its media: send offers and create producers afterwards")
+        refuse_media(params, "a resumed session keeps its media: send offers and create producers afterwards")
         self.auth.check_bans(claims, params.room)
         self.sessions.check_renewal(params.room, claims)
-        missed = self._resume_session(message, claims, params.room, resume)
-        result = self._join_result(message)
+        missed = self.resume_session(message, claims, params.room, resume)
+        result = self.join_result(message)
         result.resumed = True
         room, participant = message.room_and_participant
         result.you.last_message = next(reversed(participant.reply_cache.replies(SendMessageResult)), "")
-        if participant.data_client is not None:
-            result.you.last_packet = participant.data_client.last_sequence
+        for part in room.parts:
+            part.describe_resume(participant, result.you)
         if missed is None:
             result.missed = "snapshot"
             result.messages, result.message_seqs = room.messages.visible_to(participant)
@@ -213,10 +219,10 @@ class SessionHandler:
     def _recover_join(self, message: Message, params: Join, claims: Claims, session: SignalingSession) -> JoinResult:
         """Return the result of a join that had succeeded, but whose reply was lost with the room's previous owner."""
         self.auth.check_bans(claims, params.room)
-        self._resume_session(message, claims, params.room, Resume(session.ticket, session.joined_seq))
+        self.resume_session(message, claims, params.room, Resume(session.ticket, session.joined_seq))
         if params.previous is not None:  # this reply may get lost, too
             session.previous_ticket = REJOINED + params.previous.ticket
-        return self._join_result(message)
+        return self.join_result(message)
 
     def _join_as_new_participant(
         self,
@@ -231,7 +237,9 @@ class SessionHandler:
         The participant replaces `earlier_session`, which remains from a join with an offer whose reply was lost.
         """
         session = message.caller.session
-        _refuse_agent_identity(open_room, claims)
+        parts = () if open_room is None else open_room.parts
+        for part in parts:
+            part.check_join(claims)
         earlier_decision = None if earlier_session is None else earlier_session.decision
         decision = None if earlier_decision is None else earlier_decision.with_token(claims)
         rules = self.sessions.rules_at(params.room)
@@ -258,7 +266,7 @@ class SessionHandler:
         )
         join_policy = self.join_policy
         is_preapproved = earlier_session is not None or (
-            open_room is not None and open_room.recording.is_requested_recorder(claims)
+            bool(parts) and any(part.has_dispatched(claims) for part in parts)
         )
         if is_preapproved or (join_policy is not None and not join_policy.is_configured):
             join_policy = None
@@ -277,10 +285,10 @@ class SessionHandler:
             session.is_joining = True
             self._joining[claims.identity] += 1
             return self._join_async(message, request, params, join_policy)
-        return self._add_participant(message, request, params)
+        return self.add_participant(message, request, params)
 
     def _admit(self, message: Message, request: JoinRequest, room: Room | None) -> Wait | None:
-        """Return a wait if the node is too busy for a newcomer. Those who have a seat, and agent workers, always pass."""
+        """Return a wait if the node is too busy for a newcomer. Those with a seat, or for a reserved room, always pass."""
         if request.room.startswith(REGISTRY) or (room is not None and request.claims.identity in room.peer_of):
             return None
         is_open, call = room is not None and bool(room.participants), request.call if room is None else room.call
@@ -295,16 +303,16 @@ class SessionHandler:
 
         The caller must check grants and bans. The application's server is not asked.
         """
-        if claims.job:
-            open_room, job = self._find_job(claims, room)
-            if claims.job != job.number:  # the agent that holds the job may resume
-                self._check_job_is_free(open_room, job, claims)
-            if find_agent(open_room, job) is not None:
-                return
-        else:
-            _refuse_agent_identity(self.sessions.rooms.get(room), claims)
-            if (lock := self._find_lock(claims, room, self.sessions.rules_at(room))) is not None:
-                raise _locked(lock)
+        if claims.has_own_entry and any(feature.check_entry(self, claims, room) for feature in self.features):
+            return
+        for part in self.sessions.rooms[room].parts if room in self.sessions.rooms else ():
+            part.check_join(claims)
+        if (lock := self._find_lock(claims, room, self.sessions.rules_at(room))) is not None:
+            raise _locked(lock)
+        self.check_free_place(claims, room)
+
+    def check_free_place(self, claims: Claims, room: str) -> None:
+        """Raise ProtocolError if a token has too many attributes, or if no node has a place for its holder in a room."""
         check_attributes(claims.attributes)
         try:
             self.sessions.capacity.check_place(claims, room)
@@ -315,7 +323,7 @@ class SessionHandler:
     def _claim_locally(self, room: str) -> bool:
         return self.forwarding is not None and self.forwarding.claim_locally(room)
 
-    def _check_place(self, request: JoinRequest) -> None:
+    def check_place(self, request: JoinRequest) -> None:
         """Raise the errors of `SessionManager.check_join`, or RoomOwnedByOtherNode if this node is full and gave the room up."""
         try:
             self.sessions.check_join(request)
@@ -324,64 +332,10 @@ class SessionHandler:
                 raise RoomOwnedByOtherNode(request.room) from None
             raise
 
-    def _find_job(self, claims: Claims, name: str) -> tuple[Room, Job]:
-        """Return the room and the job of an agent's token. Raise ProtocolError not_found if the job has ended."""
-        room = self.sessions.rooms.get(name)
-        job = None if room is None else room.jobs.get(claims.identity)
-        if room is None or job is None or job.error:
-            raise ProtocolError("not_found", "the job has ended")
-        return room, job
-
-    def _check_job_is_free(self, room: Room, job: Job, claims: Claims) -> None:
-        """Raise ProtocolError conflict if another agent has the job. The agent that holds the job may join again."""
-        seat = find_agent(room, job)
-        if claims.job == job.number and seat is not None and seat.session.sink is None:
-            return
-        if claims.job < job.number or has_agent(
-            room, job, self.sessions.now(), self.sessions.settings.agents.silent_seconds
-        ):
-            raise ProtocolError("conflict", "another agent has the job")
-
-    def _join_as_agent(self, message: Message, params: Join, claims: Claims) -> JoinResult:
-        """Join the caller as the agent of a job. A replacement agent takes over the session and peer id of the previous agent.
-
-        Raise ProtocolError with `not_found` if the job has ended, or `conflict` if another agent has the job.
-        """
-        _refuse_media(params, "an agent joins without media: send offers and create producers afterwards")
-        room, job = self._find_job(claims, params.room)
-        self._check_job_is_free(room, job, claims)
-        self.auth.check_bans(claims, room.id)
-        previous = find_agent(room, job)
-        if previous is None:
-            request = JoinRequest(
-                message.session,
-                claims,
-                room.id,
-                self.sessions.new_id("p"),
-                params.name or None,
-                params.attributes,
-                params.subscribe,
-                joined_at=int(self.wall() * 1000),
-                traits=params.traits,
-            )
-            check_attributes(request.all_attributes)
-            self._check_place(request)
-            result = self._add_participant(message, request, params)
-        else:
-            room.clear_seat(previous)
-            ticket = previous.session.ticket
-            self._resume_session(message, claims, room.id, Resume(ticket, room.log.seq))
-            previous.session.previous_ticket = ""  # the previous agent must not resume
-            room.set_traits(previous, params.traits)
-            result = self._join_result(message)
-        result.messages, result.message_seqs = list_missed_messages(room, job, previous), {}
-        room.update_job(job, number=claims.job, attempts=job.attempts + (claims.job != job.number))
-        return result
-
     def _check_join(
         self, message: Message, request: JoinRequest, params: Join, rules: RuleViews, *, is_final: bool = True
     ) -> None:
-        """Raise any error that `_add_participant` could meet, so that joining cannot fail afterwards.
+        """Raise any error that `add_participant` could meet, so that joining cannot fail afterwards.
 
         Bans are checked again, because they may be newer than the token's verification. Unless `is_final`, the application may
         still change the grants, so producers are not checked yet.
@@ -389,13 +343,13 @@ class SessionHandler:
         self.auth.check_bans(request.claims, request.room)
         if params.previous is not None:
             self._refuse_ended(message, request.claims, request.room, params.previous)
-        if request.claims.grants.recorder:
-            _refuse_ended_recording(self.sessions.rooms.get(request.room), request)
+        for feature in self.features if request.claims.has_own_entry else ():
+            feature.check_join(request.claims, request.room)
         check_attributes(request.all_attributes)
         if is_final:
             self.publishing.check_all(request, params.producers, params.offer)
         self._check_room_access(message, request, rules)
-        self._check_place(request)
+        self.check_place(request)
 
     def _refuse_ended(self, message: Message, claims: Claims, name: str, previous: Resume) -> None:
         """Raise ProtocolError session_ended if a decision has ended a lost session, or if a newer device has its place."""
@@ -429,7 +383,7 @@ class SessionHandler:
     def _find_lock(self, claims: Claims, name: str, rules: RuleViews) -> RoomLock | None:
         """Return the lock that keeps a client out, or None. Raise ProtocolError room_not_open, room_over or invitation_over."""
         room = self.sessions.rooms.get(name)
-        if room is not None and (claims.identity in room.peer_of or room.recording.is_requested_recorder(claims)):
+        if room is not None and (claims.identity in room.peer_of or (room.parts and room.has_dispatched(claims))):
             return None
         self.check_opening_hours(name)
         return decide_entry(claims, rules, None, self.wall(), needs_approval=self.auth.invitations.check(claims)).lock
@@ -440,10 +394,10 @@ class SessionHandler:
             self.auth.assign_claims(message.caller, claims)
             message.caller.token = message.params.token
 
-    def _add_participant(
+    def add_participant(
         self, message: Message, request: JoinRequest, params: Join, media: MediaNode | None = None
     ) -> JoinResult:
-        """Add the participant with its producers to the room. The request must have passed `_check_place` since the last `await`.
+        """Add the participant with its producers to the room. The request must have passed `check_place` since the last `await`.
 
         `media` is the media node that answered the join's offer, if any.
         """
@@ -454,13 +408,14 @@ class SessionHandler:
         message.reply_precedes_events = True
         room = participant.session.room
         assert room is not None, "the session has just joined"
-        if params.data_packets:
-            room.expect_data_channel(participant)
+        for option, apply in self.join_options.items():
+            if getattr(params, option):
+                apply(room, participant)
         if media is not None:
             self.streams.assign(room, participant, media)
         for producer in params.producers:
             self.publishing.create(room, participant, producer)
-        return self._join_result(message)
+        return self.join_result(message)
 
     async def _join_async(
         self, message: Message, request: JoinRequest, params: Join, join_policy: JoinPolicy | None
@@ -477,7 +432,7 @@ class SessionHandler:
                 self._recheck_join(message, request, params)
             if params.offer is None:
                 await self._store_guest(message, request, params)
-                return self._add_participant(message, request, params)
+                return self.add_participant(message, request, params)
             return await self._negotiate_and_join(message, request, params, params.offer)
         except RoomOwnedByOtherNode:
             return Forward(request.room)
@@ -555,7 +510,7 @@ class SessionHandler:
                 if not self.streams.may_serve(request.room, media):
                     media.close_transport(handle)
                     return None
-                result = self._add_participant(message, request, params, media)
+                result = self.add_participant(message, request, params, media)
             except (ProtocolError, RoomOwnedByOtherNode):
                 media.close_transport(handle)
                 if not self.is_here(request.room):  # the room's move may have closed the transport
@@ -573,7 +528,7 @@ class SessionHandler:
         )
         return await retry_at_media_nodes(choose_node, attempt, is_current=self.streams.is_connected)
 
-    def _resume_session(self, message: Message, claims: Claims, room: str, resume: Resume) -> list[bytes] | None:
+    def resume_session(self, message: Message, claims: Claims, room: str, resume: Resume) -> list[bytes] | None:
         """Resume the session of a ticket. Return the encoded missed events, or None if the client needs a snapshot."""
         seat = self.sessions.rooms[room].find_participant(claims.identity) if room in self.sessions.rooms else None
         former_connection = seat and seat.session.sink
@@ -595,7 +550,7 @@ class SessionHandler:
         self.auth.assign_claims(message.caller, claims)
         return missed
 
-    def _join_result(self, message: Message) -> JoinResult:
+    def join_result(self, message: Message) -> JoinResult:
         session = message.caller.session
         room, participant = message.room_and_participant
         message.caller.nodes = NO_NODES  # a join result contains the full list
@@ -716,28 +671,6 @@ class SessionHandler:
         if not self.is_here(id):
             return Forward(id)
         raise ProtocolError("not_found", "there is no such room")
-
-
-def _refuse_media(params: Join, rule: str) -> None:
-    """Raise ProtocolError invalid_params with the message `rule` if a join contains an offer or producers."""
-    if params.offer is not None or params.producers:
-        raise ProtocolError("invalid_params", rule, path="$.producers" if params.offer is None else "$.offer")
-
-
-def _refuse_agent_identity(room: Room | None, claims: Claims) -> None:
-    """Raise ProtocolError conflict if a token without a job has the identity of one of the room's agents."""
-    if room is not None and claims.identity in room.jobs:
-        raise ProtocolError("conflict", "this identity belongs to an agent of the room", path="$.token")
-
-
-def _refuse_ended_recording(room: Room | None, request: JoinRequest) -> None:
-    """Raise ProtocolError not_found for a node's recorder whose recording is not requested. `room` is None if it is not open.
-
-    A recorder that was disconnected when its recording was stopped still has a valid token.
-    """
-    is_requested = room is not None and room.recording.is_requested_recorder(request.claims)
-    if not is_requested and is_node_recorder(request.claims, request.room):
-        raise ProtocolError("not_found", "the recording has ended")
 
 
 def _locked(lock: RoomLock) -> ProtocolError:

@@ -25,10 +25,11 @@ from palaver.protocol.methods.transport import (
     SdpOfferResult,
 )
 from palaver.protocol.types import Candidate, DtlsFingerprint
-from palaver.rooms.participant import MAX_EARLY_CANDIDATES, PACKET_CHANNELS, Participant, WebRtcTransport
+from palaver.rooms.participant import Participant
 from palaver.rooms.peer_to_peer import PeerConnection
 from palaver.rooms.rights import NO_MEDIA, token_identity
 from palaver.rooms.room import Room
+from palaver.rooms.tracks import MAX_EARLY_CANDIDATES, PACKET_CHANNELS, WebRtcTransport
 from palaver.sdp.local_candidates import mark_offer
 from palaver.settings import LiveSettings
 from palaver.signaling.media import (
@@ -40,9 +41,8 @@ from palaver.signaling.media import (
     require_media,
     retry_at_media_nodes,
 )
-from palaver.signaling.message import Message
+from palaver.signaling.message import HandlerMethod, Message
 from palaver.signaling.ports import Direction, MediaNode, SdpWithConsumerMids, SfuTransportId
-from palaver.signaling.router import HandlerMethod
 
 OFFERS_IN_FLIGHT: Final = 4
 """Maximum number of concurrent offers for one transport."""
@@ -106,7 +106,9 @@ class TransportHandler:
         if transport.offers_in_flight >= OFFERS_IN_FLIGHT:
             raise ProtocolError("unavailable", "earlier offers are still being answered", after_ms=100)
         direction = params.direction
-        is_local = participant.grants.recorder and participant.identity == room.recording.requested_id
+        is_local = participant.grants.recorder and bool(
+            (claims := participant.session.claims) and room.has_dispatched(claims)
+        )
 
         def request(media: MediaNode, handle: SfuTransportId) -> Awaitable[SdpWithConsumerMids]:
             return media.accept_offer(handle, direction, mark_offer(params.sdp, is_local=is_local))

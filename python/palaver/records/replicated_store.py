@@ -6,7 +6,7 @@ import logging
 import math
 from abc import ABC, abstractmethod
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice, takewhile
@@ -16,12 +16,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.protocol.errors import ExceededLimit, ProtocolError
+from palaver.records.record_index import EntryIndex, EntrySummary, RecordDigests, digest_of
+from palaver.records.record_kinds import kind_named
+from palaver.records.write_queue import Change, Write, WriteQueue
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
-from palaver.signaling.ports import RoomSetupStore
-from palaver.signaling.record_index import EntryIndex, EntrySummary, RecordDigests, digest_of
-from palaver.signaling.record_kinds import kind_named
-from palaver.signaling.write_queue import Change, Write, WriteQueue
 
 log = logging.getLogger(__name__)
 
@@ -247,6 +246,30 @@ class VersionedEntry(Struct, frozen=True):
 
 StoredEntry = tuple[int, VersionedEntry]
 """Number of a row on disk, and its entry. Later rows have greater numbers."""
+
+
+class RoomSetupStore(Protocol):
+    """Durable storage of entries in numbered rows, which a BanStorage offers as its attribute `entries`.
+
+    Rows with older versions of an entry may stay until the caller erases them.
+    """
+
+    def load(self) -> Iterable[StoredEntry]: ...
+
+    def record(self, entries: Sequence[VersionedEntry], last_row: int) -> None:
+        """Write entries atomically and durably. Raise OSError on failure.
+
+        The caller has read the rows up to `last_row`. Skip each entry that a later row has in the same or a newer version.
+        """
+
+    def erase(self, rows: Sequence[int]) -> None:
+        """Delete rows atomically and durably, as far as they exist. Raise OSError on failure."""
+
+    def read(self, row: int) -> VersionedEntry | None:
+        """Return the entry of a row, or None if the row is deleted or unreadable. Never raise."""
+
+    def read_changes(self) -> Sequence[StoredEntry]:
+        """Return the rows that any process has written since `load` or the previous call. Never raise."""
 
 
 class ReplicatedEntryStore(ReplicatedStore[VersionedEntry]):

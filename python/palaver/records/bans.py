@@ -4,23 +4,22 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial, reduce
 from itertools import chain, islice, takewhile
-from typing import Final, Literal
+from typing import Final, Literal, Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from palaver.protocol.errors import ExceededLimit, ProtocolError
+from palaver.records.record_index import digest_of
+from palaver.records.record_kinds import KINDS, LIFTED_BAN_KIND
+from palaver.records.replicated_store import ReplicatedStore
+from palaver.records.write_queue import Change, Write, WriteQueue
 from palaver.rooms.rights import RANK, Claims, shared_identities, viewer_prefix
 from palaver.rooms.session_manager import SortedKeys
 from palaver.settings import LiveSettings
-from palaver.signaling.ports import BanStorage
-from palaver.signaling.record_index import digest_of
-from palaver.signaling.record_kinds import KINDS, LIFTED_BAN_KIND
-from palaver.signaling.replicated_store import ReplicatedStore
-from palaver.signaling.write_queue import Change, Write, WriteQueue
 
 OPERATOR_RANK: Final = max(RANK.values()) + 1
 """Rank of the node's operator, above all roles."""
@@ -126,6 +125,39 @@ def merge_records(records: Sequence[BanRecord], now: float) -> BanRecord | None:
     if len(live) > 1:
         return reduce(BanRecord.extended_by, sorted(live, key=creation_key))
     return live[0] if live else None
+
+
+class BanStorage(Protocol):
+    """Durable storage of bans and token revocations."""
+
+    def load(self) -> Iterable[BanRecord]:
+        """Return the stored bans and revocations that have not expired."""
+
+    def record(self, records: Sequence[BanRecord]) -> None:
+        """Write records atomically and durably, replacing those with the same id. Raise OSError on failure."""
+
+    def lift(self, records: Sequence[BanRecord]) -> None:
+        """Store tombstones for lifted bans, durably.
+
+        A ledger may omit this method and `lifted`. Lifted bans are then erased, and a cluster node that was offline may bring
+        them back.
+        """
+
+    def lifted(self) -> Iterable[BanRecord]:
+        """Return the tombstones of lifted bans that would not have expired yet."""
+
+    def erase(self, id: str) -> None:
+        """Delete a ban or revocation durably. Raise OSError on failure."""
+
+    def purge(self, now: float) -> None:
+        """Delete the bans and revocations that have expired at `now` (seconds since the Unix epoch). Raise OSError on failure."""
+
+    def read_changes(self) -> Mapping[str, BanRecord | None] | None:
+        """Return the bans and revocations that have changed since `load` or the previous call, by id. None marks a deletion.
+
+        The result may include the caller's own changes. Return None if the caller must `load` everything. Never raise: unreadable
+        changes are returned by a later call.
+        """
 
 
 class BanStore(ReplicatedStore[BanRecord]):

@@ -13,18 +13,22 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.records.record_kinds import LOCK_KIND, MEETING_END_KIND, SAVED_ROOM_KIND
+from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
+from palaver.records.write_queue import Change
 from palaver.rooms.decisions import Register, Table, is_decided, merge_tables
 from palaver.rooms.entry import decide_entry
-from palaver.rooms.jobs import REGISTRY
-from palaver.rooms.observer import EXTERNAL_ACTOR
+from palaver.rooms.observer import EXTERNAL_ACTOR, LeaveReason
 from palaver.rooms.participant import Participant
-from palaver.rooms.room import LeaveReason, Room, is_node_recorder
+from palaver.rooms.reserved import REGISTRY
+from palaver.rooms.rights import is_node_recorder
+from palaver.rooms.room import Room
 from palaver.rooms.rule_values import LOCK, SavedRules, StoredRules, Values
 from palaver.rooms.rules.earlier_releases import add_saved_room
 from palaver.rooms.rules.kinds import KINDS
@@ -32,10 +36,6 @@ from palaver.rooms.rules.room_rules import RoomRules
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.standings import RETURN_SECONDS, Standings
 from palaver.rooms.timers import Timer
-from palaver.signaling.ports import ClientForwarder
-from palaver.signaling.record_kinds import LOCK_KIND, MEETING_END_KIND, SAVED_ROOM_KIND
-from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
-from palaver.signaling.write_queue import Change
 
 log = logging.getLogger(__name__)
 
@@ -57,6 +57,23 @@ REVISION_BITS: Final = 11
 """Low bits of an entry's version, which count other writes. The rest is the time of the last decision about the lock, so that no
 renewal of an old lock replaces a later decision."""
 NO_RECORD: Final = StoredRules()
+
+
+class ClusterLosses(Protocol):
+    """Knowledge of a node about the members that it has lost."""
+
+    def has_lost_node(self, since: float, *, counts_closed_links: bool) -> bool:
+        """Return whether a node that may still run has been unreachable from some monotonic time after `since` until now.
+
+        `counts_closed_links` includes nodes that were probably killed, but may only be behind a failed proxy.
+        """
+
+    def may_have_cut_off_clients(self, since: float) -> bool:
+        """Return whether a member has failed or drained after the monotonic time `since`, or this node lacks a majority."""
+
+    @property
+    def clock_lag(self) -> float:
+        """Time by which the furthest clock of a member is ahead of this node's, in seconds. 0.0 for small differences."""
 
 
 class _Schedule(Struct):
@@ -87,7 +104,7 @@ class RuleStore:
 
     store: ReplicatedEntryStore
     sessions: SessionManager
-    cluster: ClientForwarder | None
+    cluster: ClusterLosses | None
     wall: Callable[[], float]
 
     def __post_init__(self) -> None:
@@ -101,8 +118,7 @@ class RuleStore:
         for kind in LOCK_KIND, SAVED_ROOM_KIND:
             self.store.subscribe(kind, self._on_entry)
         self.store.subscribe(MEETING_END_KIND, self._on_meeting_end)
-        self.sessions.on_rules_changed = self._on_rules_changed
-        self.sessions.join_listeners.append(self._on_join)
+        self.sessions.rules.on_changed = self._on_rules_changed
         self.sessions.leave_listeners.append(self._on_leave)
         self.sessions.close_listeners.append(self._on_close)
 
@@ -124,11 +140,10 @@ class RuleStore:
 
     def load(self, id: str, record: StoredRules, *, has_prepared_lock: bool) -> RoomRules:
         """Return the rules of a record, for a room that is not open."""
-        rules = RoomRules(id, self.sessions, self.wall() - self.sessions.now())
+        rules = self.sessions.rules.create(self.sessions.now())
         rules.load(_table_of(record, has_prepared_lock))
-        if record.saved is not None:
-            rules.standings = record.saved.standings
-        rules.returning = dict.fromkeys(sorted(record.members), self._return_deadline(id, record))
+        rules.restore_standings(Standings() if record.saved is None else record.saved.standings, {})
+        rules.await_returns(sorted(record.members), self._return_deadline(id, record))
         return rules
 
     def reopened(self, room: Room, record: StoredRules) -> None:
@@ -143,7 +158,7 @@ class RuleStore:
 
     def follow(self, room: Room) -> None:
         """Bring the record and a room that has opened, was taken over or has merged up to date with each other."""
-        room.rules.returning = {name: until for name, until in room.returning.items() if _is_awaited(room, name)}
+        room.rules.end_returns(partial(_is_awaited, room))
         before = self._stop(room.id) or _Schedule()
         if (record := self.find(room.id)) is not NO_RECORD or _lock_decisions(room.rules):
             is_split = self._has_lost_node(counts_closed_links=before.may_have_copy or bool(room.returning))
@@ -161,11 +176,11 @@ class RuleStore:
         table = _table_of(record, has_prepared_lock=room.lock is not None and not _lock_decisions(room.rules))
         if not _covers(rules.table, table):
             if record.saved is not None:
-                rules.merge_standings(record.saved.standings, table)
+                self.sessions.rules.merge_standings(room, record.saved.standings, table)
             absent = sorted(identity for identity in record.members if _is_awaited(room, identity))
-            rules.returning.update(dict.fromkeys(absent, self._return_deadline(room.id, record)))
+            rules.await_returns(absent, self._return_deadline(room.id, record))
             self._schedule_of(room).may_have_copy |= self._has_lost_node()
-            rules.merge(table)
+            self.sessions.rules.merge(room, table)
 
     def _return_deadline(self, id: str, record: StoredRules) -> float:
         entry, until = self.store.get(LOCK_KIND, id), record.saved.until if record.saved else 0.0
@@ -243,7 +258,7 @@ class RuleStore:
         """Make decisions in the saved rules of a closed room, if it has any."""
         if values and (record := self.find(id)).saved is not None:
             rules = self.load(id, record, has_prepared_lock=False)
-            rules.decide(values, author, by=None)
+            rules.apply(rules.propose(values, author))
             self._rewrite(id, record, rules)
 
     def withdraw_from_closed(self, identity: str, scope: str, author: str) -> None:
@@ -260,9 +275,9 @@ class RuleStore:
             return
         rules = self.load(id, record, has_prepared_lock=False)
         for identity in sorted(identities & {*record.members, *rules.standings.by_identity}):
-            rules.standings.withdraw(identity, self.wall())
+            rules.withdraw(identity, self.wall())
         if rules.lock is not None and identities & rules.lock.admit:
-            rules.decide({LOCK: replace(rules.lock, admit=rules.lock.admit - identities)}, author, by=None)
+            rules.apply(rules.propose({LOCK: replace(rules.lock, admit=rules.lock.admit - identities)}, author))
         self._rewrite(id, replace(record, members=record.members - identities), rules)
 
     def _rewrite(self, id: str, record: StoredRules, rules: RoomRules) -> None:
@@ -357,17 +372,12 @@ class RuleStore:
         if LOCK in values or (is_saved and any(KINDS[kind].is_right for kind, _, _ in values)):
             self._write_soon(room)
 
-    def _on_join(self, room: Room, participant: Participant) -> None:
-        room.returning.pop(participant.identity, None)
-        if room.returning and next(reversed(room.returning.values())) <= self.wall():  # the newest has expired
-            room.returning.clear()
-
     def _on_leave(self, room: Room, participant: Participant, reason: LeaveReason) -> None:
         session, sessions, schedule = participant.session, self.sessions, self._schedules.get(room.id)
         had_no_owner = schedule is not None and session.lost_at < schedule.followed_at
         had_no_node = reason == "timeout" and (had_no_owner or sessions.capacity.is_ending(room.id))
         if had_no_node and _may_return(room, participant) and len(room.returning) < _member_limit(room):
-            room.returning[participant.identity] = self.wall() + RETURN_SECONDS
+            room.rules.await_returns([participant.identity], self.wall() + RETURN_SECONDS)
         if schedule is None:
             return
         if reason == "kicked" or session.moves_by:

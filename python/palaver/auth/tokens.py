@@ -22,6 +22,7 @@ from jwt.utils import base64url_encode
 from msgspec import Meta, Raw, Struct
 from msgspec.structs import replace
 
+from palaver.auth.keys import Keys, VerificationKey, load_keys
 from palaver.native import hs256, replace_lone_surrogates, token_parts
 from palaver.protocol import events
 from palaver.protocol.close_codes import CloseCode
@@ -59,7 +60,6 @@ from palaver.rooms.session import SignalingSession
 from palaver.rooms.session_manager import SessionManager
 from palaver.settings import AuthSettings, LiveSettings
 from palaver.settings.keys import is_pem, normalize_secret, strip_secret
-from palaver.signaling.keys import Keys, VerificationKey, load_keys
 from palaver.token_issuing import issue_token
 
 _JWS: Final = jwt.PyJWS()
@@ -791,12 +791,6 @@ def claims_to_renew(token: Claims, room: Room | None) -> Claims:
     return overrides.claims
 
 
-def _is_dispatched(claims: Claims, room: Room) -> bool:
-    """Return whether a token belongs to the room's requested recorder, or to the agent that holds one of the room's jobs."""
-    job = room.jobs.get(claims.identity)
-    return room.recording.is_requested_recorder(claims) or (job is not None and 0 < claims.job == job.number)
-
-
 RENEWAL_SECONDS: Final = 1.0
 """Minimum time between renewals of a token, in seconds."""
 
@@ -846,12 +840,12 @@ class TokenExpiryManager:
         if token.role != previous.role:
             # A merge must not repeat an earlier `setRole` for this session. A demotion stays for the older tokens.
             assigned = RoleAssignment.of(role if cutoff is None else demotions.roles[identity][0], "", cutoff)
-            room.rules.decide({("role", identity, ""): assigned}, identity, by=None)
-            room.standings.record_join(participant, claims)
+            room.decide({("role", identity, ""): assigned}, identity, by=None)
+            room.rules.record_join(participant, claims, self.wall)
         elif cutoff and RANK[demoted := demotions.role_of(previous)] < RANK[demotions.role_of(token)]:
             # The client joins with this token after a restart, so the demotion must cover the token.
             assigned = RoleAssignment.of(demoted, participant.peer, cutoff.extended_to(token))
-            room.rules.decide({("role", identity, ""): assigned}, identity, by=None)
+            room.decide({("role", identity, ""): assigned}, identity, by=None)
 
     def send_changed_token(self, session: SignalingSession) -> None:
         """Send `youToken` with a token that has the participant's changed grants and the same expiry.
@@ -875,8 +869,8 @@ class TokenExpiryManager:
     def renew_dispatched(self) -> None:
         """Renew the tokens of dispatched recorders and agents now: a token of a removed key allows no reconnect."""
         for room in self.sessions.rooms.values():
-            for identity in (room.recording.requested_id, *room.jobs):
-                if (participant := room.find_participant(identity)) is not None:
+            for participant in room.dispatcher.outside_audience() if room.parts else ():
+                if (claims := participant.session.claims) is not None and room.has_dispatched(claims):
                     participant.session.renews_at = self.clock()
                     self.schedule(participant.session)
 
@@ -918,7 +912,7 @@ class TokenExpiryManager:
         A removed key may have leaked, so no claim proves that the node has issued the token. The room's state decides, and the
         new token is only good for the recording or job in this room.
         """
-        if self.verifier.can_sign(claims.key_id) or not _is_dispatched(claims, room):
+        if self.verifier.can_sign(claims.key_id) or not room.has_dispatched(claims):
             return claims
         try:
             key_id, _ = signing_key(self.settings.auth)

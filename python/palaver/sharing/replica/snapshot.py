@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Generator, Iterable, Iterator
 from functools import cache
 from operator import attrgetter, itemgetter
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal, TypeVar, cast, get_args
 from zlib import crc32
 
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from palaver.features.agents.jobs import Job
+from palaver.features.leases.table import LeaseTable
+from palaver.features.livekit_data.feature import DataClient
 from palaver.protocol.codec import JSON, MSGPACK
 from palaver.protocol.events import ActiveSpeakers, Event, Message
 from palaver.protocol.methods.consumer import CreateConsumerResult
@@ -23,30 +26,27 @@ from palaver.protocol.types import CallKind, Encoding, Kind, MediaLoss, Role, So
 from palaver.rooms.chat_rules import ChatRules
 from palaver.rooms.decisions import Table
 from palaver.rooms.event_dispatcher import RetainedMessages
-from palaver.rooms.jobs import Job
-from palaver.rooms.observer import RoomIncarnation
-from palaver.rooms.participant import (
-    CandidateBatch,
-    ConnectionQuality,
-    Consumer,
-    DataClient,
-    EarlyCandidates,
-    Participant,
-    Producer,
-    ProducerRegistry,
-    ReplyCache,
-    TransportState,
-    WebRtcTransport,
-)
+from palaver.rooms.observer import LeaveReason, RoomIncarnation
+from palaver.rooms.participant import ConnectionQuality, Participant, ReplyCache
+from palaver.rooms.parts import RoomCopy
 from palaver.rooms.peer_to_peer import FilteredSdp, Key, PeerConnection, ReopeningPhase
 from palaver.rooms.rights import ClaimOverrides, Claims, Grants, ModeratorMutes, RoleDemotions
-from palaver.rooms.room import KnockThrottle, LeaseTable, LeaveReason, Room, RoomTimer
+from palaver.rooms.room import KnockThrottle, Room, RoomTimer
 from palaver.rooms.rule_values import PreparedRoomSettings, RoomLock
 from palaver.rooms.session import LogEntry, RoomLog, SignalingSession, State
 from palaver.rooms.session_manager import SessionManager
 from palaver.rooms.speakers import SpeakerTracker
 from palaver.rooms.standings import Standings
 from palaver.rooms.term_history import add_takeover, replayable_gaps
+from palaver.rooms.tracks import (
+    CandidateBatch,
+    Consumer,
+    EarlyCandidates,
+    Producer,
+    ProducerRegistry,
+    TransportState,
+    WebRtcTransport,
+)
 from palaver.rooms.turns import Steps, in_steps
 
 
@@ -243,7 +243,8 @@ class RoomRecord(Record, frozen=True):
     knocks: KnockThrottle
     closed: list[str]
     """Ids of recently closed producers, kept so that a moderator's repeated close request succeeds."""
-    timer_deadlines: dict[RoomTimer, float]
+    timer_deadlines: dict[str, float]
+    """Time of each `RoomTimer`. Release 0.7 adds that of the leases."""
     last_leave_reason: LeaveReason
     max_peers: int | None = None
     speakers: SpeakerTracker = field(default_factory=SpeakerTracker)
@@ -278,6 +279,15 @@ UNUSED_FIELDS: Final[dict[str, Any]] = {
     "chat_rules": ChatRules(),
 }
 """Empty values for the fields of a RoomRecord that release 0.7 decodes, but does not need."""
+NO_PARTS: Final[dict[str, Any]] = {
+    "recording": "",
+    "recording_status": None,
+    "recording_store": None,
+    "recording_problem": "",
+    "jobs": {},
+}
+"""Values of the fields of a RoomRecord that `RoomPart.save` returns, for a room without that part."""
+NO_PARTICIPANT_PARTS: Final[dict[str, Any]] = {"data_client": None}
 NO_STANDINGS: Final[dict[str, Any]] = {"standings": Standings(), "returning": {}}
 """Empty values for the fields of a RoomRecord that a successor gets in the RulesRecord."""
 
@@ -374,23 +384,25 @@ def take_snapshot(room: Room) -> Snapshot:
 
 def room_record(room: Room, *, with_standings: bool = True) -> RoomRecord:
     deadlines = {kind: timer.when for kind, timer in room.timers.items()}
+    saved = NO_PARTS | {"leases": LeaseTable(last=room.issued_number)}
+    for part in room.parts:
+        saved |= part.save()
     return record_of(
         RoomRecord,
         room,
         epoch=room.log.epoch,
         closed=list(room.media.producers.closed),
         timer_deadlines=deadlines,
-        recording=room.recording.requested_id,
-        recording_status=room.recording.status,
-        recording_store=room.recording.store,
-        recording_problem=room.recording.problem,
+        **saved,
         **UNUSED_FIELDS,
         **({} if with_standings else NO_STANDINGS),
     )
 
 
 def participant_record(participant: Participant) -> ParticipantRecord:
-    cache = participant.reply_cache
+    cache, room, saved = participant.reply_cache, participant.session.room, NO_PARTICIPANT_PARTS
+    for part in () if room is None else room.parts:
+        saved = saved | part.save_participant(participant)
     return record_of(
         ParticipantRecord,
         participant,
@@ -408,6 +420,7 @@ def participant_record(participant: Participant) -> ParticipantRecord:
             record_of(ConsumerRecord, consumer, of=(consumer.source.peer, consumer.source.id))
             for consumer in participant.consumers.values()
         ],
+        **saved,
     )
 
 
@@ -440,6 +453,8 @@ def restore_room(snapshot: Snapshot, manager: SessionManager, clock_offset: floa
     room = manager.rooms[snapshot.room.id]
     for participant in room.participants.values():
         manager.start_grace_period(participant.session, participant.session.lost_at)
+    for part in room.parts:
+        part.resume()
     return room
 
 
@@ -461,10 +476,10 @@ def restore_in_steps(
     record, events = snapshot.room, known_events(snapshot.events)
     room = manager.create_room(record.id, record.epoch, snapshot.seq - len(events))
     restorer = RoomRestorer(room, manager, clock_offset, fell_silent=fell_silent)
-    room.version, room.call, room.jobs = record.version, record.call, record.jobs
+    room.version, room.call, room.issued_number = record.version, record.call, record.leases.last
     room.last_leave_reason = record.last_leave_reason
     room.rules.clock_base = snapshot.decisions.clock_base - clock_offset
-    room.rules.standings, room.rules.returning = record.standings, record.returning
+    room.rules.restore_standings(record.standings, record.returning)
     room.rules.load(snapshot.decisions.table)
     room.media.producers = ProducerRegistry(record.closed)
     room.term_history = add_takeover(record.term_history, manager.new_id("n"), snapshot.seq)
@@ -472,14 +487,11 @@ def restore_in_steps(
     room.log.old = max(snapshot.old, room.log.seq)
     for event in events:
         _append_event(event, room.log)
+    for part in manager.features.parts_in(room, record):
+        part.restore(RoomCopy(record, clock_offset))
     yield from restorer.restore_participants(participants)
     yield from in_steps(snapshot.connections, restorer.restore_connection)
     manager.add_room(room)
-    if record.recording:
-        manager.index.record(room, record.recording, record.recording_status, record.recording_store)
-    room.recording.problem = record.recording_problem
-    if record.jobs:
-        manager.index.staffed[room.id] = room
     room.incarnation = record.incarnation or room.incarnation
     room.rules.term = crc32(next(reversed(room.term_history)).encode())
     room.undelivered_events.events.update(snapshot.undelivered_events)
@@ -488,11 +500,11 @@ def restore_in_steps(
         {identity: when + clock_offset for identity, when in record.knocks.announced_at.items()}
     )
     room.speakers = record.speakers.after_takeover(room.opened_at, _latest_speakers(events), room.dispatcher.listed)
-    room.leases = record.leases.shift_clock(clock_offset)
     room.messages.retained = RetainedMessages(snapshot.messages, snapshot.message_seqs)
     restorer.register_sessions()
     for kind, when in record.timer_deadlines.items():
-        manager.room_timers.set(room, kind, when + clock_offset)
+        if kind in get_args(RoomTimer):
+            manager.room_timers.set(room, cast(RoomTimer, kind), when + clock_offset)
     manager.room_timers.set(room, "speakers", room.speakers.next_expiry)
     return room
 
@@ -535,6 +547,7 @@ class RoomRestorer:
         def add_participant(record: ParticipantRecord) -> None:
             participant = self.restore_participant(record)
             participant.session.state = record.session.state
+            self.manager.features.restore_participant(room, participant, record)
             room.dispatcher.add(participant)
             room.media.restore_node(participant, record.media_at)
             for producer_record in record.producers:
@@ -581,6 +594,7 @@ class RoomRestorer:
             "changed",
             "encodings",
             "media_at",
+            *NO_PARTICIPANT_PARTS,
         )
         participant = Participant(
             session=session,

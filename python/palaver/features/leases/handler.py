@@ -1,26 +1,26 @@
-"""Leases: named locks of a room that one participant holds at a time. Moderators may release those of others."""
+"""Feature of leases, and handler of `claim` and `release`. Moderators may release the leases of others."""
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Generator, Mapping
 from functools import partial
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, Protocol, TypeAlias, TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from palaver.features.leases.reservations import MAX_HOLD_SECONDS, LeaseRequest, LeaseReservations
+from palaver.features.leases.table import MAX_LEASES, RoomLeases, held_leases
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.methods.lease import ClaimLease, ClaimResult, Lease, Release
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.rooms.participant import Participant
-from palaver.rooms.reservations import MAX_HOLD_SECONDS, LeaseRequest, LeaseReservations
-from palaver.rooms.room import MAX_LEASES, Room
+from palaver.rooms.room import Room
 from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.admission import require_moderator, require_publishing
-from palaver.signaling.message import Message, Resume, Wait
-from palaver.signaling.ports import ClientForwarder
-from palaver.signaling.router import HandlerMethod
+from palaver.signaling.feature import SignalingFeature
+from palaver.signaling.message import HandlerMethod, Message, Resume, Wait
 
 RETRY_MS: Final = 1_000
 """Retry delay for a claim that no majority has accepted, in ms."""
@@ -36,20 +36,32 @@ Attempts: TypeAlias = Generator[Callable[[Callable[[], None]], object], None, T]
 """Generator that handles a request. It waits by yielding a function, which must later call its argument to continue."""
 
 
-class LeaseHandler:
+class LeaseVoters(Protocol):
+    """Majority of a cluster, as far as leases need it."""
+
+    def why_no_majority(self) -> str:
+        """Return why this node cannot win a vote on a lease, or an empty string if it reaches a majority of its cluster."""
+
+    def vote(self, request: LeaseRequest, on_result: Callable[[bool, int], None] | None) -> None:
+        """Send the cluster's majority a request that this node has applied to its own reservations.
+
+        `on_result` gets whether a majority has accepted the request, and the highest fencing number that a voter has seen.
+        """
+
+
+class Leases(SignalingFeature):
     """Handler that grants and renews a lease once a majority of the cluster has reserved it. A single node is a majority."""
 
-    def __init__(
-        self, sessions: SessionManager, reservations: LeaseReservations, cluster: ClientForwarder | None
-    ) -> None:
-        self._sessions = sessions
-        self._reservations = reservations
+    parts = (RoomLeases,)
+
+    def __init__(self, sessions: SessionManager, cluster: LeaseVoters | None) -> None:
+        self.sessions = sessions
+        self.reservations = LeaseReservations(sessions.now)
         self._cluster = cluster
         self._voting: set[tuple[str, str]] = set()
         """Rooms and names of the leases with a running vote. A second claim would outbid the first one's fencing number."""
         self._queues: dict[tuple[str, str], deque[tuple[Attempts[Struct], Resume]]] = {}
         """Waiting requests by session id and lease, in order, so that a `release` does not overtake its `claim`."""
-        sessions.on_holder_left = self._release_all
 
     @property
     def routes(self) -> Mapping[str, HandlerMethod]:
@@ -67,7 +79,7 @@ class LeaseHandler:
         return self._run(message, params.name, self._release(message, params))
 
     def _claim(self, message: Message, params: ClaimLease) -> Attempts[ClaimResult]:
-        sessions, reservations, name = self._sessions, self._reservations, params.name
+        sessions, reservations, name = self.sessions, self.reservations, params.name
         seconds = min(MAX_HOLD_SECONDS, (params.ttl_ms or 0) / 1000)
         while True:
             room, actor, lease = self._check_claim(message, params)
@@ -76,7 +88,7 @@ class LeaseHandler:
                 "renew" if lease else "grant", room.id, name, actor.session.session_id, number, seconds
             )
             if lease is not None and reservations.is_superseded(request):  # by another owner of the room
-                room.end_lease(name, "expired")
+                room.part(RoomLeases).end(name, "expired")
                 room.deliver()
                 continue
             if (room.id, name) not in self._voting and reservations.apply(request):
@@ -88,10 +100,11 @@ class LeaseHandler:
                     if lease is None and not is_granted:
                         self._announce(replace(request, kind="withdraw"))
                 if is_granted:
+                    leases = room.part(RoomLeases)
                     if lease is None:
-                        room.grant_lease(name, Lease(actor.peer, number), by=actor.peer)
-                    room.set_lease_expiry(name, params.ttl_ms and sessions.now() + params.ttl_ms / 1000)
-                    sessions.room_timers.expire_leases(room)
+                        leases.grant(name, Lease(actor.peer, number), by=actor.peer)
+                    leases.set_expiry(name, params.ttl_ms and sessions.now() + params.ttl_ms / 1000)
+                    leases.expire()
                     return ClaimResult(number)
             if sessions.now() > message.now + MAX_WAIT_SECONDS:
                 cause = "the cluster has not confirmed the lease in time, or has reserved it for another holder"
@@ -100,8 +113,8 @@ class LeaseHandler:
 
     def _next_number(self, room: Room, name: str) -> int:
         """Return a new fencing token. The time in microseconds keeps the tokens rising after all nodes have forgotten them."""
-        known = max(room.last_number, self._reservations.highest_number(room.id, name))
-        return max(known + 1, int(self._sessions.wall() * 1e6))
+        known = max(room.last_number, self.reservations.highest_number(room.id, name))
+        return max(known + 1, int(self.sessions.wall() * 1e6))
 
     def _check_claim(self, message: Message, params: ClaimLease) -> tuple[Room, Participant, Lease | None]:
         """Return the caller's room and participant, and the lease if the caller holds it. Raise ProtocolError."""
@@ -112,14 +125,14 @@ class LeaseHandler:
         if self._cluster is not None and (cause := self._cluster.why_no_majority()):
             advice = "leases need a majority: repair the network or start the missing nodes (palaver doctor)"
             raise ProtocolError("unavailable", f"{cause}; {advice}", after_ms=RETRY_MS)
-        lease = room.leases.held.get(params.name)
+        lease = held_leases(room).get(params.name)
         if params.number is not None and lease != Lease(actor.peer, params.number):
             raise ProtocolError("not_found", "you do not hold this lease under this number", path="$.number")
         if lease is None:
-            if len(room.leases.held) >= MAX_LEASES:
+            if len(held_leases(room)) >= MAX_LEASES:
                 limit = ExceededLimit("leases", MAX_LEASES)
                 raise ProtocolError("limit", f"a room can have at most {MAX_LEASES} leases", path="$.name", limit=limit)
-            self._sessions.capacity.check_listing(room, actor)
+            self.sessions.capacity.check_listing(room, actor)
         elif lease.peer != actor.peer:
             raise ProtocolError("held", holder=lease.peer, number=lease.number)
         return room, actor, lease
@@ -127,48 +140,50 @@ class LeaseHandler:
     def _vote(self, request: LeaseRequest) -> Attempts[bool]:
         """Return whether a majority has reserved the lease, and no later grant has become known meanwhile."""
         if self._cluster is None:
-            return self._reservations.can_vouch_for(request)
+            return self.reservations.can_vouch_for(request)
         results: list[bool] = []
         waiters: list[Callable[[], None]] = []
 
         def on_result(is_won: bool, highest_number: int) -> None:
             if not is_won and request.kind == "grant":
-                self._reservations.merge(highest_number, [])
+                self.reservations.merge(highest_number, [])
             results.append(is_won)
             for resume in waiters:
-                self._sessions.turns.call(request.room, resume)
+                self.sessions.turns.call(request.room, resume)
 
         self._cluster.vote(request, on_result)
         if not results:
             self._voting.add((request.room, request.name))
             yield waiters.append
             self._voting.discard((request.room, request.name))
-        return results[0] and not self._reservations.is_superseded(request)
+        return results[0] and not self.reservations.is_superseded(request)
 
     def _release(self, message: Message, params: Release) -> Attempts[ChangedFlagResult]:
         yield from ()
         room, actor = message.room_and_participant
-        lease = room.leases.held.get(params.name)
+        lease = held_leases(room).get(params.name)
         if lease is not None and params.number not in (None, lease.number):
             lease = None
         if lease is not None and lease.peer != actor.peer:
             require_moderator(actor.role)
-        self._end_reservation(room, actor, params.name, params.number)
+        self.end_reservation(room, actor, params.name, params.number)
         if lease is not None:
-            room.end_lease(params.name, "released", by=actor.peer)
+            room.part(RoomLeases).end(params.name, "released", by=actor.peer)
         return ChangedFlagResult(lease is not None)
 
-    def _release_all(self, room: Room, participant: Participant) -> None:
-        for name in room.leases.held_by(participant.peer):
-            self._end_reservation(room, participant, name, None)
+    def give_up(self) -> None:
+        """End the leases of all rooms, because a majority that this node cannot reach may grant them again."""
+        for room in self.sessions.features.rooms_with[RoomLeases].values():
+            for name in [*held_leases(room)]:
+                room.part(RoomLeases).end(name, "expired", is_final=False)
 
-    def _end_reservation(self, room: Room, participant: Participant, name: str, number: int | None) -> None:
+    def end_reservation(self, room: Room, participant: Participant, name: str, number: int | None) -> None:
         if number is None:  # after a takeover, only the room knows the number
-            number = max(room.last_number, self._reservations.highest_number(room.id, name))
+            number = max(room.last_number, self.reservations.highest_number(room.id, name))
         self._announce(LeaseRequest("release", room.id, name, participant.session.session_id, number))
 
     def _announce(self, request: LeaseRequest) -> None:
-        self._reservations.apply(request)
+        self.reservations.apply(request)
         if self._cluster is not None:
             self._cluster.vote(request, None)
 

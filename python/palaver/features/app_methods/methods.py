@@ -12,12 +12,12 @@ from typing import Any, Final
 
 import msgspec
 
+from palaver.features.app_methods.types import check_params_type, encode_result, to_params
 from palaver.protocol.codec import MSGPACK
 from palaver.protocol.errors import AppMethodError, ExceededLimit, ProtocolError
 from palaver.protocol.methods.conversation import MAX_DATA
 from palaver.protocol.types import Role
 from palaver.rooms.rights import RANK
-from palaver.signaling.app_types import check_params_type, encode_result, to_params
 from palaver.signaling.message import Message
 
 log = logging.getLogger(__name__)
@@ -25,8 +25,6 @@ log = logging.getLogger(__name__)
 APP_PREFIX: Final = "app."
 _NAME: Final = re.compile(r"app\.[A-Za-z_][A-Za-z0-9_.]{0,59}")
 """Name of an application's method. Requests have method names of at most 64 characters."""
-DEFAULT_SECONDS: Final = 5.0
-"""Default time limit of a handler, in seconds: a third of the time for which clients wait for a reply."""
 MAX_PARAMS_BYTES: Final = MAX_DATA
 """Maximum size of the params of one call, in bytes. The same as for a chat message, because params are checked in Python."""
 MAX_RESULT_BYTES: Final = 64 << 10

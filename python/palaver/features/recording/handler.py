@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from palaver.features.recording.controller import RecordingController
+from palaver.features.recording.state import RecordingState, requested_id
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.protocol.methods.recording import ReportRecording, StartRecording, StopRecording
 from palaver.protocol.methods.session import Empty
-from palaver.signaling.administration import RecordingController, caller_as_moderator
-from palaver.signaling.message import Message
-from palaver.signaling.router import HandlerMethod
-from palaver.signaling.write_queue import Deferred, then
+from palaver.records.write_queue import Deferred, then
+from palaver.signaling.administration import caller_as_moderator
+from palaver.signaling.message import HandlerMethod, Message
 
 
 class RecordingHandler:
@@ -25,13 +26,13 @@ class RecordingHandler:
     def start(self, message: Message, params: StartRecording) -> Deferred[ChangedFlagResult]:
         room, actor = caller_as_moderator(message)
         result = ChangedFlagResult(self._recordings.start(room, params.mix, actor=actor))
-        return then(self._recordings.wait_until_stored(room.recording.requested_id), lambda _: result)
+        return then(self._recordings.wait_until_stored(requested_id(room)), lambda _: result)
 
     def stop(self, message: Message, params: StopRecording) -> ChangedFlagResult:
         """Stop the recording of a room for a moderator. If a recorder calls, note why it stops, and start no replacement."""
         room, participant = message.room_and_participant
         if participant.grants.recorder:
-            room.recording.note_end_reason(participant, params.reason)
+            room.part(RecordingState).note_end_reason(participant, params.reason)
             return ChangedFlagResult(True)
         return ChangedFlagResult(self._recordings.stop(*caller_as_moderator(message)))
 
@@ -39,7 +40,5 @@ class RecordingHandler:
         room, participant = message.room_and_participant
         if not participant.grants.recorder:
             raise ProtocolError("forbidden", "only a recorder can report on a recording", need="recorder")
-        sessions = self._recordings.sessions
-        sessions.index.recorded[room.id] = room
-        room.recording.reports[participant.peer] = (params.problem, sessions.now())
+        room.part(RecordingState).reports[participant.peer] = (params.problem, self._recordings.sessions.now())
         return Empty()

@@ -2,23 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final, Protocol
 
 import msgspec
 from msgspec import Struct
 
 from palaver.protocol.errors import ProtocolError
-from palaver.protocol.events import Message
+from palaver.protocol.events import Deletion, Message
 from palaver.protocol.methods.agent import JobOfferStatus
 from palaver.protocol.types import LIVEKIT_KIND
+from palaver.rooms.observer import LeaveReason, RemovalCause
+from palaver.rooms.participant import Participant
+from palaver.rooms.parts import RoomCopy, RoomPart
+from palaver.rooms.rights import Claims
+from palaver.rooms.room import Room
 
-if TYPE_CHECKING:
-    from palaver.rooms.participant import Participant
-    from palaver.rooms.room import Room
-
-REGISTRY: Final = "agents:"
-"""Name prefix of the registry rooms, which agent workers join to receive job offers. The agent name follows the prefix."""
 ROOM_AGENT: Final = "livekit-room"
 """Agent name for LiveKit's unnamed workers of type JT_ROOM, which automatically get one job per room."""
 PARTICIPANT_AGENT: Final = "livekit-participant"
@@ -36,17 +35,8 @@ TAKEOVER_SECONDS: Final = 1.0
 """Time that agents have to reconnect after another node has taken over the room, in seconds."""
 MAX_JOBS: Final = 32
 """Maximum number of jobs per room. The agent of each job is a participant of the room."""
-MAX_STATE: Final = 16 * 1024
-"""Maximum length of a job's metadata, and of the state that an agent saves for a replacement agent, in characters."""
 MAX_MESSAGE_BYTES: Final = 32 * 1024
 """Maximum size of the chat history that is stored for a replacement agent, in bytes of JSON. Any single message fits."""
-
-
-def check_not_reserved(room: str, **extra: str) -> None:
-    """Raise ProtocolError forbidden, with the fields in `extra`, if a room is a registry of agent workers."""
-    if room.startswith(REGISTRY):
-        rule = f"rooms whose names begin with {REGISTRY} are reserved for agent workers"
-        raise ProtocolError("forbidden", rule, after_ms=None, **extra)
 
 
 class ChatMessage(Struct):
@@ -117,6 +107,101 @@ class AgentHeartbeat(Struct):
     """Progress of accepted job offers, by job id. A client that only reserves an agent's seat lists that agent's offer."""
 
 
+class JobHost(Protocol):
+    """Members of the feature that a room's jobs need."""
+
+    def after_leave(self, room: str, participant: Participant) -> None: ...
+
+
+class RoomJobs(RoomPart):
+    """Jobs of the agents that were dispatched to one room."""
+
+    def __init__(self, room: Room, feature: JobHost) -> None:
+        super().__init__(room, feature)
+        self.by_id: dict[str, Job] = {}
+        self._host = feature
+
+    def check_join(self, claims: Claims) -> None:
+        if claims.identity in self.by_id:
+            raise ProtocolError("conflict", "this identity belongs to an agent of the room", path="$.token")
+
+    def has_dispatched(self, claims: Claims) -> bool:
+        job = self.by_id.get(claims.identity)
+        return job is not None and 0 < claims.job == job.number
+
+    def owns(self, identity: str) -> bool:
+        return identity in self.by_id
+
+    def on_acknowledge(self, participant: Participant, seen_before: int, done: int) -> None:
+        if done > participant.session.seq_done and (job := self.by_id.get(participant.identity)) is not None:
+            keep_messages(self.room, job, done)
+            participant.session.mark_changed()  # a successor would keep the same messages again
+
+    def before_leave(self, participant: Participant, reason: LeaveReason, cause: RemovalCause | None) -> None:
+        if reason not in ("timeout", "replaced") and not (cause is not None and cause.is_replaceable):
+            self.by_id.pop(participant.identity, None)
+        elif (job := self.by_id.get(participant.identity)) is not None:
+            keep_messages(self.room, job, self.room.log.seq)
+
+    def after_leave(self, participant: Participant, reason: LeaveReason) -> None:
+        if reason not in ("replaced", "closed"):
+            self._host.after_leave(self.room.id, participant)
+
+    def on_deletion(self, deletion: Deletion) -> None:
+        for job in self.by_id.values():
+            job.messages = [message for message in job.messages if not deletion.covers(message)]
+
+    def save(self) -> dict[str, Any]:
+        return {"jobs": self.by_id}
+
+    @staticmethod
+    def is_in(record: Any) -> bool:
+        return bool(record.jobs)
+
+    def restore(self, copy: RoomCopy) -> None:
+        self.by_id = copy.record.jobs
+
+    def merge(self, copy: RoomCopy) -> None:
+        """Adopt the jobs of the other copy, except for jobs that have ended in this room."""
+        for id, job in copy.record.jobs.items():
+            local_job = self.by_id.get(id)
+            if local_job is None and copy.peer_of.get(id) not in self.room.departed.reasons:
+                self.by_id[id] = job
+            elif local_job is not None and job.number > local_job.number:  # older offers of both sides become void
+                local_job.number = job.number
+
+
+class Heartbeats(RoomPart):
+    """Latest reports of the agents or agent workers in one room. Not replicated, because reports are repeated."""
+
+    def __init__(self, room: Room, feature: object) -> None:
+        super().__init__(room, feature)
+        self.by_peer: dict[str, AgentHeartbeat] = {}
+
+    def on_clear(self, participant: Participant) -> None:
+        self.by_peer.pop(participant.peer, None)
+
+
+def jobs_of(room: Room) -> Mapping[str, Job]:
+    """Return the jobs of a room, by id."""
+    part = room.find_part(RoomJobs)
+    return {} if part is None else part.by_id
+
+
+def update_job(room: Room, job: Job, **changes: object) -> None:
+    """Set and replicate fields of one of a room's jobs. Raise AttributeError for an unknown field."""
+    for name, value in changes.items():
+        setattr(job, name, value)
+    room.mark_changed("")
+
+
+def heartbeat_of(participant: Participant) -> AgentHeartbeat | None:
+    """Return the latest report of an agent or agent worker, or None."""
+    room = participant.session.room
+    part = None if room is None else room.find_part(Heartbeats)
+    return None if part is None else part.by_peer.get(participant.peer)
+
+
 def find_agent(room: Room, job: Job) -> Participant | None:
     """Return the participant that is a job's agent, connected or not, or None if the agent is not in the room."""
     return room.find_participant(job.id)
@@ -124,7 +209,7 @@ def find_agent(room: Room, job: Job) -> Participant | None:
 
 def list_agents(room: Room) -> Iterator[tuple[Job, Participant]]:
     """Yield the jobs whose agent is in the room, each with its agent."""
-    for job in room.jobs.values():
+    for job in jobs_of(room).values():
         if (agent := find_agent(room, job)) is not None:
             yield job, agent
 
@@ -134,7 +219,7 @@ def has_agent(room: Room, job: Job, now: float, silent_seconds: float) -> bool:
     agent = find_agent(room, job)
     if agent is None or job.released == job.number:
         return False
-    session, report = agent.session, agent.report
+    session, report = agent.session, heartbeat_of(agent)
     if session.sink is None:
         # `lost_at` is in the future if the node of a client has fallen silent, and the time of the loss is unknown.
         has_moved = session.connected_at < room.opened_at
@@ -223,7 +308,7 @@ def list_live_workers(registry: Room, now: float) -> list[tuple[Participant, Age
         for worker in registry.participants.values()
         if worker.grants.agent
         and worker.session.sink is not None
-        and (report := worker.report) is not None
+        and (report := heartbeat_of(worker)) is not None
         and now < report.at + WORKER_SILENT_SECONDS
     ]
 

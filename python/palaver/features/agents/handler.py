@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from palaver.features.agents.jobs import AgentHeartbeat, Heartbeats, jobs_of, release_job, update_job
 from palaver.protocol.errors import ProtocolError
 from palaver.protocol.methods.agent import AgentReportParams
 from palaver.protocol.methods.session import EMPTY, Empty
-from palaver.rooms.jobs import AgentHeartbeat, release_job
 from palaver.rooms.session_manager import SessionManager
-from palaver.signaling.message import Message
-from palaver.signaling.router import HandlerMethod
+from palaver.signaling.message import HandlerMethod, Message
 
 
 class AgentHandler:
@@ -24,14 +23,14 @@ class AgentHandler:
     def report(self, message: Message, params: AgentReportParams) -> Empty:
         """Record the caller's heartbeat and load, and save the job's state if given. Heartbeats are not replicated."""
         room, participant = message.room_and_participant
-        job = room.jobs.get(participant.identity)
+        job = jobs_of(room).get(participant.identity)
         if not participant.grants.agent:
             raise ProtocolError("forbidden", need="agent")
         if params.state is not None:
             if job is None:
                 raise ProtocolError("wrong_state", "only an agent with a job has a state", path="$.state")
             if params.state != job.state:
-                room.update_job(job, state=params.state)
+                update_job(room, job, state=params.state)
         if params.release:
             if job is None:
                 raise ProtocolError("wrong_state", "only an agent with a job can release it", path="$.release")
@@ -40,5 +39,7 @@ class AgentHandler:
             self._sessions.acknowledge(message.session, params.seq_seen)
         message.work = len(params.offers)
         offers = {offer.job: offer for offer in params.offers}
-        participant.report = AgentHeartbeat(message.now, params.jobs, params.free, offers=offers)
+        room.part(Heartbeats).by_peer[participant.peer] = AgentHeartbeat(
+            message.now, params.jobs, params.free, offers=offers
+        )
         return EMPTY

@@ -19,8 +19,17 @@ from palaver.protocol.events import Message
 from palaver.protocol.methods.conversation import SendMessageResult
 from palaver.protocol.types import Role
 from palaver.rooms.observer import EXTERNAL_ACTOR
-from palaver.rooms.participant import Consumer, Participant, Producer
-from palaver.rooms.replica import (
+from palaver.rooms.participant import Participant
+from palaver.rooms.parts import RoomCopy
+from palaver.rooms.rights import OWNER_ENABLED_SOURCES
+from palaver.rooms.room import Room
+from palaver.rooms.session import REJOINED
+from palaver.rooms.session_manager import SessionManager
+from palaver.rooms.standings import RETURN_SECONDS, Standings
+from palaver.rooms.term_history import is_unreplicated, last_common_seq, last_repeated, renumber
+from palaver.rooms.tracks import Consumer, Producer
+from palaver.rooms.turns import Steps, in_steps
+from palaver.sharing.replica.snapshot import (
     EventRecord,
     ParticipantRecord,
     ProducerRecord,
@@ -30,13 +39,6 @@ from palaver.rooms.replica import (
     fields,
     messages_after,
 )
-from palaver.rooms.rights import OWNER_ENABLED_SOURCES
-from palaver.rooms.room import LeaseTable, Room
-from palaver.rooms.session import REJOINED
-from palaver.rooms.session_manager import SessionManager
-from palaver.rooms.standings import RETURN_SECONDS, Standings
-from palaver.rooms.term_history import is_unreplicated, last_common_seq, last_repeated, renumber
-from palaver.rooms.turns import Steps, in_steps
 
 COMPARED_FIELDS = (
     "transport",
@@ -76,8 +78,9 @@ def merge_rooms(
     if incarnation is not None and incarnation.sid == room.incarnation.sid and incarnation.seq > room.incarnation.seq:
         room.incarnation.seq = manager.event_ids.skip(room.log.epoch, incarnation.seq)
     absent = room.departed.decisions
-    merger.merge_recording(remote)
-    merger.merge_jobs(remote)
+    copy = _copy_of(remote, clock_offset)
+    for part in manager.features.parts_in(room, remote.room):
+        part.merge(copy)
     adopted: list[tuple[Participant, ParticipantRecord]] = []
     known_tracks: dict[Participant, set[Producer | Consumer]] = {}
     """Tracks before the merge of those adopted participants that have the same connections in both copies, as after a stall."""
@@ -95,7 +98,7 @@ def merge_rooms(
         if (merged := room.participants.get(record.peer)) is not None:
             profile = absent.pop(record.peer, None) if local is None else record.decisions
             if profile and profile != merged.decisions:
-                room.rules.merge(profile, remote, merged)
+                manager.rules.merge(room, profile, copy, merged)
 
     def check_tracks(participant: Participant) -> None:
         if participant.session.room is room and not _tracks_of(participant) <= known_tracks[participant]:
@@ -104,7 +107,7 @@ def merge_rooms(
     # A ban or a timer can remove a participant between two steps.
     remaining = partial(filter, lambda entry: entry[0].session.room is room, adopted)
     yield from in_steps(remote.participants, adopt)
-    merge_decisions(room, remote, manager)
+    merge_decisions(room, remote, manager, clock_offset)
     merger.restore_producers([*remaining()])
     yield from in_steps(remaining(), lambda entry: merger.restore_consumers(*entry))
     yield from in_steps([*known_tracks], check_tracks)
@@ -112,7 +115,9 @@ def merge_rooms(
     for connection in remote.connections:
         if peers.issuperset(connection.key[1:]):
             merger.restorer.restore_connection(connection)
-    merger.merge_leases(remote.room.leases)
+    room.issued_number = max(room.issued_number, remote.room.leases.last)
+    for part in room.parts:
+        part.finish_merge(copy)
     merger.send_missing_messages(remote)
     yield from in_steps(remote.departed.items(), lambda entry: merger.remove_participant(*entry))
     if incarnation is not None and incarnation.sid not in ("", room.incarnation.sid):
@@ -120,17 +125,22 @@ def merge_rooms(
         room.observe("room_finished", reason="reunited", incarnation=incarnation)
 
 
-def merge_decisions(room: Room, remote: Snapshot, manager: SessionManager) -> None:
+def _copy_of(remote: Snapshot, clock_offset: float) -> RoomCopy:
+    return RoomCopy(remote.room, clock_offset, {record.identity: record.peer for record in remote.participants})
+
+
+def merge_decisions(room: Room, remote: Snapshot, manager: SessionManager, clock_offset: float) -> None:
     """Give a room the decisions of another copy, with the promotions and admissions that belong to them."""
     table, theirs = remote.decisions.table, Standings({**remote.room.standings.by_identity})
     for record in remote.participants:  # a standing does not expire while its identity is in the room
         if (standing := theirs.by_identity.get(record.identity)) is not None:
             theirs.by_identity[record.identity] = replace(standing, until=manager.wall() + RETURN_SECONDS)
-    room.rules.merge_standings(theirs, table)
-    room.rules.merge(table, remote)
+    copy = _copy_of(remote, clock_offset)
+    manager.rules.merge_standings(room, theirs, table)
+    manager.rules.merge(room, table, copy)
     for peer, profile in remote.decisions.of_absent.items():
         if peer in room.participants:
-            room.rules.merge(profile, remote, room.participants[peer])
+            manager.rules.merge(room, profile, copy, room.participants[peer])
 
 
 def _has_same_connections(local: Participant, remote: ParticipantRecord) -> bool:
@@ -157,25 +167,7 @@ class _RoomMerger(Struct, frozen=True):
     known_messages: frozenset[str]
     """Ids of the chat messages that the local participants have already received."""
 
-    # --- recording, jobs and participants ---
-
-    def merge_recording(self, remote: Snapshot) -> None:
-        """Adopt the files that the remote copy knows of the local recording."""
-        room, status = self.room, remote.room.recording_status
-        if status is not None and room.recording.status is not None and status.id == room.recording.requested_id:
-            room.recording.merge_parts(room.recording.status, status.parts)
-
-    def merge_jobs(self, remote: Snapshot) -> None:
-        """Adopt the agent jobs of the remote copy, except for jobs that have ended in the local room."""
-        room, departed = self.room, self.room.departed.reasons
-        ended = {record.identity for record in remote.participants if record.peer in departed}
-        for id, job in remote.room.jobs.items():
-            local_job = room.jobs.get(id)
-            if local_job is None and id not in ended:
-                room.jobs[id] = job
-                self.manager.index.staffed[room.id] = room
-            elif local_job is not None and job.number > local_job.number:  # older offers of both sides become void
-                local_job.number = job.number
+    # --- participants ---
 
     def restore_participant(self, record: ParticipantRecord) -> Participant | None:
         """Adopt a participant of the remote copy. Return None if the identity's local session takes precedence."""
@@ -185,7 +177,7 @@ class _RoomMerger(Struct, frozen=True):
             return None
         if existing is None:
             return None if record.peer in room.departed.reasons else self._add_participant(record)
-        if existing.identity in room.jobs and existing.session.sink is not None:
+        if room.is_owned(existing.identity) and existing.session.sink is not None:
             return None  # Both sides may have had an agent for the same job.
         remote, local = record.session, existing.session
         remote_connected_at = remote.connected_at + self.restorer.clock_offset
@@ -223,6 +215,7 @@ class _RoomMerger(Struct, frozen=True):
         session = participant.session
         session.joined_seq = session.seq_seen = session.seq_done = self.common_seq
         room.cancel_timer("empty")
+        self.manager.features.restore_participant(room, participant, record)
         room.add(participant)
         if session.suspended_shown:
             room.announce_suspension(participant)
@@ -272,7 +265,7 @@ class _RoomMerger(Struct, frozen=True):
         elif participant is not None and participant.session.state == "suspended":
             self.manager.end(participant.session, "left")
 
-    # --- media, leases and messages ---
+    # --- media and messages ---
 
     def restore_producers(self, adopted: list[tuple[Participant, ParticipantRecord]]) -> None:
         """Adopt the producers of the remote copy, oldest first, except those whose id is taken in the local room."""
@@ -309,30 +302,6 @@ class _RoomMerger(Struct, frozen=True):
                 continue
             restored = Consumer(peer=participant.peer, source=source, **fields(consumer, "of"))
             room.media.add_consumer(participant, restored)
-
-    def merge_leases(self, remote: LeaseTable) -> None:
-        """Merge the leases of both copies. The highest fencing token of each lease wins, unless either side has ended it."""
-        room, local = self.room, self.room.leases
-        local.last = max(local.last, remote.last)
-        remote = remote.shift_clock(self.restorer.clock_offset)
-        for name in sorted({*remote.held, *remote.ended}):
-            ours, theirs, expiry = local.held.get(name), remote.held.get(name), remote.ends.get(name)
-            number = remote.ended[name] if theirs is None else theirs.number
-            if ours is not None and ours == theirs:
-                if name in local.ends:
-                    room.set_lease_expiry(name, expiry and max(expiry, local.ends[name]))
-                continue
-            if ours is not None and ours.number > number:
-                continue
-            is_new = number > local.ended.get(name, 0) and (expiry is None or expiry > self.manager.now())
-            if ours is not None:
-                room.end_lease(name, "released", by=EXTERNAL_ACTOR)
-            if theirs is not None and is_new and theirs.peer in room.participants:
-                room.grant_lease(name, theirs)
-                room.set_lease_expiry(name, expiry)
-            else:
-                local.record_end(name, number)
-        self.manager.room_timers.expire_leases(room)
 
     def send_missing_messages(self, remote: Snapshot) -> None:
         """Deliver the chat messages that were sent on the other side of the partition, and adopt the retained ones.

@@ -15,10 +15,10 @@ from msgspec import Struct
 
 from palaver.protocol.close_codes import CloseCode
 from palaver.protocol.events import YouMoved
+from palaver.records.record_kinds import KINDS, SESSION_ENDS_KIND
+from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
 from palaver.rooms.room import Room
 from palaver.rooms.session import SignalingSession
-from palaver.signaling.record_kinds import KINDS, SESSION_ENDS_KIND
-from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
 
 MAX_ENDS: Final = 8
 """Maximum number of ends in the record of one identity in one room, so that no client can displace the records of others."""

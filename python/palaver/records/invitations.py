@@ -17,11 +17,11 @@ from msgspec.structs import replace
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.methods.invitation import MAX_USES, CreateInvitation, Invitation
 from palaver.protocol.types import Role
-from palaver.rooms.jobs import check_not_reserved
+from palaver.records.replicated_store import ReplicatedEntryStore, VersionedEntry
+from palaver.records.write_queue import Change, durable
+from palaver.rooms.reserved import check_not_reserved
 from palaver.rooms.rights import RANK, Claims, Grants, is_moderator
 from palaver.settings import LiveSettings
-from palaver.signaling.replicated_store import ReplicatedEntryStore, VersionedEntry
-from palaver.signaling.write_queue import Change, durable
 
 ENTRY_KIND: Final = "invitation"
 GUESTS_SUFFIX: Final = ".guests"

@@ -1,0 +1,1 @@
+"""Tokens of clients, and the keys that sign them. Does no I/O."""

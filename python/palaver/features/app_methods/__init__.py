@@ -1,0 +1,1 @@
+"""Methods that an application adds to the protocol under `app.`."""

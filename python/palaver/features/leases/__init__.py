@@ -1,0 +1,1 @@
+"""Leases: named locks of a room that one participant holds at a time."""

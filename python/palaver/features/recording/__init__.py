@@ -1,0 +1,1 @@
+"""Recordings of a room, as far as the room knows them. `palaver.recording` runs the recorders."""
