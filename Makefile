@@ -12,7 +12,7 @@ PACKAGE_LISTS := pyproject.toml tests/locks/tools.txt
 RUST_LOG = target/$(@:.%=%).log
 RUST_SOURCES := Cargo.toml $(wildcard Cargo.lock) $(shell find rust -name '*.rs' -o -name '*.toml')
 
-.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-gateway bench-hold bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-growth bench-records bench-regions bench-rooms bench-senders bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn bench-web fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-operations soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
+.PHONY: help run setup engine tools wheel dist release-check container cluster cluster-hosts test test-slow test-all test-release test-newest lock notices lint audit format bench bench-agents bench-broadcasts bench-calls bench-claims bench-cluster bench-core bench-flood bench-gateway bench-hold bench-livekit bench-machines bench-media bench-networks bench-node bench-recording bench-growth bench-records bench-regions bench-rooms bench-senders bench-servers bench-small-calls bench-overload bench-page bench-people bench-start bench-turn bench-web fuzz sim soak soak-agents soak-cluster soak-doors soak-histories soak-media soak-mix soak-operations soak-recordings soak-rooms soak-sessions test-pipecat upgrade-test site autobahn bench-signaling rolling-restart client docs pictures newest clean
 DAILY_TARGETS := run setup test test-slow lint format client docs cluster bench
 HELP_COLUMNS := sed 's/^/  /; s/:.*\#\# /\t/' | expand -t 22
 
@@ -199,7 +199,7 @@ bench-page: $(VENV)/.release ## measure all tables of the manual at one commit, 
 bench-signaling: $(VENV)/.release ## measure the cost of each signaling message and of its steps (pytest-benchmark)
 	$(MEASURE)
 
-bench-gateway: $(VENV)/.release ## compare the gateway with relays in C and Go, and with PeerJS
+bench-gateway: $(VENV)/.release ## compare the gateway with a relay in C, and measure the cost of TLS and the memory of a session
 	$(MEASURE)
 
 bench-servers: $(VENV)/.release ## compare a node with Centrifugo and LiveKit's server (needs go; EARLIER=…/bin/python adds an earlier release); ARGS=--write writes docs/benchmarks/
@@ -264,6 +264,9 @@ bench-start: $(VENV)/.release ## measure the duration of the first `make run`, a
 	$(MEASURE)
 
 bench-core: $(VENV)/.release ## compare the native core with memberlist, chitchat, plain Python and other libraries (ARGS=--rust adds the crates); ARGS=--write writes docs/benchmarks/
+	$(MEASURE)
+
+bench-flood: $(VENV)/.release ## measure the round trips of a member while a node gets a flood of invalid signatures
 	$(MEASURE)
 
 bench-records: $(VENV)/.release ## count the bytes, writes and memory that old attributes and records cost (EARLIER=…/bin/python adds an earlier release)

@@ -61,6 +61,7 @@ BENCHMARKS: Final = {
     "bench-cluster": Benchmark("-m benches.gossip.compare_cluster", 2, "--write"),
     "bench-core": Benchmark("-m benches.gossip.compare_core", 4, "--write"),
     "bench-calls": Benchmark("-m benches.calls.call_setup", 2, quick=None),
+    "bench-flood": Benchmark("-m benches.gossip.flood", 1, quick="--seconds 1 --rate 1000"),
     "bench-gateway": Benchmark("-m benches.gateway.compare_gateway", 12),
     "bench-growth": Benchmark("-m benches.rooms.growth_costs", 5),
     "bench-node": Benchmark("-m benches.gossip.node_operations", 1, quick=None),

@@ -42,8 +42,6 @@ BENCHMARKS: Final = {
     },
     "rolling-restart": ("-m", "benches.rooms.rolling_restart", "--quick"),
     "sim": ("-m", "benches.gossip.simulate", "--quick"),
-    "flood": ("-m", "benches.gossip.flood", "--seconds", "1", "--rate", "1000"),
-    "room-stalls": ("-m", "benches.rooms.room_stalls", "kill", "30"),
 }
 """Arguments of Python for a short run of each benchmark. They use the debug build of the tests, so their figures mean nothing."""
 BENCHMARK_SECONDS: Final = 900

@@ -14,7 +14,7 @@ import os
 import sys
 import time
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import AsyncExitStack, ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -35,7 +35,6 @@ from benches.common.page import (
 from benches.common.pairs import LOAD_CORE
 from benches.common.ratio import Ratio
 from benches.media.compare_media import CALLERS, KIB, VIDEO_BITRATE
-from benches.media.media_bookkeeping import media_thread_seconds
 from benches.media.media_callers import Callers, PacketCounts
 from benches.media.media_doors import LOOPBACK, NATIVE, PalaverSignaling
 from benches.media.media_floor import AUDIO_PACKETS_PER_SECOND, FRAMES, AudioCallsFloor, packets_per_frame
@@ -62,6 +61,16 @@ class BenchSize(NamedTuple):
 
 
 QUICK: Final = BenchSize(4, 2, 1, 0.5, is_strict=False)
+
+
+def media_thread_seconds(pid: int) -> list[float]:
+    """Return the processor time that each media thread of a process has used."""
+    seconds = []
+    for thread in sorted(Path(f"/proc/{pid}/task").iterdir()):
+        with suppress(FileNotFoundError, ProcessLookupError):  # an unrelated thread has ended
+            if (thread / "comm").read_text().startswith("palaver-media"):
+                seconds.append(int((thread / "schedstat").read_text().split()[0]) / 1e9)
+    return seconds
 
 
 class Sample(NamedTuple):

@@ -26,13 +26,12 @@ class Server:
         environment: dict[str, str] | None = None,
         cores: Collection[int] = (SERVER_CORE,),
     ) -> None:
-        modules = str(PEERS / "node_modules")
         self._process = subprocess.Popen(
             list(map(str, command)),
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
             text=True,
-            env={**os.environ, "NODE_PATH": modules, "NODE_ENV": "production", **(environment or {})},
+            env={**os.environ, **(environment or {})},
             preexec_fn=lambda: os.sched_setaffinity(0, cores),
         )
         self.pid = self._process.pid

@@ -1,8 +1,8 @@
-"""Comparison of the gateway with other servers: CPU time of the server per message, with all features of Palaver enabled.
+"""Comparison of the gateway with a relay in C, and of TLS with plain connections: CPU time per message, and memory per session.
 
-    make bench-gateway                                   # some minutes; prints the table
-    make bench-gateway ARGS="--only relay --rivals Go"   # one workload, and servers with this text in their names
-    make bench-gateway ARGS="--only tls"                 # the cost of TLS, in about three minutes
+    make bench-gateway                                           # some minutes; prints the table
+    make bench-gateway ARGS="--only relay --rivals epoll"        # one workload, and baselines with this text in their names
+    make bench-gateway ARGS="--only tls"                         # the cost of TLS, in about three minutes
     make bench-gateway ARGS="--earlier OTHER/.venv/bin/python"   # also compares the relay with that of another checkout
 
 Servers run on core 0 and the native load generator on core 1. The module `pairs` describes how ratios are measured.
@@ -17,18 +17,17 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing
 from functools import partial
 from pathlib import Path
-from statistics import median
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from benches.common.gateway_tls import issue_certificate
 from benches.common.loaded_node import LoadedNode, print_progress
 from benches.common.page import Row, check_bars, options, print_results
 from benches.common.pairs import (
     FULL,
     LOAD_CORE,
     MIN_QUIET_PAIRS,
+    QUICK,
     TIMING,
     Effort,
     MeasuredServer,
@@ -37,17 +36,8 @@ from benches.common.pairs import (
     Pair,
     measure_rounds,
 )
-from benches.common.pairs import QUICK as QUICK_EFFORT
-from benches.gateway.gateway_alone import (
-    QUICK,
-    WorkAmount,
-    idle_rate,
-    measure_alone,
-    measure_among_idle,
-    measure_tls_memory,
-)
-from benches.gateway.gateway_rivals import RIVALS, Rival, install_rivals, serve
-from benches.gateway.gateway_wires import rival_plan
+from benches.gateway.gateway_memory import measure_plain_memory, measure_tls_memory
+from benches.gateway.gateway_rivals import C_RELAY, RIVALS, build_c_relay, rival_plan, serve
 from benches.program import Skipped, WorkMissing, reason_of
 from palaver.bench.load_test import LoadTestRun
 from palaver.bench.plan import PhaseDurations, Plan
@@ -55,7 +45,7 @@ from palaver.bench.plan_builder import JOIN_TOKENS
 from palaver.bench.scenario import load_preset, with_options
 from palaver.bench.server_process import ServerProcess
 
-ALONE, TLS = "alone", "tls"
+MEMORY, TLS = "memory", "tls"
 PLAIN, SECURE, EARLIER = "Palaver without TLS", "Palaver with TLS", "Palaver of the other checkout"
 """Names of the servers that are nodes."""
 SHORT = Effort(starts=3, pairs=5, warm_up=1)
@@ -117,19 +107,14 @@ class Comparison(NamedTuple):
 
 
 ROWS = (
-    Comparison(RELAY, "C epoll relay", at_most=(2.6, 1.8)),
-    Comparison(RELAY, "gorilla (Go)"),
-    Comparison(RELAY, "PeerJS server", at_most=(0.67, 0.43)),
-    Comparison(TRICKLE, "C epoll relay", at_most=(1.25, 0.83)),
-    Comparison(FANOUT, "C epoll relay"),
+    Comparison(RELAY, C_RELAY, at_most=(2.6, 1.8)),
+    Comparison(TRICKLE, C_RELAY, at_most=(1.25, 0.83)),
+    Comparison(FANOUT, C_RELAY),
     Comparison(RELAY, PLAIN, at_most=(1.5, 1.2), tls=True),
-    Comparison(RELAY, "gorilla (Go) with TLS", tls=True),
     Comparison(SMALL_FANOUT, PLAIN, at_most=(1.6, 1.2), tls=True),
     Comparison(JOIN, PLAIN, tls=True),
 )
 EARLIER_ROW = Comparison(RELAY, EARLIER)
-IDLE_ROW = ROWS[0]
-"""Row whose maximum rates determine the message rate of the measurement among idle sessions."""
 
 Outcomes = dict[Comparison, Outcome]
 Connector = Callable[[Workload], MeasuredServer]
@@ -167,7 +152,7 @@ def measure_life(
             servers[EARLIER] = partial(node_side, LoadedNode(stack, program=earlier.with_name("palaver")), effort)
         for name in dict.fromkeys(row.rival for row in rows if row.rival in RIVALS):
             try:
-                servers[name] = start_rival(RIVALS[name], stack)
+                servers[name] = start_rival(name, stack)
             except OSError as error:
                 skipped[name] = f"does not start: {reason_of(error)}"
         wanted = [row for row in rows if row.rival not in skipped]
@@ -204,16 +189,10 @@ def node_side(node: LoadedNode, effort: Effort, work: Workload) -> MeasuredServe
     return side(work.plan(node, effort.join_tokens), node.pid)
 
 
-def start_rival(rival: Rival, stack: ExitStack) -> Connector:
-    """Start a server, and return the function that connects the clients of a workload. Raise OSError if the start fails."""
-    certificate = issue_certificate(stack) if rival.is_secure else None
-    server, port = serve(rival, stack, *([certificate.file] if certificate else []))
-
-    def connect(work: Workload) -> MeasuredServer:
-        plan = rival_plan(rival.wire, port, work.preset, work.size, work.timing)
-        return side(replace(plan, tls=certificate and certificate.trust), server.pid)
-
-    return connect
+def start_rival(name: str, stack: ExitStack) -> Connector:
+    """Start a relay, and return the function that connects the clients of a workload. Raise OSError if the start fails."""
+    server, port = serve(name, stack)
+    return lambda work: side(rival_plan(port, work.preset, work.size, work.timing), server.pid)
 
 
 def side(plan: Plan, pid: int) -> MeasuredServer:
@@ -236,40 +215,36 @@ def table_row(row: Comparison, outcome: Outcome) -> Row:
 
 
 def parse_options() -> argparse.Namespace:
-    parser = options("Compare the gateway with other servers.", has_table=False)
-    works = sorted({row.work.preset for row in ROWS} | {ALONE, TLS})
+    parser = options("Compare the gateway with a relay in C, and TLS with plain connections.", has_table=False)
+    works = sorted({row.work.preset for row in ROWS} | {MEMORY, TLS})
     parser.add_argument(
-        "--only", choices=works, help="measure one workload, the cost of TLS, or the figures without another server"
+        "--only", choices=works, help="measure one workload, the cost of TLS, or the memory of sessions"
     )
     parser.add_argument(
-        "--rivals", help="measure only servers with this text in their names; separate several texts with |"
+        "--rivals", help="measure only baselines with this text in their names; separate several texts with |"
     )
     parser.add_argument("--earlier", type=Path, help="Python of another checkout, whose relay without TLS is compared")
     return parser.parse_args()
 
 
 def compare(
-    only: str | None, rivals: str | None, earlier: Path | None, effort: Effort, amount: WorkAmount
+    only: str | None, rivals: str | None, earlier: Path | None, effort: Effort, *, is_quick: bool
 ) -> tuple[list[Row], str]:
     """Run the comparison, and return its rows and notes."""
     parts = rivals.lower().split("|") if rivals else [""]
     rows = [row for row in ROWS if (row.rival == PLAIN if only == TLS else only in (None, row.work.preset))]
     rows = [EARLIER_ROW] * bool(earlier) + [row for row in rows if any(part in row.rival.lower() for part in parts)]
-    missing = install_rivals({RIVALS[row.rival].needs for row in (*rows, IDLE_ROW) if row.rival in RIVALS})
-    skipped = Skipped({rival.name: missing[rival.needs] for rival in RIVALS.values() if rival.needs in missing})
+    skipped = Skipped()
+    if any(row.rival == C_RELAY for row in rows):
+        with skipped.unless_possible(C_RELAY):
+            build_c_relay()
     wanted = [row for row in rows if row.rival not in skipped]
     found = measure_rows(wanted, skipped, effort, earlier) if wanted else {}
     lines = [table_row(row, found[row]) for row in rows if row in found]
     if only in (None, TLS) and not rivals:
-        lines += measure_tls_memory(amount)
-    if only in (None, ALONE) and not rivals:
-        lines += measure_alone(amount)
-        if IDLE_ROW.rival not in skipped:
-            flat_out = found.get(IDLE_ROW) or measure_rows([IDLE_ROW], skipped, effort).get(IDLE_ROW)
-            if flat_out is not None:
-                ours = median(pair.ours.rate for pair in flat_out.counted)
-                theirs = median(pair.theirs.rate for pair in flat_out.counted)
-                lines += measure_among_idle(idle_rate(ours, theirs), amount)
+        lines += measure_tls_memory(is_quick=is_quick)
+    if only in (None, MEMORY) and not rivals:
+        lines += measure_plain_memory(is_quick=is_quick)
     notes = str(skipped)
     if any(outcome.noisy for outcome in found.values()):
         notes += f"\n\nA ratio is noisy if other processes left fewer than {MIN_QUIET_PAIRS} of its measurements undisturbed."
@@ -279,8 +254,8 @@ def compare(
 def main() -> int:
     chosen = parse_options()
     os.sched_setaffinity(0, {LOAD_CORE})
-    effort, amount = (QUICK_EFFORT, QUICK) if chosen.quick else (SHORT if chosen.only == TLS else FULL, WorkAmount())
-    rows, notes = compare(chosen.only, chosen.rivals, chosen.earlier, effort, amount)
+    effort = QUICK if chosen.quick else SHORT if chosen.only == TLS else FULL
+    rows, notes = compare(chosen.only, chosen.rivals, chosen.earlier, effort, is_quick=chosen.quick)
     return print_results(rows, chosen, notes=notes)
 
 

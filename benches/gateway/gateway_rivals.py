@@ -1,82 +1,79 @@
-"""The servers that compare_gateway measures beside palaver's gateway, with their installation and start.
+"""Relays that check nothing, as baselines of the gateway: their programs, and the workloads in their protocol.
 
-Git ignores the directory .peers, which has all installed files. Servers that this machine cannot install are skipped with a note.
+A client connects with `/?id=N`. A message that begins with `{"to":"N"` goes to that client, and `{"to":"*"` to all others.
 """
 
 from __future__ import annotations
 
+import json
 import sys
-from collections.abc import Collection
 from contextlib import ExitStack
-from pathlib import Path
-from typing import NamedTuple
+from typing import Final
 
 from benches.common.page import ROOT
 from benches.common.server import PEERS, Server
-from benches.gateway.gateway_wires import PEERJS, RAW, ServerProtocol
-from benches.program import Skipped, compile_c, install
+from benches.program import compile_c
+from palaver.bench.plan import Client, Message, MessageFlow, PhaseDurations, Plan, Stage
+from palaver.bench.sample_sdp import candidate, offer
 
-SOURCES = ROOT / "benches" / "peers" / "gateway"
+SOURCES: Final = ROOT / "benches" / "peers" / "gateway"
+C_RELAY, UVLOOP_RELAY = "C epoll relay", "uvloop relay"
+RIVALS: Final = {C_RELAY: (PEERS / "epoll_relay",), UVLOOP_RELAY: (sys.executable, SOURCES / "uvloop_relay.py")}
+"""Command of each relay, by name."""
 
-
-class Rival(NamedTuple):
-    name: str
-    wire: ServerProtocol
-    command: tuple[str | Path, ...]
-    needs: str
-    """Name of the required tool: gcc, go, node, or python, which is always available."""
-    is_secure: bool = False
-    """Whether the server terminates TLS, and takes the file with its certificate and key as an argument."""
-
-
-RIVALS = {
-    rival.name: rival
-    for rival in (
-        Rival("C epoll relay", RAW, (PEERS / "epoll_relay",), "gcc"),
-        Rival("uvloop relay", RAW, (sys.executable, SOURCES / "uvloop_relay.py"), "python"),
-        Rival("gorilla (Go)", RAW, (PEERS / "gorilla_relay",), "go"),
-        Rival("gorilla (Go) with TLS", RAW, (PEERS / "gorilla_relay",), "go", is_secure=True),
-        Rival("PeerJS server", PEERJS, ("node", SOURCES / "peerjs_relay.js"), "node"),
-        Rival("PeerJS server with TLS", PEERJS, ("node", SOURCES / "peerjs_relay.js"), "node", is_secure=True),
-    )
+MESSAGE_BYTES: Final = 2048
+CANDIDATES_PER_BURST: Final = 10
+OFFER: Final = f'"sdp":{json.dumps(offer(MESSAGE_BYTES))},"generation":'
+FIELDS: Final = {
+    "trickle": f'"candidate":{json.dumps(candidate(200))},"sdpMid":"0","n":',
+    "fanout": f'"message":"{"m" * MESSAGE_BYTES}","n":',
 }
+"""JSON of a message between its type and its number, by preset. The other presets send `OFFER`."""
 
 
-def install_rivals(needs: Collection[str]) -> Skipped:
-    """Build and install what rivals need. Return the needs that cannot be met here."""
-    PEERS.mkdir(parents=True, exist_ok=True)
-    missing = Skipped()
-    for need, steps in (("gcc", _compile), ("go", _go), ("node", _npm)):
-        if need in needs:
-            with missing.unless_possible(need):
-                steps()
-    return missing
-
-
-def _compile() -> None:
+def build_c_relay() -> None:
+    """Compile the relay in C. Raise OSError if there is no C compiler."""
     compile_c(SOURCES / "epoll_relay.c", PEERS / "epoll_relay")
 
 
-def _go() -> None:
-    install("go", "build", "-o", PEERS / "gorilla_relay", ".", folder=SOURCES / "gorilla")
-
-
-def _npm() -> None:
-    install("node", "--version", folder=PEERS)
-    wanted = (SOURCES / "package.json").read_text()
-    stamp = PEERS / "package.json"
-    if (PEERS / "node_modules").is_dir() and stamp.is_file() and stamp.read_text() == wanted:
-        return
-    stamp.write_text(wanted)
-    options = ("--no-audit", "--no-fund", "--no-package-lock", "--loglevel=error")
-    try:
-        install("npm", "install", *options, folder=PEERS)
-    except OSError:
-        stamp.unlink()  # the installation is incomplete
-        raise
-
-
-def serve(rival: Rival, stack: ExitStack, *arguments: str | Path) -> tuple[Server, int]:
-    """Start a server, and return it with its port. The server ends with the stack. Raise OSError if the start fails."""
-    server = stack.enter_context(Server((*rival.command, *arguments)))
+def serve(name: str, stack: ExitStack) -> tuple[Server, int]:
+    """Start a relay, and return it with its port. The relay ends with the stack. Raise OSError if the start fails."""
+    server = stack.enter_context(Server(RIVALS[name]))
     return server, int(server.first_line())
+
+
+def rival_plan(port: int, preset: str, size: int, timing: PhaseDurations) -> Plan:
+    """Return the plan that gives a relay the same workload as a preset of `palaver bench`.
+
+    `size` is the number of pairs for relay and trickle, of members of the room for fanout, and of clients that repeatedly connect
+    and leave for joins.
+    """
+    has_churn = preset == "joins"
+    pairs = size if preset in ("relay", "trickle") else 0
+    clients = tuple(
+        Client(
+            f"/?id={index}&room={0 if preset == 'fanout' else index // 2}",
+            "",
+            (),
+            source="127.0.1.1",  # leaves the ports of 127.0.0.1 to the clients of Palaver
+            churns=0 if has_churn else None,
+        )
+        for index in range(2 * pairs or size)
+    )
+    ends: list[tuple[int, tuple[int, ...], int | str]] = [
+        (2 * pair, (2 * pair + 1,), 2 * pair + 1) for pair in range(pairs)
+    ]
+    if preset == "fanout":
+        ends = [(0, tuple(range(1, size)), "*")]
+    flows = tuple(
+        MessageFlow(
+            sender=sender,
+            receivers=receivers,
+            messages=(Message((f'{{"to":"{to}","type":"x",{FIELDS.get(preset, OFFER)}'.encode(), ..., b"}")),),
+            arrival=b'"type":"x"',
+            burst=CANDIDATES_PER_BURST if preset == "trickle" else 1,
+        )
+        for sender, receivers, to in ends
+    )
+    stage = Stage(preset, window=None if has_churn else 1, churn=has_churn)
+    return Plan("127.0.0.1", port, f"127.0.0.1:{port}", clients, (stage,), flows, timing)

@@ -1,6 +1,6 @@
 """Benchmark of a member's round trips while a node gets ten thousand bad signatures a second, with the real driver on loopback.
 
-.venv/bin/python -m benches.gossip.flood --seconds 8
+make bench-flood ARGS="--seconds 8"
 
 A member in this process probes the native thread of a node fifty times a second. Another process sends greetings with bad
 signatures to the node, each with another key, from two hundred ports.

@@ -40,7 +40,6 @@ from benches.common.page import (
 from benches.common.pairs import LOAD_CORE
 from benches.common.ratio import Ratio, format_ratio
 from benches.common.server import SERVER_CORE
-from benches.media.media_bookkeeping import join_costs, packet_cost
 from benches.media.media_callers import Callers, ReceivedVideo, Refused, dropped_datagrams
 from benches.media.media_deaths import kill_home, kill_media_node, kill_media_server, kill_owner
 from benches.media.media_doors import LOOPBACK, NATIVE, RIVALS, ROOM, MediaSignaling, PalaverSignaling, Rival, install
@@ -68,6 +67,8 @@ RISE_SECONDS: Final = 1.0
 """Time that a server has to adapt to a new bitrate before a measurement, in seconds."""
 STALE_SECONDS: Final = 1.2
 """Time after which no packet of an overloaded server is still queued, in seconds."""
+FILES_PER_RECEIVER: Final = 12
+"""Open files that are allowed for each receiver of the largest room. The servers and the callers inherit the limit."""
 MAX_CONNECTING: Final = 8
 """Maximum number of callers that connect at the same time."""
 SETTLE_SECONDS: Final = 3.0
@@ -96,12 +97,6 @@ class BenchSize(NamedTuple):
     narrow: float = 12.0
     switches: int = 1_000
     kills: int = 3
-    cameras: int = 100
-    watched: tuple[int, int] = (12, 60)
-    """Smaller and larger number of the `cameras` that each participant watches."""
-    audiences: tuple[int, int] = (100, 1_500)
-    """Smaller and larger number of viewers at which `joins` further viewers are measured. These viewers receive no media."""
-    joins: int = 100
     is_strict: bool = True
     """Whether a measurement fails if Palaver or the floor loses packets. Otherwise any arrival suffices."""
 
@@ -117,10 +112,6 @@ QUICK: Final = BenchSize(
     narrow=2.0,
     switches=50,
     kills=1,
-    cameras=10,
-    watched=(2, 8),
-    audiences=(5, 30),
-    joins=10,
     is_strict=False,
 )
 
@@ -400,22 +391,6 @@ async def meeting(bench: Bench) -> AsyncIterator[Row]:
     yield row_with_verdict("largest of these meetings on one core", fits, "d", 15, 25)
 
 
-async def growth(bench: Bench) -> AsyncIterator[Row]:
-    """Measure how the engine's cost of a packet grows with a meeting, and its cost of a join with the audience."""
-    size = bench.extent
-    few, many = [
-        await packet_cost(bench.program, size.cameras, count, size.meeting, is_strict=size.is_strict)
-        for count in size.watched
-    ]
-    what = f"CPU per packet if everybody watches {size.watched[1]} of {size.cameras} cameras"
-    baseline, check = f"{size.watched[0]} cameras: {few:.1f} µs", check_bars(many / few, (1.5, 1.2))
-    yield Row(what, f"{many:.1f} µs", baseline, format_ratio(many / few), check)
-    early, late = await join_costs(bench.program, size.audiences, size.joins, size.idle)
-    what = f"CPU of the engine for a join among {size.audiences[1]:,} idle viewers"
-    baseline, check = f"{size.audiences[0]:,} idle viewers: {early:,.0f} µs", check_bars(late / early, (1.3, 1.1))
-    yield Row(what, f"{late:,.0f} µs", baseline, format_ratio(late / early), check)
-
-
 # --- low bandwidth ---
 
 
@@ -490,7 +465,6 @@ PARTS: Final[dict[str, Callable[[Bench], AsyncIterator[Row]]]] = {
     "audience": audience,
     "cores": cores,
     "meeting": meeting,
-    "growth": growth,
     "narrow": narrow,
     "switches": switches,
     "killed": killed,
@@ -522,7 +496,7 @@ def main() -> int:
     rivals = {} if chosen.alone else RIVALS
     bench = Bench(chosen.callers, QUICK if chosen.quick else BenchSize(), rivals)
     bench.earlier = chosen.earlier
-    raise_file_limit(4 * max(bench.extent.audience, *bench.extent.audiences))
+    raise_file_limit(FILES_PER_RECEIVER * bench.extent.audience)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         rows = runner.run(measure(bench, chosen.parts))
     if chosen.alone:

@@ -21,15 +21,11 @@ SMALL = BenchSize(
     idle=0.1,
     meeting=0.5,
     narrow=1.0,
-    cameras=3,
-    watched=(1, 2),
-    audiences=(1, 4),
-    joins=2,
     is_strict=False,  # one video frame in flight is 7 % of such a short burst
 )
 
 
-@pytest.mark.parametrize("part", ["receivers", *for_release("audience", "cores", "meeting", "growth", "narrow")])
+@pytest.mark.parametrize("part", ["receivers", *for_release("audience", "cores", "meeting", "narrow")])
 async def test_each_media_benchmark_part_reports_its_rows(part: str) -> None:
     bench = Bench(CALLERS, SMALL, rivals={})
     rows = await measure(bench, [part])
@@ -39,7 +35,6 @@ async def test_each_media_benchmark_part_reports_its_rows(part: str) -> None:
         "audience": ["CPU", "…", "…"],
         "cores": ["packets"],
         "meeting": ["meeting", "largest"],
-        "growth": ["CPU", "CPU"],
         "narrow": ["bandwidth", "…"],
     }[part]
     assert all(row.figure.lstrip("-")[0].isdigit() for row in rows)

@@ -28,7 +28,7 @@ from benches.common.pairs import QUICK as QUICK_EFFORT
 from benches.common.pairs import Effort
 from benches.common.ratio import Ratio, format_ratio
 from benches.gateway.compare_gateway import FANOUT, JOIN, PLAIN, RELAY, Comparison, measure_life
-from benches.gateway.gateway_rivals import install_rivals
+from benches.gateway.gateway_rivals import C_RELAY, UVLOOP_RELAY, build_c_relay
 from benches.gateway.scaling import AUDIENCE_SIZE_SECONDS, compare_room_sizes, compare_workers
 from benches.gossip.compare_core import format_figure, measure_python
 from benches.media.compare_media import MAX_BITRATE, VIDEO_BITRATE, Bench, BenchSize, require_packets
@@ -41,7 +41,6 @@ MAX_SPREAD: Final = 1.5
 """Largest ratio between the quartiles of a figure that counts as certain."""
 MIN_PAIRS: Final = 5
 """Fewest measurements of a figure that counts as certain."""
-C_RELAY: Final = "C epoll relay"
 NOTES: Final = {
     "relay in C": "The relay in C reads only the receiver of a message, so its time is mostly that of the kernel. It checks no"
     " tokens, limits or permissions.",
@@ -148,7 +147,7 @@ def measure_signaling(amount: WorkAmount, skipped: Skipped) -> Iterator[Baseline
     offer = "relay of an offer (2 KB) between two clients"
     figures = {
         Comparison(relay, C_RELAY): (offer, "relay in C"),
-        Comparison(relay, "uvloop relay"): (offer, "relay on uvloop in Python"),
+        Comparison(relay, UVLOOP_RELAY): (offer, "relay on uvloop in Python"),
         Comparison(join, C_RELAY): ("join of a new client", "connection to the relay in C"),
         Comparison(fanout, C_RELAY): (f"fan-out to a room of {amount.room_size:,}, each receiver", "relay in C"),
         Comparison(relay, PLAIN, tls=True): ("relay of an offer with TLS", "without TLS"),
@@ -157,9 +156,8 @@ def measure_signaling(amount: WorkAmount, skipped: Skipped) -> Iterator[Baseline
     }
     if not amount.has_all_figures:
         figures = {row: names for row, names in figures.items() if row.work != fanout and row.rival in (C_RELAY, PLAIN)}
-    missing = install_rivals({"gcc"})
-    if missing:
-        raise OSError(missing["gcc"])
+    build_c_relay()
+    missing = Skipped()
     found: dict[Comparison, list[CostPair]] = {row: [] for row in figures}
     for _ in rounds(amount.effort.starts):
         wanted = [row for row in figures if row.rival not in missing]
