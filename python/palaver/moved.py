@@ -280,12 +280,14 @@ records.write_queue: signaling.write_queue
 rooms.event_dispatcher: rooms.conversation rooms.telling Conversation=RoomChat Telling=EventDispatcher
 rooms.fault_injection: rooms.faults Faults=FaultInjector
 rooms.observer: Life=RoomIncarnation Observation=RoomChangeEvent
-rooms.participant: rooms.media rooms.producers rooms.quality rooms.statistics EARLY_CANDIDATES=MAX_EARLY_CANDIDATES
-    EARLY_SECONDS=EARLY_CANDIDATE_SECONDS EarlyCandidates=palaver.rooms.tracks.EarlyCandidates
+rooms.participant: rooms.media rooms.producers rooms.quality rooms.statistics
+    EARLY_CANDIDATES=palaver.rooms.tracks.MAX_EARLY_CANDIDATES
+    EARLY_SECONDS=palaver.rooms.tracks.EARLY_CANDIDATE_SECONDS EarlyCandidates=palaver.rooms.tracks.EarlyCandidates
     MAX_EARLY_CANDIDATES=palaver.rooms.tracks.MAX_EARLY_CANDIDATES MAX_RINGS=MAX_STATS_RINGS Measured=StatsSubject
-    MediaOrders=SfuCommands NAMESAKES=MAX_DUPLICATE_IDS Producers=ProducerRegistry Quality=ConnectionQuality
-    REMEMBERED=MAX_REPLIES REMEMBERED_IDS=MAX_CLOSED_IDS Statistics=ParticipantStats
-    TOLD_SECONDS=MIN_QUALITY_INTERVAL_SECONDS TransportHandle=SfuTransportId
+    MediaOrders=palaver.rooms.tracks.SfuCommands NAMESAKES=palaver.rooms.tracks.MAX_DUPLICATE_IDS
+    Producers=palaver.rooms.tracks.ProducerRegistry Quality=ConnectionQuality REMEMBERED=MAX_REPLIES
+    REMEMBERED_IDS=palaver.rooms.tracks.MAX_CLOSED_IDS Statistics=ParticipantStats
+    TOLD_SECONDS=MIN_QUALITY_INTERVAL_SECONDS TransportHandle=palaver.rooms.tracks.SfuTransportId
     TransportState=palaver.rooms.tracks.TransportState score=mean_opinion_score
 rooms.peer_to_peer: rooms.peer_link rooms.peer_links PeerLink=PeerConnection PeerLinks=PeerConnections
 rooms.rights: rooms.demotions rooms.mutes rooms.role Demotions=RoleDemotions Mutes=ModeratorMutes Need=RequiredGrant
@@ -378,8 +380,9 @@ signaling.message: signaling.rate_limit signaling.repeats Batch=QueuedReply Batc
     Caller=ClientConnectionState Meter=RateLimitState Meters=RateLimitTable change_once=apply_idempotently
 signaling.message_handler: MAX_REFUSALS=palaver.signaling.admission.MAX_REFUSALS
 signaling.ports: Answer=SdpWithConsumerMids Away=RoomOwnedByOtherNode Departure=ForwardedClient
-    FarRoom=QueryNeedsOwnerError Forwarding=ClientForwarder KeysAsked=KeyRefreshPending Ledger=BanStorage
-    MediaEvents=MediaEventListener TransportHandle=palaver.rooms.participant.SfuTransportId
+    FarRoom=QueryNeedsOwnerError Forwarding=ClientForwarder KeysAsked=KeyRefreshPending
+    Ledger=palaver.records.bans.BanStorage MediaEvents=MediaEventListener
+    TransportHandle=palaver.rooms.tracks.SfuTransportId
 signaling.router: signaling.questions signaling.relays Answer=RoomQueryReply Question=ForwardedRoomQuery
     Questions=RoomQueryHandler Relays=FastPathFactory Verb=HandlerMethod ask=query_owner
 storage.database: database

@@ -137,19 +137,14 @@ def test_members_in_the_diagram_of_the_sessions_are_documented_as_stable():
             assert set(re.findall(r"\w+", re.sub(r"\(.*?\)", "", row[name]))) <= set(re.findall(r"`(\w+)", documented))
 
 
-def test_each_request_is_routed_to_its_handler(monkeypatch):
-    routed = {}
-
-    def make_router(handlers, *others):
-        routed.update({method: type(handler) for handler in handlers for method in handler.routes})
-        return signaling.SignalingRouter(handlers, *others)
-
-    monkeypatch.setattr("palaver.signaling.plane.SignalingRouter", make_router)
-    Stage()
-    assert {method: handler.__name__ for method, handler in routed.items()} == {
-        name: method.handler for name, method in METHODS.items()
+def test_each_request_is_routed_to_its_handler():
+    routed = {
+        method: function.__qualname__.partition(".")[0] for method, function in Stage().plane.router._handlers.items()
     }
-    wanted = {method: getattr(signaling, name) for name, methods in HANDLERS.items() for method in methods.split()}
+    assert routed == {name: method.handler for name, method in METHODS.items()}
+    wanted = {
+        method: getattr(signaling, name).__name__ for name, methods in HANDLERS.items() for method in methods.split()
+    }
     assert {method: routed[method] for method in wanted} == wanted
 
 

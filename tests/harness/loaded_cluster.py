@@ -139,7 +139,8 @@ class LoadedNode(Node):
 
     def _charge_for_signaling(self) -> None:
         plane, sender, spend = self.plane, self.router.replica_sender, self.clock.spend
-        call_handler, continue_room, replicate = plane.router.call_handler, plane.continue_room, sender._replicate
+        rooms = self.router.rooms
+        call_handler, continue_room, replicate = plane.router.call_handler, rooms.continue_room, sender._replicate
         suspend, received = plane.sessions.suspend, self.router.received
 
         def charged_reading(member: NodeIncarnation, messages: list[bytes]) -> None:
@@ -168,7 +169,7 @@ class LoadedNode(Node):
             replicate(room, state, **options)
 
         self.router.received = charged_reading
-        plane.router.call_handler, plane.continue_room = charged_handler, charged_takeover
+        plane.router.call_handler, rooms.continue_room = charged_handler, charged_takeover
         plane.sessions.suspend, sender._replicate = charged_suspension, charged_replication
 
     def _tick(self) -> None:

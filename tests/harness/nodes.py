@@ -16,7 +16,7 @@ from harness.memory_links import MemoryNetwork
 from harness.plane import Client, Stage, make_plane
 from harness.simulated_media import SimulatedMediaNode, VirtualFuture, run_coroutine
 from harness.virtual_time import Processor, VirtualTime
-from palaver.features.leases.handler import Leases
+from palaver.features.leases.feature import Leases
 from palaver.ledger import MemoryBanStorage
 from palaver.links.port import SIGN_OF_LIFE_SECONDS, NodeIncarnation
 from palaver.node.wiring import ClusterRoomDirectory

@@ -5,7 +5,8 @@ from __future__ import annotations
 from palaver.features.agents.feature import Agents
 from palaver.features.app_methods.feature import AppMethods
 from palaver.features.app_methods.methods import AppCallRunner, run_without_limits
-from palaver.features.leases.handler import Leases, LeaseVoters
+from palaver.features.leases.feature import Leases
+from palaver.features.leases.handler import LeaseVoters
 from palaver.features.livekit_data.feature import LiveKitData
 from palaver.features.recording.feature import Recordings
 from palaver.signaling.plane import SignalingPlane

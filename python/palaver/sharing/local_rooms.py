@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from palaver.features.leases.handler import Leases
+from palaver.features.leases.feature import Leases
 from palaver.links.port import CallSoon, NodeIncarnation
 from palaver.rooms.term_history import KEEPS_NUMBERS, has_final_gap
 from palaver.rooms.turns import Steps
@@ -62,6 +62,7 @@ class LocalRooms:
         )
         self.partition_merger = PartitionMerger(self.links, ownership, self.merge, ownership.clock)
         self.replicas.on_discard = self.partition_merger.salvage
+        self.continue_room = partial(continue_room, self.plane)
         self.plane.sessions.close_listeners.append(self.partition_merger.room_closed)
         self.takeovers = TakeoverLog(ownership.later)
         self.replicates_to_siblings = True
@@ -107,8 +108,7 @@ class LocalRooms:
             snapshot = replace(snapshot, undelivered_events={})
         self._reserved_for.pop(room, None)
         self._capacity.reserve(room, len(replica.participants))
-        continue_room(
-            self.plane,
+        self.continue_room(
             snapshot,
             replica.clock_offset,
             fell_silent=replica.is_owner_unreachable,
@@ -175,7 +175,7 @@ class LocalRooms:
         elif not snapshot.last_epoch:  # The room has no other owner any more. The sender may offer its state again.
             snapshot = with_gap(snapshot, self.links.me, sessions.event_ids)
             release = partial(self.media.hosted_media.release, room)
-            continue_room(self.plane, snapshot, clock_offset, on_open=release)
+            self.continue_room(snapshot, clock_offset, on_open=release)
             self.ownership.opened(room)
             sessions.turns.after_operation(room, partial(self.replica_sender.opened, room))
         sessions.turns.after_operation(room, partial(self.replica_sender.confirm, room, on_replicated))

@@ -19,7 +19,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, get_args
 
-from palaver.features.leases.handler import Leases
+from palaver.features.leases.feature import Leases
 from palaver.features.leases.reservations import LeaseRequest, VoteCallback
 from palaver.links.indirect import IndirectLinks
 from palaver.links.port import CallLater, CallSoon, Links, NodeIncarnation

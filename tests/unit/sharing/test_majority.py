@@ -25,7 +25,7 @@ from harness.voting import (
     stop_orderly,
     voters,
 )
-from palaver.features.leases.handler import Leases
+from palaver.features.leases.feature import Leases
 from palaver.features.leases.reservations import MAX_HOLD_SECONDS, REMEMBER_SECONDS, LeaseRequest
 from palaver.sharing import wire
 from palaver.sharing.router import RoomRouter

@@ -8,7 +8,7 @@ import pytest
 
 from harness.nodes import Cluster
 from harness.plane import Client, Refusal, Stage
-from palaver.features.leases.handler import Leases
+from palaver.features.leases.feature import Leases
 from palaver.features.leases.reservations import MAX_HOLD_SECONDS
 from palaver.features.leases.table import MAX_LEASES
 

@@ -17,6 +17,7 @@ from palaver.rooms.peer_to_peer import PeerConnection
 from palaver.rooms.session import SignalingSession
 from palaver.rooms.tracks import Consumer, Producer, WebRtcTransport
 from palaver.sharing.replica import snapshot as replica
+from palaver.sharing.replica.continuation import continue_room
 
 LEFT_BEHIND = {
     SignalingSession: {
@@ -42,7 +43,6 @@ LEFT_BEHIND = {
         "media_error_times": "are counted anew",
         "logged_error_times": "are counted anew",
         "address": "is noted anew",
-        "report": "comes again within half a second",
         "shown_grants": "are derived from the grants",
         "chatted_at": "protects packets that this process holds",
         "caught_up_seq": "belongs to a batch of this process",
@@ -194,7 +194,7 @@ def test_room_can_be_taken_over_although_its_event_log_has_kinds_of_a_later_rele
     known = replica.take(stage.plane.sessions.rooms["room"])
     strange = replace(known.events[-2], kind="somethingNew")
     successor = make_plane(stage)
-    successor.continue_room(replace(known, events=[*known.events[:-2], strange, known.events[-1]]), 0.0)
+    continue_room(successor, replace(known, events=[*known.events[:-2], strange, known.events[-1]]), 0.0)
     log = successor.sessions.rooms["room"].log
     assert (log.seq, log.after(missed)) == (known.seq, None)
     assert [entry.seq for entry in log.after(known.seq - 1)] == [known.seq]

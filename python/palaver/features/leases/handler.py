@@ -1,4 +1,4 @@
-"""Feature of leases, and handler of `claim` and `release`. Moderators may release the leases of others."""
+"""Handler of `claim` and `release`. Moderators may release the leases of others."""
 
 from __future__ import annotations
 
@@ -10,16 +10,14 @@ from typing import Final, Protocol, TypeAlias, TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
-from palaver.features.leases.reservations import MAX_HOLD_SECONDS, LeaseRequest, LeaseReservations
-from palaver.features.leases.table import MAX_LEASES, RoomLeases, held_leases
+from palaver.features.leases.reservations import MAX_HOLD_SECONDS, LeaseRequest
+from palaver.features.leases.table import MAX_LEASES, LeaseHost, RoomLeases, held_leases
 from palaver.protocol.errors import ExceededLimit, ProtocolError
 from palaver.protocol.methods.lease import ClaimLease, ClaimResult, Lease, Release
 from palaver.protocol.methods.producer import ChangedFlagResult
 from palaver.rooms.participant import Participant
 from palaver.rooms.room import Room
-from palaver.rooms.session_manager import SessionManager
 from palaver.signaling.admission import require_moderator, require_publishing
-from palaver.signaling.feature import SignalingFeature
 from palaver.signaling.message import HandlerMethod, Message, Resume, Wait
 
 RETRY_MS: Final = 1_000
@@ -49,14 +47,11 @@ class LeaseVoters(Protocol):
         """
 
 
-class Leases(SignalingFeature):
+class LeaseHandler:
     """Handler that grants and renews a lease once a majority of the cluster has reserved it. A single node is a majority."""
 
-    parts = (RoomLeases,)
-
-    def __init__(self, sessions: SessionManager, cluster: LeaseVoters | None) -> None:
-        self.sessions = sessions
-        self.reservations = LeaseReservations(sessions.now)
+    def __init__(self, leases: LeaseHost, cluster: LeaseVoters | None) -> None:
+        self._leases, self._sessions, self._reservations = leases, leases.sessions, leases.reservations
         self._cluster = cluster
         self._voting: set[tuple[str, str]] = set()
         """Rooms and names of the leases with a running vote. A second claim would outbid the first one's fencing number."""
@@ -79,7 +74,7 @@ class Leases(SignalingFeature):
         return self._run(message, params.name, self._release(message, params))
 
     def _claim(self, message: Message, params: ClaimLease) -> Attempts[ClaimResult]:
-        sessions, reservations, name = self.sessions, self.reservations, params.name
+        sessions, reservations, name = self._sessions, self._reservations, params.name
         seconds = min(MAX_HOLD_SECONDS, (params.ttl_ms or 0) / 1000)
         while True:
             room, actor, lease = self._check_claim(message, params)
@@ -98,7 +93,7 @@ class Leases(SignalingFeature):
                     is_granted = is_won and self._check_claim(message, params) == (room, actor, lease)
                 finally:
                     if lease is None and not is_granted:
-                        self._announce(replace(request, kind="withdraw"))
+                        self._leases.announce(replace(request, kind="withdraw"))
                 if is_granted:
                     leases = room.part(RoomLeases)
                     if lease is None:
@@ -113,8 +108,8 @@ class Leases(SignalingFeature):
 
     def _next_number(self, room: Room, name: str) -> int:
         """Return a new fencing token. The time in microseconds keeps the tokens rising after all nodes have forgotten them."""
-        known = max(room.last_number, self.reservations.highest_number(room.id, name))
-        return max(known + 1, int(self.sessions.wall() * 1e6))
+        known = max(room.last_number, self._reservations.highest_number(room.id, name))
+        return max(known + 1, int(self._sessions.wall() * 1e6))
 
     def _check_claim(self, message: Message, params: ClaimLease) -> tuple[Room, Participant, Lease | None]:
         """Return the caller's room and participant, and the lease if the caller holds it. Raise ProtocolError."""
@@ -132,7 +127,7 @@ class Leases(SignalingFeature):
             if len(held_leases(room)) >= MAX_LEASES:
                 limit = ExceededLimit("leases", MAX_LEASES)
                 raise ProtocolError("limit", f"a room can have at most {MAX_LEASES} leases", path="$.name", limit=limit)
-            self.sessions.capacity.check_listing(room, actor)
+            self._sessions.capacity.check_listing(room, actor)
         elif lease.peer != actor.peer:
             raise ProtocolError("held", holder=lease.peer, number=lease.number)
         return room, actor, lease
@@ -140,23 +135,23 @@ class Leases(SignalingFeature):
     def _vote(self, request: LeaseRequest) -> Attempts[bool]:
         """Return whether a majority has reserved the lease, and no later grant has become known meanwhile."""
         if self._cluster is None:
-            return self.reservations.can_vouch_for(request)
+            return self._reservations.can_vouch_for(request)
         results: list[bool] = []
         waiters: list[Callable[[], None]] = []
 
         def on_result(is_won: bool, highest_number: int) -> None:
             if not is_won and request.kind == "grant":
-                self.reservations.merge(highest_number, [])
+                self._reservations.merge(highest_number, [])
             results.append(is_won)
             for resume in waiters:
-                self.sessions.turns.call(request.room, resume)
+                self._sessions.turns.call(request.room, resume)
 
         self._cluster.vote(request, on_result)
         if not results:
             self._voting.add((request.room, request.name))
             yield waiters.append
             self._voting.discard((request.room, request.name))
-        return results[0] and not self.reservations.is_superseded(request)
+        return results[0] and not self._reservations.is_superseded(request)
 
     def _release(self, message: Message, params: Release) -> Attempts[ChangedFlagResult]:
         yield from ()
@@ -166,26 +161,10 @@ class Leases(SignalingFeature):
             lease = None
         if lease is not None and lease.peer != actor.peer:
             require_moderator(actor.role)
-        self.end_reservation(room, actor, params.name, params.number)
+        self._leases.end_reservation(room, actor, params.name, params.number)
         if lease is not None:
             room.part(RoomLeases).end(params.name, "released", by=actor.peer)
         return ChangedFlagResult(lease is not None)
-
-    def give_up(self) -> None:
-        """End the leases of all rooms, because a majority that this node cannot reach may grant them again."""
-        for room in self.sessions.features.rooms_with[RoomLeases].values():
-            for name in [*held_leases(room)]:
-                room.part(RoomLeases).end(name, "expired", is_final=False)
-
-    def end_reservation(self, room: Room, participant: Participant, name: str, number: int | None) -> None:
-        if number is None:  # after a takeover, only the room knows the number
-            number = max(room.last_number, self.reservations.highest_number(room.id, name))
-        self._announce(LeaseRequest("release", room.id, name, participant.session.session_id, number))
-
-    def _announce(self, request: LeaseRequest) -> None:
-        self.reservations.apply(request)
-        if self._cluster is not None:
-            self._cluster.vote(request, None)
 
     # --- order of a client's requests ---
 

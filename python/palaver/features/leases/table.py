@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol
 from msgspec import UNSET, Struct
 from msgspec.structs import replace
 
+from palaver.features.leases.reservations import LeaseRequest, LeaseReservations
 from palaver.protocol import events
 from palaver.protocol.methods.lease import Lease
 from palaver.protocol.methods.session import RoomProperties
@@ -62,9 +63,12 @@ class LeaseTable(Struct, omit_defaults=True):
 
 
 class LeaseHost(Protocol):
-    """Members of the feature that a room's leases need."""
+    """Members of the feature that the handler and a room's leases need."""
 
     sessions: SessionManager
+    reservations: LeaseReservations
+
+    def announce(self, request: LeaseRequest) -> None: ...
 
     def end_reservation(self, room: Room, participant: Participant, name: str, number: int | None) -> None: ...
 

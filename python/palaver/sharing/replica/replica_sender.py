@@ -576,7 +576,7 @@ class ReplicaSender:
         if self._tracebacks.admit(self._clock()) == 0:
             log.exception("a room cannot be replicated", extra={"room": room.id})
 
-    def _replicate(self, room: Room, state: _ReplicationState, *, follows_slices: bool = False) -> None:
+    def _replicate(self, room: Room, state: _ReplicationState, *, follows_slices: bool = False) -> None:  # noqa: PLR0912
         log = room.log
         log.settle()
         assert room.dirty_records is not None, "changes are tracked since `begin`"
