@@ -279,7 +279,7 @@ class RoomMedia:
 
     def producers_for(self, participant: Participant) -> list[Producer]:
         """Return the producers of other participants to list in a participant's join result."""
-        if participant.subscribe == "none":
+        if participant.subscribe == "none" or not self.producers:
             return []
         return [
             producer

@@ -71,11 +71,8 @@ class RuleEnforcer:
 
     def create(self, now: float) -> RoomRules:
         """Return empty rules whose clock starts at the Unix time. `now` is the monotonic time."""
-        return RoomRules(self._host.now, self._host.wall() - now, is_ordered=self._is_ordered)
-
-    @property
-    def _is_ordered(self) -> bool:
-        return self._host.settings.rooms.partition == "refuse"
+        host = self._host
+        return RoomRules(host.now, host.wall() - now, is_ordered=host.settings.rooms.partition == "refuse")
 
     def _is_open(self, room: Room) -> bool:
         return room.id in self._host.rooms and self._host.rooms[room.id].rules is room.rules
@@ -84,7 +81,7 @@ class RuleEnforcer:
         self, room: Room, theirs: Table, remote: RoomCopy | None = None, participant: Participant | None = None
     ) -> None:
         """Apply the decisions of another copy, and report the overruled ones. `remote` is the whole copy, if known."""
-        room.rules.is_ordered = self._is_ordered  # the setting can be reloaded
+        room.rules.is_ordered = self._host.settings.rooms.partition == "refuse"  # the setting can be reloaded
         profile = None if participant is None else participant.decisions or {}
         changes = room.rules.compare(theirs, profile, has_participants=remote is not None)
         self.enforce(room, changes, EXTERNAL_ACTOR, participant, remote)

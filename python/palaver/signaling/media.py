@@ -170,7 +170,8 @@ class StreamRouter:
         """Return whether clients may offer data channels to the room's media nodes."""
         if room.call != "node" or not self.nodes:
             return False
-        return all(self.nodes[node].data_channels for node in self._used_nodes(room.id) or self.nodes)
+        lacking = {name for name, node in self.nodes.items() if not node.data_channels}
+        return not lacking or lacking.isdisjoint(self._used_nodes(room.id) or self.nodes)
 
     def get_transport_for_session(self, session_id: str) -> list[SfuTransportId]:
         """Return the transports between a session and its media node. Raise KeyError for an unknown session."""

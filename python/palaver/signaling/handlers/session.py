@@ -270,9 +270,8 @@ class SessionHandler:
         )
         if is_preapproved or (join_policy is not None and not join_policy.is_configured):
             join_policy = None
-        has_to_wait = (
-            params.offer is not None or join_policy is not None or self.auth.invitations.delays_join(effective)
-        )
+        waits_for_disk = bool(effective.invitation) and self.auth.invitations.delays_join(effective)
+        has_to_wait = params.offer is not None or join_policy is not None or waits_for_disk
         self._check_join(message, request, params, rules, is_final=join_policy is None)
         joining = self._joining.get(claims.identity, 0)
         if session.is_joining or (has_to_wait and joining >= JOINS_IN_FLIGHT):
@@ -386,7 +385,8 @@ class SessionHandler:
         if room is not None and (claims.identity in room.peer_of or (room.parts and room.has_dispatched(claims))):
             return None
         self.check_opening_hours(name)
-        return decide_entry(claims, rules, None, self.wall(), needs_approval=self.auth.invitations.check(claims)).lock
+        needs_approval = bool(claims.invitation) and self.auth.invitations.check(claims)
+        return decide_entry(claims, rules, None, self.wall(), needs_approval=needs_approval).lock
 
     def _authenticate_while_waiting(self, message: Message, claims: Claims) -> None:
         """Authenticate a client that waits for approval or admission, so that its connection stays open."""
@@ -556,7 +556,12 @@ class SessionHandler:
         message.caller.nodes = NO_NODES  # a join result contains the full list
         if room.speakers.levels:
             self.sessions.room_timers.repeat_speakers(room)
-        limits, history = self.settings.limits, ChatHistory.of(room.messages.retained.with_seqs())
+        limits, retained, producers = (
+            self.settings.limits,
+            room.messages.retained,
+            room.media.producers_for(participant),
+        )
+        history = ChatHistory.of(retained.with_seqs()) if retained.messages else ChatHistory([], {})
         return JoinResult(
             session=SessionInfo(
                 session.session_id, session.ticket, self.settings.gateway.ping_ms, self.settings.rooms.grace_ms, True
@@ -574,7 +579,7 @@ class SessionHandler:
             ),
             room=room.head,
             peers=room.peers_for(participant),
-            producers=[producer.info for producer in room.media.producers_for(participant)],
+            producers=[producer.info for producer in producers] if producers else [],
             ice_servers=self.streams.ice_servers(participant.identity, participant.session),
             seq=session.last_seq,
             resumed=False,
