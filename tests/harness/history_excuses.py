@@ -8,7 +8,7 @@ from enum import Enum
 from itertools import pairwise
 from typing import Final
 
-from harness.history import DISCONNECTIONS, Crash, History, Request, Seen
+from harness.history import DISCONNECTIONS, Crash, History, Outage, Request, Seen
 from palaver.links.port import HEARTBEAT_SECONDS, SILENCE_SECONDS
 from palaver.settings import Settings
 
@@ -38,6 +38,9 @@ class Excuse(Enum):
     RECENT_CHANGE = "Other recent changes can be lost, so clients resume with a snapshot."
     BETWEEN_SESSIONS = "A client that joins again gets only those missed messages that have `keep`."
     COPY_AFTER_SNAPSHOT = "After a partition, stall or power loss, a message may arrive again behind a snapshot."
+    COPY_AFTER_CLOSED_CHAT = (
+        "A closed chat delays the copy until the chat opens, because its sender repeats the message only then."
+    )
     LATE_AFTER_REJOIN = "The sender or the receiver has lost its session, and joined again."
 
 
@@ -98,13 +101,23 @@ def excuse_late_message(history: History, message: Request, arrival: Seen) -> Ex
 
 def excuse_copy_after_snapshot(history: History, copy: Seen) -> Excuse | None:
     """Excuse a repeated message unless the cluster was healthy, or has only had processes killed."""
-    if (outage := history.outage_at(copy.at)) is None:
+    if (outage := history.outage_at(copy.at)) is not None:
+        return Excuse.COPY_AFTER_SNAPSHOT if _may_lose_messages(history, outage, copy.at) else None
+    request = next((message for message in history.messages if message.key == copy.params["id"]), None)
+    if request is None or "firstAt" not in copy.params or (outage := history.outage_at(request.ended)) is None:
         return None
-    crashes = [crash for crash in history.crashes if outage.began <= crash.at <= copy.at]
-    has_split = any(outage.began <= split.began <= copy.at for split in history.splits)
-    if has_split or not crashes or any(crash.is_power_loss for crash in crashes):
-        return Excuse.COPY_AFTER_SNAPSHOT
-    return None
+    changes = [one for one in history.decisions if one.key == "chat" and one.sent <= copy.at]
+    was_closed = any(one.value == "moderators" and one.sent <= outage.ended for one in changes)
+    has_opened = any(one.value != "moderators" and one.ended > outage.ended for one in changes)
+    is_delayed = was_closed and has_opened and _may_lose_messages(history, outage, outage.ended)
+    return Excuse.COPY_AFTER_CLOSED_CHAT if is_delayed else None
+
+
+def _may_lose_messages(history: History, outage: Outage, until: float) -> bool:
+    """Return whether an outage has had other faults than killed processes."""
+    crashes = [crash for crash in history.crashes if outage.began <= crash.at <= until]
+    has_split = any(outage.began <= split.began <= until for split in history.splits)
+    return has_split or not crashes or any(crash.is_power_loss for crash in crashes)
 
 
 def _was_answered_alone(history: History, request: Request, crash: Crash) -> bool:

@@ -65,6 +65,7 @@ RARE_SEEDS = {
     "a thawed home has an old request of a suspended session": 5042,
     "only another member has recently reached the session's owner": 5136,
     "a restarted node claims a room while its link with the replica's holder is replaced": 5766,
+    "a closed chat delays the repetition of a message that one client has got": 6674,
     "an abandoned socket follows the room before a resume is answered": 9059,
 }
 

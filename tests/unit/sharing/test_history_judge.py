@@ -196,6 +196,22 @@ def test_a_message_may_repeat_only_behind_a_snapshot_and_not_after_a_kill() -> N
         assert findings(history, **change) == ["repeated message"]
 
 
+def test_a_message_may_repeat_after_an_outage_only_if_a_closed_chat_has_delayed_its_sender() -> None:
+    first, copy = Seen(5.0, "host", "message", {"id": "m1"}), Seen(41.0, "host", "message", {"id": "m1", "firstAt": 1})
+    seen = [first, Seen(6.0, "host", "resumed", {"snapshot": True}), copy]
+    chat = [acknowledged("host", "chat", mode, at) for mode, at in (("moderators", 5.5), ("everybody", 40.0))]
+    history = replace(CALL, seen=seen, messages=[acknowledged("ada", "m1", None, 4.9)], decisions=chat)
+    assert findings(history) == [Excuse.COPY_AFTER_CLOSED_CHAT]
+    for change in (
+        {"decisions": chat[:1]},
+        {"decisions": chat[1:]},
+        {"seen": [*seen[:2], first._replace(at=41.0)]},
+        {"seen": [first, copy]},
+        {"crashes": [Crash(5.5, "a")]},
+    ):
+        assert findings(history, **change) == ["repeated message"]
+
+
 def test_with_refuse_a_message_may_die_only_with_a_node_that_had_not_noticed_its_isolation() -> None:
     history = History("room", "refuse", messages=[acknowledged("ada", "m1", None, 5.0)], listeners=["host"])
     alone = Crash(9.0, "a", is_last=True, side=frozenset("a"), split_at=4.0)
