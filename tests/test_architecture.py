@@ -3,15 +3,26 @@
 from __future__ import annotations
 
 import ast
+import inspect
+import itertools
 import re
 import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
+from harness.plane import Stage
 from harness.program_import import import_program
 from palaver import cluster, gateway, signaling
 from palaver.core import _native
+from palaver.features.leases.table import RoomLeases
 from palaver.protocol.methods.table import METHODS
+from palaver.rooms.event_dispatcher import EventDispatcher
+from palaver.rooms.participant import Participant
+from palaver.rooms.room import Room
+from palaver.sharing.replica.snapshot import restore_room, take_snapshot
+from palaver.signaling import SessionHandler, SessionManager, SignalingSession
 
 ROOT = Path(__file__).parent.parent
 
@@ -93,3 +104,51 @@ def test_the_design_page_gives_the_file_of_each_class_in_its_current_diagrams() 
 def test_the_design_page_names_every_handler() -> None:
     page = (ROOT / "docs/design.md").read_text("utf-8")
     assert {method.handler for method in METHODS.values()} - set(re.findall(r"`(\w+)`", page)) == set()
+
+
+CORE_CLASSES = Room, Participant, SignalingSession, SessionManager, EventDispatcher, SessionHandler
+
+
+@pytest.mark.parametrize("core_class", CORE_CLASSES, ids=lambda core_class: core_class.__name__)
+def test_the_classes_of_the_core_name_no_feature(core_class: type) -> None:
+    words = r"job|agent|recorder|recording|(?<!re)lease|livekit|data_?client"
+    assert re.findall(words, inspect.getsource(core_class), re.IGNORECASE) == []
+
+
+def test_the_largest_import_circle_in_rooms_has_at_most_eight_modules() -> None:
+    """Imports for type annotations count, too."""
+    imports = {}
+    for path in (ROOT / "python/palaver/rooms").rglob("*.py"):
+        name = ".".join(path.relative_to(ROOT / "python").with_suffix("").parts)
+        imports[name] = set(re.findall(r"from (palaver\.rooms\.[\w.]+) import", path.read_text("utf-8")))
+    reachable = {name: {*direct} for name, direct in imports.items()}
+    for middle, targets in itertools.product(imports, reachable.values()):
+        if middle in targets:
+            targets |= reachable[middle]
+    circles = [{other for other in targets if name in reachable[other]} for name, targets in reachable.items()]
+    largest = max(circles, key=len)
+    assert 1 < len(largest) <= 8, sorted(largest)
+
+
+def test_only_the_rules_change_standings_and_returns() -> None:
+    changes = "record_role|record_join|record_leave|withdraw|end_admissions|forget|merge|trim|pop|clear|update"
+    pattern = re.compile(rf"(?:room|rules)\.(?:standings|returning)(?:\.(?:{changes})\(|(?:\[.*\])? = )")
+    package = ROOT / "python/palaver"
+    assert [path for path in package.rglob("*.py") if pattern.search(path.read_text("utf-8"))] == []
+
+
+def test_a_room_gets_a_part_only_at_its_first_use() -> None:
+    stage = Stage()
+    alice, bob = stage.enter("alice", role="owner"), stage.enter("bob")
+    alice.call("createProducer", id="cam", transport="up", kind="video", source="camera")
+    alice.call("sendMessage", topic="chat", data="hello")
+    alice.call("lockRoom")
+    bob.call("leave")
+    room, successor = stage.plane.sessions.rooms["room"], Stage().plane.sessions
+    assert room.parts == restore_room(take_snapshot(room), successor, 0.0).parts == ()
+
+    alice.call("claim", name="wheel")
+    assert [type(part) for part in room.parts] == [RoomLeases]
+    assert stage.plane.sessions.features.rooms_with[RoomLeases] == {"room": room}
+    stage.plane.sessions.close_room(room, "over")
+    assert stage.plane.sessions.features.rooms_with[RoomLeases] == {}

@@ -29,12 +29,18 @@ LINK = {"transport": "p2p", "generation": 1}
 CANDIDATE = "candidate:1 1 udp 2130706431 192.0.2.1 54321 typ host"
 
 
+class CoreStage(Stage):
+    """Signaling plane without any feature, which must suffice for all drawn methods."""
+
+    has_features = False
+
+
 class Call:
     """Room in which its owner ada publishes a camera and a microphone, and ben receives the camera."""
 
     def __init__(self, method: str, caplog: pytest.LogCaptureFixture) -> None:
         self.caplog = caplog
-        self.stage = Stage(node_settings(chaos=True))
+        self.stage = CoreStage(node_settings(chaos=True))
         self.ada, self.ben = self.stage.enter_with("ada", "owner", diag=True, chaos=True), self.stage.enter("ben")
         layers = [{"rid": "low"}, {"rid": "high"}]
         self.ada.call("createProducer", id="cam", transport="up", kind="video", source="camera", encodings=layers)
