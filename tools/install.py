@@ -340,7 +340,7 @@ def check_cargo(kind: str) -> None:
         raise CommandFailed(f"{advice}: this is {said}")
 
 
-def main() -> None:
+def main() -> None:  # noqa: PLR0912
     arguments = argparse.ArgumentParser(description="Install this source tree into a virtual environment.")
     arguments.add_argument("venv", type=Path)
     arguments.add_argument(

@@ -398,7 +398,7 @@ class LiveKitCaller(Caller):
             await asyncio.sleep(interval)
             await self._send(ping_req=rtc.Ping(timestamp=int(time.time() * 1000)))
 
-    async def _read(self) -> None:
+    async def _read(self) -> None:  # noqa: PLR0912
         while True:
             message = rtc.SignalResponse.FromString(await self._receive())
             match message.WhichOneof("message"):

@@ -125,7 +125,7 @@ class Node:
         for name in names[: 1 if fault == "restart" else None]:
             self.disk.pop(name, None)
 
-    def work(self, step, fault):
+    def work(self, step, fault):  # noqa: PLR0912
         mix, part = self.life.mix, self.life.part
         if step is Step.UPLOAD:
             part.objects = []

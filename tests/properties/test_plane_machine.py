@@ -39,7 +39,7 @@ class View:
         leases = reply["room"].get("leases", {})
         self.leases = {name: (lease["peer"], lease["number"]) for name, lease in leases.items()}
 
-    def apply(self, method: str, params: dict[str, Any]) -> None:
+    def apply(self, method: str, params: dict[str, Any]) -> None:  # noqa: PLR0912
         match method:
             case "peerJoined":
                 self.peers[params["peer"]] = params["role"]

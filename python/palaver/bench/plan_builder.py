@@ -151,7 +151,7 @@ class _PlanBuilder:
         self._join_tokens = join_tokens
         self._rooms = 0
 
-    def add(self, stage: StageOptions) -> None:
+    def add(self, stage: StageOptions) -> None:  # noqa: PLR0912
         has_churn = isinstance(stage, JoinsStage)
         window = None if has_churn or stage.rate is not None else stage.window
         self.stages.append(Stage(stage.label, window=window, rate=stage.rate, churn=has_churn))

@@ -37,7 +37,7 @@ MAX_POINTS: Final = 100
 """Maximum number of points per curve of a plot. More would not be visible."""
 
 
-def simulate(
+def simulate(  # noqa: PLR0912
     scenario: Annotated[
         str,
         typer.Argument(

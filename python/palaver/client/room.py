@@ -265,7 +265,7 @@ class Room:
         """Return the ids of a peer's producers."""
         return [id for id, producer in self.producers.items() if producer.peer == peer]
 
-    def replied(self, method: str, params: Mapping[str, Any], result: Mapping[str, Any]) -> None:
+    def replied(self, method: str, params: Mapping[str, Any], result: Mapping[str, Any]) -> None:  # noqa: PLR0912
         """Apply changes that result from the client's own request and for which it gets no event, or only a later one."""
         match method:
             case "createProducer":
@@ -350,7 +350,7 @@ class Room:
 
     has_open = has_unpaused  # name in release 0.2.0
 
-    def apply(self, event: Event) -> bool:
+    def apply(self, event: Event) -> bool:  # noqa: PLR0912
         """Update the state from an event.
 
         Ignore events about unknown objects. Return False for a duplicate message, which can occur after a network

@@ -561,7 +561,7 @@ class Session:
             self.last_seq = event.seq
         self._emit(event)
 
-    def _emit(self, event: Event, *, is_applied: bool = False) -> None:
+    def _emit(self, event: Event, *, is_applied: bool = False) -> None:  # noqa: PLR0912
         if event.name == "youToken":
             self._credentials.update_token(event.get("token"))
             if self._credentials.is_due:

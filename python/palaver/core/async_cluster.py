@@ -518,7 +518,7 @@ class AsyncCluster:
             log.error("the cluster member %s stops, because another process uses its key", self._node_id)
             self._close()
 
-    def _handle(self, event: Event) -> None:
+    def _handle(self, event: Event) -> None:  # noqa: PLR0912
         match event:
             case Writable():
                 self._is_writable.set()

@@ -140,7 +140,7 @@ def head_too_large(reason: str) -> HttpRefusal:
     )
 
 
-def parse_request(head: bytes) -> Request | HttpRefusal:
+def parse_request(head: bytes) -> Request | HttpRefusal:  # noqa: PLR0912
     """Parse a request head, without its final blank line."""
     text = head.decode("latin-1")  # Only header values may contain non-ASCII characters.
     request_line = text.partition("\r\n")[0]

@@ -50,7 +50,7 @@ class EventJournal:
         return [entry for entry in self._entries if entry.number > number][:limit]
 
 
-def log_entries(event: events.Event) -> Iterator[LogEntry]:
+def log_entries(event: events.Event) -> Iterator[LogEntry]:  # noqa: PLR0912
     """Yield the log entries for a cluster event, one for each changed member. Broadcasts and link offers are not logged."""
     match event:
         case events.ViewChanged(changes=changes):

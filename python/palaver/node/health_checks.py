@@ -95,6 +95,11 @@ def check_gate(node: NodeParts) -> Iterator[HealthIssue]:
 def _displacement_advice(replacement: TwinReplacement, *, has_started: bool) -> str:
     if replacement.is_drain_requested:
         return "stop this process, which the new one has replaced (cluster.start_before_stop)"
+    if replacement.lacks_other_seed and not has_started:
+        return (
+            "add another running member to cluster.seeds: no other seed answers, so this node could not join after a "
+            "drain of the other process, and does not ask for one (cluster.start_before_stop)"
+        )
     if replacement.replaces_twin and not has_started:
         return "this node joins when the other process has drained (cluster.start_before_stop) or is stopped"
     then = "restart this node" if has_started else "this node joins by itself"
@@ -197,7 +202,7 @@ def check_expiries(node: NodeParts) -> Iterator[HealthIssue]:
             yield HealthIssue("certificate", summary, expiry.advice, subject=setting, may_wait=expiry.timestamp > now)
 
 
-def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:
+def check_cluster(node: NodeParts) -> Iterator[HealthIssue]:  # noqa: PLR0912
     cluster, rooms = node.cluster, node.rooms
     if cluster is None or rooms is None:
         return

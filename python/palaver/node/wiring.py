@@ -20,7 +20,7 @@ from palaver.auth.tokens import mint_for_room
 from palaver.doors import ProtocolAdapters
 from palaver.errors import StartError
 from palaver.features.catalog import register_features
-from palaver.features.leases.handler import Leases
+from palaver.features.leases.feature import Leases
 from palaver.features.recording.feature import Recordings
 from palaver.gateway import ClientGateway
 from palaver.gossip.identity import node_name
@@ -51,6 +51,7 @@ from palaver.node.port_retries import PortRetries
 from palaver.node.reload import SettingsReloader
 from palaver.node.report import node_vitals
 from palaver.node.state_lock import StateLock
+from palaver.node.stored_formats import check_formats
 from palaver.node.turn import TurnDriver
 from palaver.node.worker_handoff import WorkerHandoff
 from palaver.observe import BackgroundSpanExporter, LoopLag, MetricsExporter
@@ -168,7 +169,7 @@ def log_failure(part: str, error: BaseException) -> None:
 class NodeComponents(NodeParts):
     """Parts of a node that SignalingNode starts, runs and closes. Modules that this one imports take `NodeParts` instead."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0912
         self,
         settings: Settings,
         source: Callable[[], Settings] | None,
@@ -209,6 +210,8 @@ class NodeComponents(NodeParts):
             abandoned_journals(settings, worker) if has_event_readers(settings, application) else []
         )
         undo.callback(self.release_locks, None)
+        if state_dir:
+            check_formats(settings, Path(state_dir))
         self.ledger = SqliteBanStorage(rulings_file(settings, worker)) if state_dir else MemoryBanStorage()
         self.ledger_writer = LedgerWriter(self.ledger) if isinstance(self.ledger, SqliteBanStorage) else None
         if self.ledger_writer is not None:

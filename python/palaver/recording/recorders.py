@@ -218,7 +218,7 @@ class RecorderManager:
             await asyncio.sleep(CHECK_SECONDS)
             self._update_recorders()
 
-    def _update_recorders(self) -> None:
+    def _update_recorders(self) -> None:  # noqa: PLR0912
         """Start missing recorders, and stop recorders whose room is closed or should no longer be recorded.
 
         Leave the recorders of rooms that have moved to `_stop_after_moved_recording`. Start no recorder while this node drains,

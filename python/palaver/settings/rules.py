@@ -169,7 +169,7 @@ _LIST_RULES: tuple[tuple[str, Callable[[str], object], str], ...] = (
 )
 
 
-def _broken_text_rules(settings: Settings) -> Iterator[InvalidSetting]:
+def _broken_text_rules(settings: Settings) -> Iterator[InvalidSetting]:  # noqa: PLR0912
     gateway = settings.gateway
     for path in ("gateway.host", "http.host"):
         host = _value(settings, path)

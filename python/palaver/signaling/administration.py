@@ -294,7 +294,7 @@ class ModerationService:
         """Run `kick_as_change`. A kick without a ban or revocation never waits."""
         return self.writes.run(partial(self.kick_as_change, room, params, actor))
 
-    def kick_as_change(self, room: Room, params: KickUser, actor: Principal) -> Change[KickUserResult]:
+    def kick_as_change(self, room: Room, params: KickUser, actor: Principal) -> Change[KickUserResult]:  # noqa: PLR0912
         """Remove a participant. `ban` prevents another join, `revokeBefore` revokes older tokens.
 
         A kick alone affects this room only. A ban or revocation also removes the identity from other rooms in its scope, and the

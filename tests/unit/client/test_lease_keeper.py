@@ -54,7 +54,7 @@ class Player:
         except ClientError as error:
             self.told.append(("refused", {"reason": error.reason if isinstance(error, RequestRefused) else None}))
 
-    async def play(self, steps: Steps) -> None:
+    async def play(self, steps: Steps) -> None:  # noqa: PLR0912
         for step in steps:
             socket = self.node.sockets[-1]
             match step:

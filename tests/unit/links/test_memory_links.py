@@ -135,7 +135,7 @@ def test_rejoining_the_simulated_network_needs_a_higher_incarnation_number(world
         world.network.join("a", 5)
 
 
-def history(seed: int) -> list[tuple[str, object]]:
+def history(seed: int) -> list[tuple[str, object]]:  # noqa: PLR0912
     """What four processes hear while everything that can happen to them does."""
     world = MemoryWorld(seed)
     chance = random.Random(seed)

@@ -478,7 +478,7 @@ class LiveKitParticipant(ClientEventListener):
 
     # --- events of the node ---
 
-    def on_event(self, event: events.Event) -> None:
+    def on_event(self, event: events.Event) -> None:  # noqa: PLR0912
         if self._view is None:
             self._early_events.append(event)
             return

@@ -227,7 +227,7 @@ class RoomView:
         if speakers is not None:
             yield self._update_speakers(speakers)
 
-    def apply(self, event: events.Event) -> Iterator[SignalResponse]:
+    def apply(self, event: events.Event) -> Iterator[SignalResponse]:  # noqa: PLR0912
         """Apply an event, and yield the messages for the client. New audio and video wait for `announce_new_tracks`."""
         match event:
             case events.PeerJoined():
