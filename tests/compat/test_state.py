@@ -7,9 +7,12 @@ from __future__ import annotations
 
 import errno
 import json
+import os
 import shutil
 import socket
 import sqlite3
+import subprocess
+import sys
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from fnmatch import fnmatch
@@ -36,11 +39,14 @@ from palaver.certificates.store import CertificateStore, PendingOrder, create_ke
 from palaver.cli.app import build_app
 from palaver.cli.local_node import running_nodes, store_connection_info
 from palaver.client import connect
+from palaver.doctor import state_directory
+from palaver.doctor.check_target import CheckTarget
 from palaver.errors import PalaverError, StartError
 from palaver.gossip.authority import Authority
 from palaver.gossip.credential_keeper import NodeCredentialManager
 from palaver.ledger import SqliteLedger
 from palaver.links.nats.member import AuthorityNoticeReceiver
+from palaver.node import SignalingNode
 from palaver.recording import part_folder
 from palaver.recording.recording_folder import RecordingFolder, read_index, read_scenes
 from palaver.recording.retention import sweep
@@ -395,6 +401,100 @@ async def test_damaged_file_is_kept_and_reported(
         assert str(file.parent) in refusal
         assert file.name in refusal
         assert file.read_bytes() == GARBAGE
+
+
+@with_latest_files
+@for_rows([row for row in STORED_FILES if row.pattern.endswith(".sqlite")])
+@pytest.mark.parametrize("content", [b"", b"S"], ids=["empty", "one byte"])
+async def test_empty_database_counts_as_damaged(
+    row: StoredFile, content: bytes, state: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    (file := file_of(row, state)).write_bytes(content)
+    if row.damaged == "set aside":
+        await row.read(state)
+        assert file.with_name(f"{file.name}.corrupt-1").read_bytes() == content
+    else:
+        assert f"{file} are damaged" in await refusal_of(row, state, caplog)
+        assert file.read_bytes() == content
+
+
+@with_latest_files
+async def test_error_for_a_damaged_incarnation_names_the_file_to_remove(state: Path) -> None:
+    (file := state / "cluster/view/incarnation").write_bytes(b"")
+    with pytest.raises(StartError, match=f"{file}: .*remove it"):
+        await run_node(state)
+
+
+@with_latest_files
+@for_rows([row for row in STORED_FILES if row.make_newer and row.read is run_node])
+async def test_newer_file_is_refused_before_a_port_is_bound(
+    row: StoredFile, state: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    row.make_newer(file_of(row, state))
+    monkeypatch.setattr(SignalingNode, "_open_ports", Mock(side_effect=AssertionError("a port was bound")))
+    with pytest.raises(StartError, match="newer release"):
+        await run_node(state)
+
+
+@pytest.mark.parametrize(("workers", "folder"), [(1, "."), (2, "node-2")])
+def test_serve_refuses_newer_connection_info_before_it_serves(workers: int, folder: str, tmp_path: Path) -> None:
+    (tmp_path / folder).mkdir(exist_ok=True)
+    raise_version_field(tmp_path / folder / "running.json")
+    flags = ("--state-dir", str(tmp_path), "--port", "0", "--http-port", "0", "--workers", str(workers))
+    result = subprocess.run(
+        [sys.executable, "-m", "palaver", "serve", *flags, "--set", "media.embedded=false"],
+        env={**os.environ, "PALAVER_AUTH__KEYS__prod": ADMIN_TOKEN},
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
+    assert result.returncode == 1 and "running.json was written by a newer release" in result.stderr
+    assert "serving" not in result.stdout + result.stderr
+    assert not (tmp_path / "rulings.sqlite").exists()
+
+
+async def errors_of_doctor(state: Path) -> list[str]:
+    settings = node_settings(
+        http={"admin_token": ADMIN_TOKEN},
+        cluster={"enabled": True, "host": "127.0.0.1"},
+        turn={"enabled": True, "port": 0},
+        acme=msgspec.structs.asdict(write_state.ACME),
+    )
+    findings = await state_directory.check(CheckTarget(settings, state))
+    return [finding.message for finding in findings if finding.is_wrong]
+
+
+def contents_of(state: Path) -> dict[Path, bytes]:
+    """Return all files but SQLite's shared memory, in which every reader registers."""
+    return {file: file.read_bytes() for file in state.rglob("*") if file.is_file() and not file.name.endswith("-shm")}
+
+
+@with_latest_files
+@for_rows([row for row in STORED_FILES if row.make_newer and not row.pattern.startswith(("authority", "recordings"))])
+async def test_doctor_reports_a_newer_file_and_changes_nothing(row: StoredFile, state: Path) -> None:
+    row.make_newer(file := file_of(row, state))
+    before = contents_of(state)
+    (error,) = await errors_of_doctor(state)
+    assert str(file) in error and "newer release" in error
+    assert contents_of(state) == before
+
+
+@with_latest_files
+@pytest.mark.parametrize("name", ["rulings.sqlite", "events.sqlite", "cluster/view/incarnation"])
+@pytest.mark.parametrize("share", [0, 0.5])
+async def test_doctor_reports_a_truncated_file(name: str, share: float, state: Path) -> None:
+    await run_node(state)  # merges the write-ahead logs into the databases
+    os.truncate(file := state / name, int(file.stat().st_size * share))
+    (error,) = await errors_of_doctor(state)
+    assert str(file) in error and "damaged" in error
+
+
+async def test_doctor_reads_a_database_that_is_in_use(tmp_path: Path) -> None:
+    with closing(SqliteLedger(tmp_path / "rulings.sqlite")) as ledger:
+        assert await errors_of_doctor(tmp_path) == []
+        ledger.database.execute("PRAGMA user_version = 99")
+        (error,) = await errors_of_doctor(tmp_path)
+    assert "newer release" in error
 
 
 @with_latest_files

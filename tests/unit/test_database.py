@@ -1,15 +1,18 @@
-"""Compatibility of database files with older SQLite versions."""
+"""Creation of database files, and their compatibility with older SQLite versions."""
 
 from __future__ import annotations
 
 import contextlib
 import sqlite3
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from palaver.errors import StartError
 from palaver.ledger import SqliteBanStorage
+from palaver.storage.database import open_database
 from palaver.webhooks.journal import Journal
 
 
@@ -33,3 +36,25 @@ def test_database_file_that_needs_a_newer_sqlite_is_not_reported_as_damaged(tmp_
     for opened in (lambda: SqliteBanStorage(path), lambda: Journal(path, (), 10)):
         with pytest.raises(StartError, match=r"is intact, but was written with SQLite 3\.37 or later"):
             opened()
+
+
+def test_interrupted_creation_leaves_no_empty_database(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sqlite3, "connect", Mock(side_effect=KeyboardInterrupt))
+    with pytest.raises(KeyboardInterrupt):
+        SqliteBanStorage(tmp_path / "rulings.sqlite")
+    assert [*tmp_path.iterdir()] == []
+
+
+def test_database_whose_creation_release_0_7_has_begun_opens(tmp_path: Path) -> None:
+    (tmp_path / "rulings.sqlite").touch()
+    (tmp_path / "rulings.sqlite-journal").touch()
+    SqliteBanStorage(tmp_path / "rulings.sqlite").close()
+
+
+def test_workers_that_start_together_create_one_database(tmp_path: Path) -> None:
+    def open_and_identify(_: int) -> int:
+        with contextlib.closing(open_database(tmp_path / "rulings.sqlite")):
+            return (tmp_path / "rulings.sqlite").stat().st_ino
+
+    with ThreadPoolExecutor(8) as pool:
+        assert len({*pool.map(open_and_identify, range(8))}) == 1

@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from palaver.cli.local_node import store_connection_info
+from palaver.cli.local_node import CONNECTION_FILE, store_connection_info
 from palaver.cli.stop_signals import IMMEDIATE, process_stop
 from palaver.errors import StartError
 from palaver.net.platform import raise_file_limit
@@ -64,6 +64,7 @@ def run_node(
     from palaver.cli.service_manager import SystemdNotifier, status_line
     from palaver.node import SignalingNode
     from palaver.node.state_lock import StateLock
+    from palaver.node.stored_formats import check_format
     from palaver.observe.logs import configure
 
     configure(settings.log)
@@ -79,6 +80,7 @@ def run_node(
         loop, main_task = asyncio.get_running_loop(), asyncio.current_task()
         assert main_task is not None, "a coroutine of the runner has a task"
         await StateLock.of(Path(settings.node.state_dir)).wait_and_acquire()
+        check_format(Path(settings.node.state_dir) / CONNECTION_FILE)  # the file is replaced only once the node serves
         node = create_node(settings, source, worker, engine_build)
         needs_restart = asyncio.Event()
 

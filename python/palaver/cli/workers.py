@@ -79,6 +79,7 @@ def supervise(
     state_dir = Path(settings.node.state_dir)
     lock = StateLock.of(state_dir)
     asyncio.run(lock.wait_and_acquire())
+    _check_worker_formats(settings)
     if settings.cluster.enabled and workers_share_invitation(settings.cluster, state_dir):
         check_invitation(settings, state_dir)
         NodeCredentialManager(settings.cluster, state_dir / "cluster")  # stores the invitation for the workers
@@ -88,6 +89,17 @@ def supervise(
     with ExitStack() as stack:
         workers = _prepare_workers(settings, listeners, stack)
         return asyncio.run(_Supervisor(workers, command, announce, lock, notifier).run())
+
+
+def _check_worker_formats(settings: Settings) -> None:
+    """Raise NewerFormatError for a file that one worker would refuse while the others already serve."""
+    from palaver.cli.local_node import CONNECTION_FILE
+    from palaver.node.stored_formats import check_format, check_formats
+
+    for number in range(1, settings.gateway.workers + 1):
+        directory = Path(settings.node.state_dir) / f"node-{number}"
+        check_format(directory / CONNECTION_FILE)
+        check_formats(settings, directory)
 
 
 def _prepare_workers(settings: Settings, listeners: Sequence[socket.socket], stack: ExitStack) -> list[Worker]:

@@ -1,24 +1,33 @@
-"""Checks of the state directory: exclusive use, write access, free space, and protection of secrets."""
+"""Checks of the state directory: exclusive use, write access, free space, protection of secrets, and readable files."""
 
 from __future__ import annotations
 
 import errno
 import os
 import shutil
+import sqlite3
 import tempfile
 from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
+from palaver.core import CoreError, StateStore
 from palaver.doctor.check_target import CheckTarget
 from palaver.doctor.finding import Finding, warning
 from palaver.doctor.system_processes import belongs_to, listener_at, locker_of
 from palaver.gossip.identity import CREDENTIALS_FILE, IDENTITY_FILE
+from palaver.gossip.member import explain_view_error
 from palaver.node.state_lock import LOCK_FILE, StateDirectoryInUse, explain_unusable
+from palaver.node.stored_formats import DATABASE_VERSIONS, check_format, versioned_files
+from palaver.node.voter import CONSENSUS_FILE
 from palaver.settings import DEV_KEY_ID
 from palaver.settings.domain import SECRET_PATHS, SECRETS_FOLDER
 from palaver.settings.rules import listen_addresses
+from palaver.storage.database import check_header, open_read_only
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.private_file import why_exposed
+from palaver.storage.unreadable import NewerFormatError
 from palaver.tasks import run_in_daemon_thread
 
 MIN_FREE_BYTES: Final = 64 << 20
@@ -62,6 +71,54 @@ def _findings(target: CheckTarget) -> Iterator[Finding]:
         secret = directory / name
         if secret.exists() and (exposed := why_exposed(secret, secret.stat().st_mode)):
             yield Finding(exposed)
+    yield from _check_stored_files(target)
+
+
+def _check_stored_files(target: CheckTarget) -> Iterator[Finding]:
+    """Report the files of the node and its workers that the next start would refuse. Change none of them."""
+    settings, root = target.settings, target.state_dir
+    is_worker = target.running is not None and root.name.startswith("node-") and not (root / "rulings.sqlite").exists()
+    files = [(root.parent if is_worker else root) / "rulings.sqlite"]
+    for directory in (root, *sorted(root.glob("node-*"))):
+        files += [directory / "running.json", *versioned_files(settings, directory)]
+        if settings.cluster.enabled:
+            yield from _check_incarnation(directory / "cluster/view")
+    for path in filter(os.path.isfile, files):
+        try:
+            check_format(path)
+        except NewerFormatError as error:
+            yield Finding(str(error))
+            continue
+        if path.name not in DATABASE_VERSIONS or (damage := _find_damage(path)) is None:
+            continue
+        if path.name == CONSENSUS_FILE:
+            yield warning(f"{path} is damaged ({damage}): the next start sets it aside, and the node is a new voter")
+        else:
+            yield Finding(f"{path} is damaged ({damage}): restore the file, or move it away to start without it")
+
+
+def _find_damage(path: Path) -> str | None:
+    """Return how a database is damaged. Return None if it is intact, or cannot be read at present."""
+    try:
+        check_header(path)
+        with open_read_only(path, uses_wal=path.name != CONSENSUS_FILE) as database:
+            (state,) = database.execute("PRAGMA integrity_check(1)").fetchone()
+    except (OSError, sqlite3.OperationalError):  # a lock, or permissions, which have their own finding
+        return None
+    except (sqlite3.DatabaseError, UnicodeDecodeError) as error:
+        return str(error)
+    return None if state == "ok" else " ".join(str(state).split())
+
+
+def _check_incarnation(view: Path) -> Iterator[Finding]:
+    """Let the gossip core read a copy of the incarnation file, because the core also advances the number."""
+    with suppress(OSError), tempfile.TemporaryDirectory() as folder:
+        shutil.copy(view / "incarnation", folder)
+        try:
+            with StateStore(folder) as store:
+                store.first_incarnation()
+        except CoreError as error:
+            yield Finding(explain_view_error(view, error))
 
 
 def _check_other_node(target: CheckTarget) -> Iterator[Finding]:

@@ -59,6 +59,12 @@ class Vitals(Struct, frozen=True):
     draining: bool = False
 
 
+def explain_view_error(view: Path | None, error: Exception) -> str:
+    """Return an error of the gossip core about its directory, with the path of the file if the error says to remove one."""
+    path = view / "incarnation" if view is not None and "the incarnation file" in str(error) else view
+    return f"{path}: {getattr(error, 'strerror', None) or error}"
+
+
 class ClusterMember:
     """Membership of this node in a gossip cluster. Call `start` first, and `close` at the end, which announces the departure."""
 
@@ -166,7 +172,7 @@ class ClusterMember:
             case OSError(filename=str(file)):
                 return f"{file}: {explain_file_error(Path(file), error)}"
             case DecodeError():
-                return f"{self._view_directory}: {error}"
+                return explain_view_error(self._view_directory, error)
             case OSError():
                 return explain_bind_error("cluster", self.settings.host, self.settings.port, error)
         return f"this node cannot join its cluster: {error}"

@@ -28,7 +28,7 @@ from palaver.settings import ClusterSettings, Settings
 from palaver.settings.workers import Worker, machine_directory
 from palaver.sharing.voters import LOG_VERSION
 from palaver.sharing.voting.voter_store import RECORD_ROW, RowChanges, Voter, VoterRecord
-from palaver.storage.database import LOCKED_SECONDS
+from palaver.storage.database import LOCKED_SECONDS, replacing_database
 from palaver.storage.file_owner import explain_file_error
 from palaver.storage.unreadable import check_version, set_aside
 
@@ -126,9 +126,8 @@ def _keep_copy_of_damaged_log(path: Path, record: VoterRecord, rows: dict[int, b
 
 
 def _create(path: Path, rows: RowChanges) -> None:
-    path.unlink(missing_ok=True)
-    path.touch(mode=0o600)
-    _write(path, rows)
+    with replacing_database(path) as temporary:
+        _write(temporary, rows)
 
 
 def _copy_record(path: Path, new: VoterRecord) -> VoterRecord:
@@ -153,9 +152,9 @@ def _read(path: Path) -> dict[int, bytes]:
         (version,) = database.execute("PRAGMA user_version").fetchone()  # release 0.7 leaves 0 in files of version 1
         check_version(path, version, LOG_VERSION)
         tables = [name for (name,) in database.execute("SELECT name FROM sqlite_master")]
-        if tables and "votes" not in tables:
+        if "votes" not in tables:  # SQLite takes an empty file for a database without tables
             raise sqlite3.DatabaseError("the table of votes is missing")
-        return dict(database.execute("SELECT key, CAST(value AS BLOB) FROM votes")) if tables else {}
+        return dict(database.execute("SELECT key, CAST(value AS BLOB) FROM votes"))
 
 
 def _write(path: Path, rows: RowChanges) -> None:

@@ -18,6 +18,7 @@ from nats.aio.client import Client
 from palaver.core import CoreError, PairwiseLinks, StateStore, events
 from palaver.errors import SettingsError, StartError
 from palaver.gossip.credential_keeper import NodeCredentialManager, log_notice_error
+from palaver.gossip.member import explain_view_error
 from palaver.gossip.notice import NoticeError, is_notice
 from palaver.links.identity_query import REPLACED, TwinReplacement
 from palaver.links.nats.client import NatsConnectionError
@@ -149,11 +150,11 @@ class NatsMembership:
         """Start to connect in the background. Raises StartError if the state directory is unusable."""
         life = int(time.time() * 65_536)  # the incarnation that the gossip driver uses without a state directory
         if self._directory is not None:
+            view = self._directory / "view"
             try:
-                view = self._directory / "view"
                 life = await asyncio.to_thread(lambda: StateStore(view).first_incarnation())
             except (OSError, CoreError) as error:
-                raise StartError(f"{self._directory}: {getattr(error, 'strerror', None) or error}") from error
+                raise StartError(explain_view_error(view, error)) from error
         self._links = NatsLinks(
             settings=self._settings,
             keeper=self.keeper,
