@@ -78,6 +78,10 @@ class TwinReplacement:
         self.has_empty_state = directory is None or not (directory / "view").exists()
         """Whether no process had been a member with this state directory when this process started."""
         self.replaces_twin = settings.start_before_stop and self.has_empty_state
+        self.has_asked_twin = False
+        """Whether this process has sent a drain request over gossip."""
+        self.lacks_other_seed = False
+        """Whether this process withholds its drain request, because it could join only through its twin."""
         self.is_drain_requested = False
         """Whether a twin has asked this process to drain and leave."""
 

@@ -326,12 +326,23 @@ class GossipMembership(ClusterMember):
             if is_twin and self.replacement.replaces_twin:
                 if not answer.drain_token:  # release 0.7 gives way when the members accept the later process
                     return False
-                await asyncio.gather(*(self._queries.ask(twin, answer.drain_token) for twin in _parse([address])))
+                await self._request_drain(address, answer.drain_token, seeds)
             if is_twin or time.monotonic() >= deadline:
                 self._displacement = f"a process with the same key runs at {address}"
                 return True
             await asyncio.sleep(POLL_SECONDS)
         return False
+
+    async def _request_drain(self, twin: str, drain_token: bytes, seeds: Sequence[Address]) -> None:
+        """Ask the twin to drain, but only if another member answers at a seed. A twin that has left lets nobody join."""
+        replacement = self.replacement
+        if not replacement.has_asked_twin:
+            answers = await asyncio.gather(*map(self._queries.ask, seeds))
+            replacement.lacks_other_seed = all(not answer or answer.sender.node == self.node_id for answer in answers)
+            if replacement.lacks_other_seed:
+                return
+        replacement.has_asked_twin = True
+        await asyncio.gather(*(self._queries.ask(address, drain_token) for address in _parse([twin])))
 
     async def _locate(self, own: set[Address], members: set[Address]) -> tuple[str, IdentityAnswer] | None:
         """Return the address of a twin with its answer, or else with the answer of a member that sees it run.

@@ -97,6 +97,14 @@ async def test_old_process_drains_only_for_an_empty_disk_with_the_setting(
     assert not [entry for node in (old, new, other) for entry in node.running.logs if entry["level"] == "error"]
 
 
+@pytest.mark.parametrize("deployment", ["gossip"], indirect=True)
+def test_old_process_keeps_serving_if_it_is_the_only_seed(deployment: Deployment) -> None:
+    old = deployment.start("a", "old")
+    new = deployment.start("a", "new", *REPLACES, forms=False)
+    assert "add another running member to cluster.seeds" in advice_of(new)
+    assert readiness(old.http) == "ok\n" and not old.running.logged("draining")
+
+
 @pytest.mark.release
 def test_replaced_process_never_takes_its_place_back_while_the_new_one_runs(deployment: Deployment) -> None:
     other = deployment.start("b", "other")
