@@ -40,6 +40,12 @@ A = TypeVar("A", bound=Callable[[RunningNode, str], AsyncIterator[None]])
 T = TypeVar("T")
 
 
+def check_flag(name: str, value: object) -> None:
+    """Raise TypeError unless an option is a bool. Text from the environment, such as "false", would count as true."""
+    if not isinstance(value, bool):
+        raise TypeError(f"{name} must be True or False, not {value!r}")
+
+
 class _Method(NamedTuple):
     handler: Callable[..., Awaitable[object]]
     params: Any
@@ -98,6 +104,7 @@ class App:
         The function sees the context variables of the socket's middleware. If the App's lifespan has set the same variable, the
         function sees the lifespan's value, unless `prefer_middleware` is true.
         """
+        check_flag("prefer_middleware", prefer_middleware)
         login_origins = parse_login_origins(origins)
 
         def add(function: N) -> N:

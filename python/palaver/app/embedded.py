@@ -15,8 +15,8 @@ from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, Any, Final
 
-from palaver.app.application import App
-from palaver.app.login import log_in
+from palaver.app.application import App, check_flag
+from palaver.app.login import log_in, warn_of_refused_origins
 from palaver.app.running_node import RunningNode
 from palaver.errors import StartError
 from palaver.settings.embedded import EmbeddedSettings, GivenSettings
@@ -78,6 +78,7 @@ def create_node(
     lifespan = AsyncExitStack()
 
     async def start() -> None:
+        warn_of_refused_origins(node, app._login_origins)
         try:
             if app._lifespan is not None:
                 await lifespan.enter_async_context(app._lifespan(running))
@@ -135,6 +136,7 @@ async def embed(
         raise TypeError(
             f"the first argument must be an App, not {type(app).__name__}; without one, use embed(settings=…)"
         )
+    check_flag("require_ports", require_ports)
     async with run_embedded(app or App(), EmbeddedSettings(settings), require_ports=require_ports) as node:
         yield node
 

@@ -8,7 +8,7 @@ from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from http.cookies import SimpleCookie
 from typing import TYPE_CHECKING, Any, Final, NotRequired
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, urlsplit
 
 import msgspec
 
@@ -64,11 +64,27 @@ def parse_login_origins(origins: Iterable[str]) -> AllowedOrigins:
     """Return the other origins whose pages may log in. Raise TypeError or ValueError unless each entry names one origin."""
     if isinstance(origins, str):
         raise TypeError(f"authenticate: origins must be a list, such as [{origins!r}]")
+    if not isinstance(origins, Iterable):
+        raise TypeError(f"authenticate: origins must be a list of strings, not {origins!r}")
     entries = tuple(origins)
     for entry in entries:
+        if not isinstance(entry, str):
+            raise TypeError(f"authenticate: each origin must be a string such as 'https://app.example', not {entry!r}")
         if "*" in entry or normalize_origin(entry) is None:
             raise ValueError(f"authenticate: the origin {entry!r} is not scheme://host[:port] without wildcard or path")
     return AllowedOrigins(entries)
+
+
+def warn_of_refused_origins(node: SignalingNode, origins: AllowedOrigins) -> None:
+    """Log each origin of `authenticate` whose sockets the gateway refuses before a login."""
+    own_host = urlsplit(node.settings.gateway.url).netloc
+    for origin in origins.exact_entries:
+        if not node.gateway.policy.origin_allowed([origin], [own_host]):
+            log.warning(
+                "authenticate(origins=[...]) names %s, but gateway.origins does not allow it: add it there, unless it is "
+                "the site's own origin, which needs neither entry",
+                origin,
+            )
 
 
 class SocketContext:

@@ -10,7 +10,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontext
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, Final
 
-from palaver.app.application import App
+from palaver.app.application import App, check_flag
 from palaver.app.embedded import run_embedded
 from palaver.app.login import FIRST_COOKIE_WINS
 from palaver.app.running_node import RunningNode
@@ -41,6 +41,7 @@ class AsgiApp:
     """ASGI application that `App.asgi` returns. Runs a node during the web server's lifespan, or else from the first request."""
 
     def __init__(self, app: App, settings: GivenSettings, *, require_ports: bool = False) -> None:
+        check_flag("require_ports", require_ports)
         self._app, self._settings = app, EmbeddedSettings(settings, is_mounted=True)
         self._require_ports = require_ports
         self._node: RunningNode | None = None
@@ -71,6 +72,8 @@ class AsgiApp:
         If `other` has a lifespan, it runs within the node's. Pass `lifespan=False` if the App's own lifespan starts `other`.
         Without the argument, a warning is logged if both have a lifespan.
         """
+        if lifespan is not None:
+            check_flag("lifespan", lifespan)
         may_run_twice = lifespan is None
         is_quart = any(base.__module__ == "quart.app" for base in type(other).__mro__)
 

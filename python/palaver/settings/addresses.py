@@ -182,6 +182,11 @@ class AllowedOrigins:
             else:
                 self._exact.add(_format_origin(match[1], _browser_encoding(match[2]), match[3]))
 
+    @property
+    def exact_entries(self) -> list[str]:
+        """Entries without a wildcard, in normalized form."""
+        return sorted(self._exact)
+
     def has_exactly(self, origin: str) -> bool:
         """Return whether an entry without a wildcard names the origin. "null" never counts, because any page can send it."""
         return normalize_origin(origin) in self._exact

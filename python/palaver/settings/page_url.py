@@ -12,6 +12,12 @@ CERTIFICATE_SECONDS: Final = 2.0
 """Timeout for fetching the gateway's certificate, in seconds."""
 
 
+def url_prefix(gateway: GatewaySettings) -> str:
+    """Return the path that precedes gateway.path in gateway.url, or an empty string."""
+    public_path, own_path = urlsplit(gateway.url).path.rstrip("/"), gateway.path.rstrip("/")
+    return public_path.removesuffix(own_path) if public_path.endswith(own_path) else ""
+
+
 def public_base_url(gateway: GatewaySettings) -> str:
     """Return the HTTP URL that leads outsiders to the gateway's root, without a final slash. Empty without gateway.url.
 
@@ -21,9 +27,7 @@ def public_base_url(gateway: GatewaySettings) -> str:
     if not gateway.url:
         return ""
     url = urlsplit(gateway.url)
-    public_path, own_path = url.path.rstrip("/"), gateway.path.rstrip("/")
-    has_prefix = gateway.url_prefix_for == "all" and public_path.endswith(own_path)
-    prefix = public_path.removesuffix(own_path) if has_prefix else ""
+    prefix = url_prefix(gateway) if gateway.url_prefix_for == "all" else ""
     return f"{'https' if url.scheme == 'wss' else 'http'}://{url.netloc}{prefix}"
 
 

@@ -15,8 +15,9 @@ from palaver.net.outgoing import is_loopback, proxy_warnings
 from palaver.settings.addresses import is_blocked_by_firefox, is_private
 from palaver.settings.cluster_rules import parse_advertised
 from palaver.settings.describe import all_secrets
-from palaver.settings.groups import AcmeSettings, ClusterSettings, MediaSettings, Settings
+from palaver.settings.groups import AcmeSettings, ClusterSettings, GatewaySettings, MediaSettings, Settings
 from palaver.settings.keys import MIN_SECRET_BYTES, normalize_secret
+from palaver.settings.page_url import url_prefix
 from palaver.settings.rules import listen_addresses
 from palaver.settings.tls import is_certificate_for, read_certificate
 
@@ -53,6 +54,7 @@ def remarks(settings: Settings, environ: Mapping[str, str] = os.environ) -> Iter
         yield f"acme.{'email' if settings.acme.email else 'directory'} has no effect while acme.domain is empty"
     if settings.node.domain:
         yield from _domain_remarks(settings)
+    yield from _prefix_remarks(settings.gateway)
     yield from _cluster_remarks(settings.cluster)
     if settings.cluster.expected_machines == 2 and settings.rooms.partition == "refuse":
         yield TWO_MACHINES_REFUSE
@@ -105,7 +107,17 @@ def _domain_remarks(settings: Settings) -> Iterator[str]:
                 )
 
 
+def _prefix_remarks(gateway: GatewaySettings) -> Iterator[str]:
+    if gateway.url_prefix_for == "websocket" and not url_prefix(gateway):
+        yield f"gateway.url_prefix_for has no effect while gateway.url has no path prefix before {gateway.path}"
+
+
 def _cluster_remarks(cluster: ClusterSettings) -> Iterator[str]:
+    if cluster.start_before_stop and not cluster.invitation:
+        yield (
+            "cluster.start_before_stop has no effect without cluster.invitation, because a process with an empty state "
+            "directory then gets a key of its own"
+        )
     if not cluster.enabled:
         for name in ("nats", "invitation", "seeds"):
             if getattr(cluster, name):

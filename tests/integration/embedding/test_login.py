@@ -323,3 +323,32 @@ async def test_private_data_reaches_the_owner_at_another_node_and_its_successor(
         assert await ada.call("app.whoami") == ADA and "room" not in home.node.sessions.rooms
         await first.aclose()
         assert await ada.call("app.whoami") == ADA and "room" in home.node.sessions.rooms
+
+
+async def test_text_is_refused_for_a_boolean_option():
+    with pytest.raises(TypeError, match="prefer_middleware must be True or False"):
+        App().authenticate(prefer_middleware="false")
+    with pytest.raises(TypeError, match="lifespan must be True or False"):
+        App().asgi().beside(Response(), "/rtc", lifespan="false")
+    with pytest.raises(TypeError, match="require_ports must be True or False"):
+        App().asgi(require_ports="false")
+    with pytest.raises(TypeError, match="require_ports must be True or False"):
+        await embed(require_ports="false").__aenter__()
+
+
+@pytest.mark.parametrize("origins", [[None], [b"https://app.example"], None])
+def test_authenticate_names_an_origin_that_is_not_a_string(origins):
+    with pytest.raises(TypeError, match=r"authenticate: .*string"):
+        App().authenticate(origins=origins)
+
+
+async def test_start_warns_of_a_login_origin_that_the_gateway_refuses(caplog):
+    app = App()
+
+    @app.authenticate(origins=["https://a.example.org", "capacitor://localhost", "https://forgotten.example"])
+    async def authenticate(node, request):
+        return None
+
+    async with embed(app, {**NO_MEDIA, "gateway.origins": ["https://*.example.org", "capacitor://localhost"]}):
+        (warning,) = [message for message in caplog.messages if "gateway.origins does not allow" in message]
+    assert "https://forgotten.example" in warning

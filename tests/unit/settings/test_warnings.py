@@ -75,3 +75,15 @@ def test_port_443_at_a_private_address_gets_no_warning_with_a_stun_server() -> N
     environ = {**KEY, "PALAVER_MEDIA__PORT": "443", "PALAVER_MEDIA__ADDRESSES": "10.0.0.3"}
     assert list(remarks(load(environ=environ)))
     assert not list(remarks(load(environ=environ | {"PALAVER_MEDIA__STUN_SERVER": "stun:a.example"})))
+
+
+@pytest.mark.parametrize(("url", "count"), [("", 1), ("wss://a.example/v1", 1), ("wss://a.example/rtc/v1", 0)])
+def test_url_prefix_for_without_a_prefix_gets_a_warning(url: str, count: int) -> None:
+    settings = load(environ={**KEY, "PALAVER_GATEWAY__URL": url, "PALAVER_GATEWAY__URL_PREFIX_FOR": "websocket"})
+    assert sum("url_prefix_for has no effect" in remark for remark in remarks(settings)) == count
+
+
+def test_start_before_stop_without_an_invitation_gets_a_warning() -> None:
+    settings = load(environ={**KEY, "PALAVER_CLUSTER__ENABLED": "true", "PALAVER_CLUSTER__START_BEFORE_STOP": "true"})
+    (remark,) = remarks(settings)
+    assert remark.startswith("cluster.start_before_stop has no effect without cluster.invitation")
