@@ -18,7 +18,7 @@ from harness.nodes import Cluster
 from harness.raw_client import joined_client
 from harness.voting import NOTICE_SECONDS, Claimant, is_agreed, leader, majority_at
 from palaver.errors import StartError
-from palaver.features.leases.handler import Leases
+from palaver.features.leases.feature import Leases
 from palaver.sharing import wire
 from palaver.sharing.voters import LOG_VERSION
 

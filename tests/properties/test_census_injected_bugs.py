@@ -57,7 +57,7 @@ BUGS = {
     "markers of earlier rounds count": Bug(91, RoomCensus, "handle_marker", "marker.round ==", "marker.round <="),
     "reports of earlier rounds count": Bug(50, RoomCensus, "handle_report", "report.round !=", "report.round >"),
     "reports do not wait for markers": Bug(204, RoomCensus, "tick", "current.agreed >= self._members", "True"),
-    "one report may be missing": Bug(7, RoomCensus, "_complete_round", "> len(", ">= len("),
+    "one report may be missing": Bug(12, RoomCensus, "_complete_round", "> len(", ">= len("),
     "the first slice completes a report": Bug(0, RoomCensus, "handle_report", "report.is_last", "True"),
     "a round loses the names recorded meanwhile": Bug(0, RoomCensus, "record", "self._round.names.add(room)"),
     "reports lack rooms": Bug(0, Ownership, "__post_init__", "*self._owned_terms, ", ""),
@@ -70,13 +70,13 @@ BUGS = {
     "only the first member records claims": Bug(
         320, Ownership, "handle_claim", RECORD, f"self.is_first(room) and {RECORD}"
     ),
-    "handovers are not recorded": Bug(21, Ownership, "handle_not_owner", "self.census.record(message.room)"),
+    "handovers are not recorded": Bug(71, Ownership, "handle_not_owner", "self.census.record(message.room)"),
     "any member confirms its own claim": Bug(0, Ownership, "claim_locally", "self.is_first(room)", "True"),
     "a refusal of the first member is ignored": Bug(
         11, Ownership, "handle_claim_reply", "not reply.is_unused", "False"
     ),
     "a query counts as a reservation": Bug(1, Ownership, "handle_claim_reply", "self._is_wanted(room)", "False"),
-    "a reservation outlives its view": Bug(151, Ownership, "set_members", 'claim.scope == "all"', "True"),
+    "a reservation outlives its view": Bug(85, Ownership, "set_members", 'claim.scope == "all"', "True"),
     "reports lack the epoch": Bug(402, RoomCensus, "handle_report", "self.sessions.raise_epoch(report.epoch)"),
     "closings lack the epoch": Bug(422, Ownership, "closed", "self.sessions.epoch", "0"),
 }

@@ -9,13 +9,13 @@ import os
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
 from msgspec.structs import replace
 
+from harness.plane import Stage
 from harness.settings import node_settings
 from harness.waiting import wait_until
 from palaver.admin import AdminResponse
@@ -55,7 +55,8 @@ class Nodes:
             settings = node_settings(
                 recording={"folder": str(self._directory / name[0]), "part_wait_seconds": wait_seconds}
             )
-            sessions = SimpleNamespace(index=SimpleNamespace(recorded={}), observe=self.events.append)
+            sessions = Stage().plane.sessions
+            sessions.observe = self.events.append
             closed_room = AsyncMock(return_value=AdminResponse(404, b""))
             manager = mixes.MixManager(LiveSettings(settings), sessions, closed_room, lambda id: False)
             manager.cluster = mixes.RecordingCluster(name, partial(self._ask_others, name), has_other_disks=True)

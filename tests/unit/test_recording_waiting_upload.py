@@ -13,6 +13,7 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
+from harness.plane import Stage
 from harness.waiting import wait_until
 from palaver.admin import AdminResponse
 from palaver.node.health_checks import recording_issues
@@ -59,7 +60,8 @@ class Node:
         return folder
 
     async def start(self) -> None:
-        sessions = SimpleNamespace(index=SimpleNamespace(recorded={}), observe=self.events.append)
+        sessions = Stage().plane.sessions
+        sessions.observe = self.events.append
         closed_room = AsyncMock(return_value=AdminResponse(404, b""))
         self.manager = mixes.MixManager(self.settings, sessions, closed_room, lambda id: False)
         self.admin, self.task = FinishedRecordings(self.manager), asyncio.create_task(self.manager.run())

@@ -28,9 +28,8 @@ from harness.waiting import TIMEOUT_SECONDS, wait_until
 from palaver.cli.record import node_tls_contexts
 from palaver.client import Client, ConnectionLost, RoomRecorder, TestTone, connect
 from palaver.features.recording.feature import Recordings
-from palaver.features.recording.state import RecordingState
+from palaver.features.recording.state import RecordingState, make_recording_id
 from palaver.protocol.close_codes import CloseCode
-from palaver.rooms.room import make_recording_id
 from palaver.signaling.administration import OPERATOR
 
 FLAGS = (*NATIVE, "--set", "doors.livekit=true")
